@@ -77,7 +77,7 @@ interface Course {
 }
 
 /**
- * What one visit came by. `stranded`: not for the target any more, and nobody is there to take it. `refused`: the target did
+ * What one visit came by. `stranded`: no longer for the target, and no replica can take it. `refused`: the target did
  * not take it, or has no room for values.
  */
 interface Found {

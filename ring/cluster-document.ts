@@ -18,7 +18,7 @@ export type { Member, MemberState } from './member.ts'
 export interface ClusterDocument {
   /** By member id. Removed members stay: the ring is worked out from them too, and their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
-  /** Buckets that nobody configured have no record. In a message there may be some of the records only. */
+  /** Buckets with the default properties have no record unless they had others before. In a message there may be some of the records only. */
   readonly buckets: BucketTable
   /** The cluster has taken writes: from now on a change of the ring moves data. Never taken back. */
   readonly sealed: boolean

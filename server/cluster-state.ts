@@ -44,7 +44,7 @@ export class ClusterState {
   readonly #options: ClusterStateOptions
   #document: ClusterDocument
   #digest: string
-  /** Null where nobody has asked for it since the document changed. */
+  /** Null until it is asked for after a change of the document. */
   #wholeDigest: string | null = null
   #ring: Ring
   #warned = false

@@ -8,7 +8,7 @@ const foreignNames = [
   /_ENV_./
 ]
 
-/** Names that somebody may have typed for a setting, with the values that only Kubernetes and container links give them. */
+/** Names that may be mistyped settings, with the values that only Kubernetes and container links give them. */
 const foreignValues = [
   // ANNEAL_PORT=tcp://10.96.0.12:8801
   { name: /_PORT$/, value: /^(tcp|udp|sctp):\/\// },
