@@ -43,7 +43,7 @@ if (process.pid === 1) {
 
 // Node does not strip types below node_modules: an installed package runs what was compiled for it.
 const isInstalled = import.meta.url.includes('/node_modules/')
-const program = isInstalled ? '../dist/server/main.js' : '../server/cli/main.ts'
+const program = isInstalled ? '../dist/server/main.js' : '../cli/main.ts'
 
 import(program).then(
   (cli) => cli.main(process.argv.slice(2)),

@@ -3,11 +3,7 @@ import { join } from 'node:path'
 import { build } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
-const programs = [
-  'server/cli/main.ts',
-  'server/salvage-process.ts',
-  'server/bench/generator-process.ts'
-]
+const programs = ['cli/main.ts', 'server/process/salvage-process.ts', 'bench/generator-process.ts']
 /** Whoever is bundled too must share the classes of the database with it, which brings a native part of its own. */
 const separate = ['classic-level', 'abstract-level']
 // Libraries that are no ES modules ask for those of Node.js in the old way.
@@ -24,7 +20,7 @@ export async function bundleServer(packageFolder: string): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
   await rm(server, { recursive: true, force: true })
   await mkdir(server, { recursive: true })
-  await cp(join(root, 'server', 'dashboard', 'page'), join(server, 'page'), { recursive: true })
+  await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
   await build({
     absWorkingDir: root,
     entryPoints: programs,

@@ -13,7 +13,20 @@ const packageFolder = join(cache, 'package')
 // What the package was made from: the path, time and size of each file. Written last, so that it stands for a whole package.
 const record = join(packageFolder, 'made-from')
 const ingredients = [
-  ...['core', 'ring', 'storage', 'proto', 'repair', 'server', 'client', 'bin', 'deploy'],
+  ...[
+    'core',
+    'ring',
+    'storage',
+    'proto',
+    'repair',
+    'server',
+    'dashboard',
+    'bench',
+    'cli',
+    'client',
+    'bin',
+    'deploy'
+  ],
   ...['package.json', 'node_modules/.package-lock.json']
 ]
 

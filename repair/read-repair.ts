@@ -1,5 +1,5 @@
-import type { ObjectKey } from '../storage/keys.ts'
-import type { Versions } from '../storage/version.ts'
+import type { ObjectKey } from '../storage/rows/keys.ts'
+import type { Versions } from '../storage/versions/version.ts'
 
 /** What became of one push to one replica; `skipped`: it was not made, since another one was on its way. */
 export const readRepairOutcomes = ['repaired', 'failed', 'skipped'] as const

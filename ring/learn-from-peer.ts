@@ -1,5 +1,5 @@
-import { type ClusterDocument, type Member, mergeDocuments } from './cluster-document.ts'
 import { areStrangers, shareClusterId } from './cluster-identity.ts'
+import { type ClusterDocument, type Member, mergeDocuments } from './cluster-metadata.ts'
 
 const noMembers: ReadonlyMap<string, Member> = new Map()
 

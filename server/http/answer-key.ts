@@ -2,13 +2,11 @@ import { isUtf8 } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { AnnealError, errorStatus } from '../../core/errors.ts'
-import type { Version } from '../../storage/version.ts'
-import { etagOf, type KeyView } from '../data-service.ts'
-import type { Node } from '../node.ts'
+import type { Version } from '../../storage/versions/version.ts'
+import type { Node } from '../node/node.ts'
+import { etagOf, type KeyView } from '../requests/data-service.ts'
 import { prefers } from './accept.ts'
 import type { Admission } from './admission.ts'
-import { metaHeaders } from './meta-headers.ts'
-import { problemText, problemType } from './problem.ts'
 import {
   type DataRoutes,
   type FlatHeaders,
@@ -16,7 +14,9 @@ import {
   sendSmall,
   smallBodyBytesMax,
   valueHeaders
-} from './small-answer.ts'
+} from './fast-path/small-answer.ts'
+import { metaHeaders } from './meta-headers.ts'
+import { problemText, problemType } from './problem.ts'
 
 export const defaultContentType = 'application/octet-stream'
 

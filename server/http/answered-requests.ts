@@ -1,6 +1,6 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
 
 /** A request as it is counted, and named in its answer. */
 export interface AskedRequest {

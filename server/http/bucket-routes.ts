@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { BucketProperties, QuorumSpec } from '../../ring/cluster-document.ts'
-import { changeBucket } from '../change-bucket.ts'
-import { defaultProperties } from '../cluster-state.ts'
+import type { BucketProperties, QuorumSpec } from '../../ring/cluster-metadata.ts'
+import { defaultProperties } from '../cluster/cluster-state.ts'
 import { replicationOf } from '../config/replicas-setting.ts'
-import { replicaCount } from '../coordinator/quorum.ts'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
+import { changeBucket } from '../requests/change-bucket.ts'
+import { replicaCount } from '../requests/quorum.ts'
 import { checkStillWanted } from './readiness.ts'
 import {
   bucketAnswers,

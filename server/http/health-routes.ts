@@ -1,6 +1,6 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
 import { liveAnswers, metricsAnswers, readyAnswers } from './response-schemas.ts'
 import { verboseQuery } from './schemas.ts'
 

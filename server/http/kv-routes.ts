@@ -4,15 +4,16 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { answerHeadBytesMax } from '../../core/limits.ts'
 import { replicationOf } from '../config/replicas-setting.ts'
-import { replicaCount } from '../coordinator/quorum.ts'
-import type { KeyView, WriteReceipt, WriteRequest } from '../data-service.ts'
-import { type Cursor, decodeCursor, encodeCursor, type Listing } from '../key-walk.ts'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
+import type { KeyView, WriteReceipt, WriteRequest } from '../requests/data-service.ts'
+import { type Cursor, decodeCursor, encodeCursor, type Listing } from '../requests/list/key-scan.ts'
+import { replicaCount } from '../requests/quorum.ts'
 import { prefers } from './accept.ts'
 import { answerKey, matches } from './answer-key.ts'
-import { begunOf } from './begun-requests.ts'
 import { keepBodiesAsBytes } from './body-parsers.ts'
 import { type DataQuery, optionsOf, quorumsOf } from './data-options.ts'
+import { begunOf } from './fast-path/begun-requests.ts'
+import { type DataRoutes, sendSmall } from './fast-path/small-answer.ts'
 import { metaOf } from './meta-headers.ts'
 import { receiptAnswer, typeOf } from './put-message.ts'
 import { checkStillWanted, whenReady } from './readiness.ts'
@@ -29,8 +30,7 @@ import {
   readQuery,
   valueBody
 } from './schemas.ts'
-import { type DataRoutes, sendSmall } from './small-answer.ts'
-import { arrived } from './turn.ts'
+import { arrived } from './tick-batching.ts'
 
 const listLimitDefault = 1000
 /** A cursor holds a key, and one that is longer is in the body alone. */

@@ -1,6 +1,6 @@
 import type { FastifyReply } from 'fastify'
 import { AnnealError, type ErrorCode, errorStatus } from '../../core/errors.ts'
-import type { NodeMetrics } from '../node-metrics.ts'
+import type { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { jsonOnly } from './body-parsers.ts'
 
 /** RFC 9457, with `code` for programs and whatever facts the error carries. */

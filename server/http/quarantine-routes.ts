@@ -1,7 +1,7 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
 import { Type } from 'typebox'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
 import { checkStillWanted } from './readiness.ts'
 import { type Answers, answer, empty, problems } from './response-schemas.ts'
 

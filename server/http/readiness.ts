@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import type { onRequestHookHandler } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
-import type { Node } from '../node.ts'
+import type { Node } from '../node/node.ts'
 
 /** What came during a stall is read by then. */
 const closingMs = 100

@@ -1,8 +1,8 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { Node } from '../node.ts'
-import { backgroundReport, repairReport, runReport } from '../repair/repair-report.ts'
-import { watermarkReport } from '../repair/watermark-report.ts'
+import { backgroundReport, repairReport, runReport } from '../../repair/schedule/repair-report.ts'
+import type { Node } from '../node/node.ts'
+import { watermarkReport } from '../node/watermark-report.ts'
 import {
   backgroundAnswers,
   repairAnswers,

@@ -1,8 +1,8 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { Node } from '../node.ts'
-import { hintsReport } from '../repair/hints-report.ts'
-import { treesReport } from '../repair/trees-report.ts'
+import { hintsReport } from '../../repair/hints/hints-report.ts'
+import { treesReport } from '../../storage/trees/trees-report.ts'
+import type { Node } from '../node/node.ts'
 import { hintsAnswers, treesAnswers, treesQuery } from './repair-schemas.ts'
 
 /** `/admin/hints` and `/admin/trees`: what this node keeps for others, and what it compares with them. */

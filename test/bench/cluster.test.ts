@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { type ClusterOptions, startCluster } from '../../server/bench/cluster.ts'
+import { type ClusterOptions, startCluster } from '../../bench/cluster.ts'
 
 const program = fileURLToPath(new URL('./stub-node.ts', import.meta.url))
 

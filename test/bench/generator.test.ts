@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { type GeneratorPlan, GeneratorPool, sharePlan } from '../../server/bench/generator.ts'
-import { LatencyHistogram } from '../../server/bench/histogram.ts'
+import { type GeneratorPlan, GeneratorPool, sharePlan } from '../../bench/generator.ts'
+import { LatencyHistogram } from '../../bench/histogram.ts'
 import { StubServer } from './stub-server.ts'
 
 function planOf(port: number, changes: Partial<GeneratorPlan> = {}): GeneratorPlan {

@@ -1,11 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import {
-  formatHintsReport,
-  type MeasuredHints,
-  summarizeHints
-} from '../../server/bench/hints-report.ts'
-import { LatencyHistogram } from '../../server/bench/histogram.ts'
+import { formatHintsReport, type MeasuredHints, summarizeHints } from '../../bench/hints-report.ts'
+import { LatencyHistogram } from '../../bench/histogram.ts'
 
 function phaseOf(name: string, ...latenciesMs: number[]) {
   const latency = new LatencyHistogram()

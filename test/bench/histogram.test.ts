@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { LatencyHistogram } from '../../server/bench/histogram.ts'
+import { LatencyHistogram } from '../../bench/histogram.ts'
 
 // Values spread over all magnitudes: uniform ones would nearly all be large.
 const micros = fc

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { test } from 'node:test'
-import { LatencyHistogram } from '../../server/bench/histogram.ts'
+import { LatencyHistogram } from '../../bench/histogram.ts'
 import {
   type LoadControls,
   type LoadPlan,
   type LoadResult,
   runLoad
-} from '../../server/bench/http-load.ts'
+} from '../../bench/http-load.ts'
 import { StubServer } from './stub-server.ts'
 
 const connections = 4

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { runLoadBenchmark } from '../../server/bench/load.ts'
+import { runLoadBenchmark } from '../../bench/load.ts'
 
 test('each durability has a cluster of its own, and reads are measured once', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))

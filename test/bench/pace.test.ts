@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createPace } from '../../server/bench/pace.ts'
+import { createPace } from '../../bench/pace.ts'
 
 test('turns follow each other evenly, however late they are taken', () => {
   fc.assert(

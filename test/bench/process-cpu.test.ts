@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { parseCpuMicros, readCpuMicros } from '../../server/bench/process-cpu.ts'
+import { parseCpuMicros, readCpuMicros } from '../../bench/process-cpu.ts'
 
 test('user and system time are the fields 14 and 15, whatever the name of the process', () => {
   const rest = 'S 1 2 3 0 -1 4194304 97 0 0 0 250 75 9 9 20 0 11 0 151573'

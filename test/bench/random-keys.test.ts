@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createKeySources, type KeySource } from '../../server/bench/random-keys.ts'
+import { createKeySources, type KeySource } from '../../bench/random-keys.ts'
 
 const seeds = fc.integer({ min: 0, max: 2 ** 32 - 1 })
 

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { test } from 'node:test'
-import { proveEqual } from '../../server/bench/repair-proof.ts'
-import type { Tree } from '../../server/cli/read-trees.ts'
+import { proveEqual } from '../../bench/repair-proof.ts'
+import type { Tree } from '../../cli/read-trees.ts'
 
 interface Replica {
   readonly trees: readonly Tree[]

@@ -4,7 +4,7 @@ import {
   formatRepairReport,
   type RepairRunReport,
   summarizeScenario
-} from '../../server/bench/repair-report.ts'
+} from '../../bench/repair-report.ts'
 
 const scenario = { name: '1000', stale: 1000, underLoad: false } as const
 const equalProof = { equal: true, partitions: 256, rows: 5000, sampledKeys: 300, findings: [] }

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { LatencyHistogram } from '../../server/bench/histogram.ts'
+import { LatencyHistogram } from '../../bench/histogram.ts'
 import {
   describeErrors,
   formatReports,
   spread,
   summarizeRun,
   summarizeWorkload
-} from '../../server/bench/report.ts'
+} from '../../bench/report.ts'
 
 function resultOf(latenciesMs: readonly number[], errors: [string, number][] = []) {
   const latency = new LatencyHistogram()

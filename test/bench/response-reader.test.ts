@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import { ResponseReader } from '../../bench/response-reader.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { ResponseReader } from '../../server/bench/response-reader.ts'
 
 interface Answer {
   readonly status: number

@@ -1,4 +1,4 @@
-import { startCluster } from '../../server/bench/cluster.ts'
+import { startCluster } from '../../bench/cluster.ts'
 
 /** Starts the program given as a cluster, prints its URLs, and exits without stopping it when its input ends. */
 const [program = '', directory = ''] = process.argv.slice(2)

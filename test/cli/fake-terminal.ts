@@ -1,6 +1,6 @@
-import type { ExitCode } from '../../server/cli/exit.ts'
-import { runCommand } from '../../server/cli/main.ts'
-import type { Terminal } from '../../server/cli/terminal.ts'
+import type { ExitCode } from '../../cli/exit.ts'
+import { runCommand } from '../../cli/main.ts'
+import type { Terminal } from '../../cli/terminal.ts'
 
 export interface Outcome {
   readonly exitCode: ExitCode

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Command } from 'commander'
-import { commandTree, type TreeCommand } from '../../server/cli/command-tree.ts'
-import { createProgram } from '../../server/cli/program.ts'
-import { blankTerminal } from '../../server/cli/reference.ts'
+import { commandTree, type TreeCommand } from '../../cli/command-tree.ts'
+import { createProgram } from '../../cli/program.ts'
+import { blankTerminal } from '../../cli/reference.ts'
 import { run } from './fake-terminal.ts'
 
 const tree = commandTree(await createProgram([], blankTerminal))

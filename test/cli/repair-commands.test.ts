@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { progressLine, RepairProgress } from '../../cli/progress-bar.ts'
 import type { RepairRunStatus } from '../../client/repair-types.ts'
-import { progressLine, RepairProgress } from '../../server/cli/progress-bar.ts'
 import { sendJson, sendProblem, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type AlarmFacts, alarmsOf } from '../../server/dashboard/alarms.ts'
+import { type AlarmFacts, alarmsOf } from '../../dashboard/alarms.ts'
 
 type Member = AlarmFacts['members'][number]
 

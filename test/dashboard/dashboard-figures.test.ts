@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
-import { partitionStandings } from '../../server/dashboard/partition-states.ts'
-import { RequestRates } from '../../server/dashboard/request-figures.ts'
-import type { PairReport } from '../../server/repair/repair-report.ts'
+import { partitionStandings } from '../../dashboard/partition-states.ts'
+import { RequestRates } from '../../dashboard/request-figures.ts'
+import type { PairReport } from '../../repair/schedule/repair-report.ts'
 
 test('rates and percentiles are those since the last look, over all operations', () => {
   const gets = new LatencyHistogram()

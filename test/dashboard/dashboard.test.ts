@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import type { Browser } from 'playwright-core'
-import { ClusterProcess } from '../cluster/cluster-process.ts'
-import { keyPath, send } from '../cluster/http-request.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { keyPath, send } from '../support/http-request.ts'
 import { noBrowser, openBrowser, openDashboard, untilText, type WatchedPage } from './browser.ts'
 
 // Nothing brings replicas together but what the test asks for, so that what it sees cannot go away by itself.

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { type TestContext, test } from 'node:test'
 import { AnnealError } from '../../core/errors.ts'
-import { EventFeed, type EventSink } from '../../server/dashboard/event-feed.ts'
+import { EventFeed, type EventSink } from '../../dashboard/event-feed.ts'
 
 const intervalMs = 1000
 

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import type { TSchema } from 'typebox'
 import { Check, Errors } from 'typebox/value'
-import { eventListenersMax } from '../../server/dashboard/event-routes.ts'
-import { partitionsEvent, ringEvent, stateEvent } from '../../server/dashboard/event-schemas.ts'
-import { ClusterProcess } from '../cluster/cluster-process.ts'
-import { jsonOf, keyPath, send } from '../cluster/http-request.ts'
+import { eventListenersMax } from '../../dashboard/event-routes.ts'
+import { partitionsEvent, ringEvent, stateEvent } from '../../dashboard/event-schemas.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { jsonOf, keyPath, send } from '../support/http-request.ts'
 
 /** So long a node that stops would wait for a stream that does not end. */
 const drainMs = 60_000

@@ -1,4 +1,4 @@
-import type { ServerProcess } from '../cluster/server-process.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 import { heldBy, type ReplicaSeen } from './node-admin.ts'
 import { bucket, type CallOutcome, type Oracle } from './oracle.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ServerProcess } from '../cluster/server-process.ts'
 import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 import { type CallOutcome, type Knowledge, lwwPrefix, type Oracle } from './oracle.ts'
 
 const clients = 8

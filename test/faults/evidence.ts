@@ -1,4 +1,4 @@
-import type { ServerProcess } from '../cluster/server-process.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 import { bucket } from './oracle.ts'
 
 const linesShown = 6

@@ -1,7 +1,7 @@
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { membersOf } from '../cluster/cluster-process.ts'
-import { freePorts } from '../cluster/free-ports.ts'
+import { membersOf } from '../support/cluster-process.ts'
+import { freePorts } from '../support/free-ports.ts'
 import { withHealingSettings } from './healing.ts'
 import { LaunchedProcess } from './launched-process.ts'
 

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { closeSync, mkdirSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { call, describe, get, type KvAnswer } from '../cluster/kv-client.ts'
+import { call, describe, get, type KvAnswer } from '../support/kv-client.ts'
 import type { Arena } from './arena.ts'
 import { runCommand } from './command.ts'
 import type { LaunchedProcess } from './launched-process.ts'

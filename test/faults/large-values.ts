@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { put } from '../cluster/kv-client.ts'
-import type { ServerProcess } from '../cluster/server-process.ts'
+import { put } from '../support/kv-client.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 
 const writers = 3
 const valueBytes = 500_000

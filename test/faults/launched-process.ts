@@ -1,6 +1,6 @@
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ServerProcess, type ServerSettings } from '../cluster/server-process.ts'
+import { ServerProcess, type ServerSettings } from '../support/server-process.ts'
 
 const freezeMsMax = 10_000
 const lethal: readonly NodeJS.Signals[] = ['SIGKILL', 'SIGTERM']

@@ -1,5 +1,5 @@
-import type { Tree } from '../../server/cli/read-trees.ts'
-import type { ServerProcess } from '../cluster/server-process.ts'
+import type { Tree } from '../../cli/read-trees.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 
 const timeoutMs = 20_000
 

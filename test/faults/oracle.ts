@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { call, contextOf, type KvAnswer, valuesOf } from '../cluster/kv-client.ts'
-import type { ServerProcess } from '../cluster/server-process.ts'
 import { KeyHistory, type WriteId, type WriteRecord } from '../sim/key-history.ts'
 import { payloadOf } from '../sim/written-values.ts'
+import { call, contextOf, type KvAnswer, valuesOf } from '../support/kv-client.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 import { Findings } from './findings.ts'
 
 export const bucket = 'faults'

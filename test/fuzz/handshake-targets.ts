@@ -1,16 +1,20 @@
 import { toHex } from '../../core/bytes.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../core/secrets.ts'
-import { decodeHandshake, encodeGreeting, type Greeting } from '../../proto/handshake-codec.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   DialerHandshake,
   type HandshakeOptions,
   type HandshakeOutcome
-} from '../../server/peer/handshake.ts'
-import type { OwnCluster } from '../../server/peer/other-cluster.ts'
-import { spokenVersions } from '../../server/peer/protocol-versions.ts'
+} from '../../server/peers/handshake.ts'
+import type { OwnCluster } from '../../server/peers/other-cluster.ts'
+import { spokenVersions } from '../../server/peers/protocol-versions.ts'
+import {
+  decodeHandshake,
+  encodeGreeting,
+  type Greeting
+} from '../../server/peers/wire/handshake-codec.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
 

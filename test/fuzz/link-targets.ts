@@ -1,13 +1,17 @@
 import fc from 'fast-check'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Connection, ConnectionEvents, Timers, Transport } from '../../core/ports.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../proto/frame-codec.ts'
-import type { Frame, Request, Response } from '../../proto/frames.ts'
-import { PeerAcceptor, type RequestHandler } from '../../server/peer/peer-acceptor.ts'
-import { isRequest, type Outcome, PeerLink } from '../../server/peer/peer-link.ts'
-import { recentIdsMax } from '../../server/peer/recent-ids.ts'
-import { decodeForeignObject } from '../../storage/object-codec.ts'
-import { coldBodies, framesOf, hotBodies } from '../proto/bodies.ts'
+import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
+import { isRequest, type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
+import { recentIdsMax } from '../../server/peers/recent-ids.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../server/peers/wire/frame-codec.ts'
+import type { Frame, Request, Response } from '../../server/peers/wire/frames.ts'
+import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
+import { coldBodies, framesOf, hotBodies } from '../server/peers/wire/bodies.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshake-targets.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'

@@ -2,27 +2,31 @@ import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
-import { decodeColdBody, encodeColdBody } from '../../proto/cold-codec.ts'
-import { encodeDocument } from '../../proto/document-codec.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../proto/frame-codec.ts'
-import type { Request, Response } from '../../proto/frames.ts'
 import { ClusterDocumentSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import {
-  createGreeting,
-  decodeHandshake,
-  encodeHandshake,
-  type HandshakeStep
-} from '../../proto/handshake-codec.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import {
   type ClusterDocument,
   documentDigest,
   mergeDocuments,
   validateDocument
-} from '../../ring/cluster-document.ts'
+} from '../../ring/cluster-metadata.ts'
 import { buildRing } from '../../ring/ring.ts'
-import { coldBodies, framesOf, hotBodies } from '../proto/bodies.ts'
+import { decodeColdBody, encodeColdBody } from '../../server/peers/wire/cold-codec.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../server/peers/wire/frame-codec.ts'
+import type { Request, Response } from '../../server/peers/wire/frames.ts'
+import {
+  createGreeting,
+  decodeHandshake,
+  encodeHandshake,
+  type HandshakeStep
+} from '../../server/peers/wire/handshake-codec.ts'
+import { encodeDocument } from '../../server/peers/wire/metadata-codec.ts'
 import { documents, memberOf } from '../ring/arbitraries.ts'
+import { coldBodies, framesOf, hotBodies } from '../server/peers/wire/bodies.ts'
 import { mutateFields } from './field-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sample } from './samples.ts'

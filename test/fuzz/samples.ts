@@ -1,6 +1,6 @@
 import fc from 'fast-check'
-import type { Versions } from '../../storage/version.ts'
-import { type CausalHistory, causalHistories } from '../storage/causal-history.ts'
+import type { Versions } from '../../storage/versions/version.ts'
+import { type CausalHistory, causalHistories } from '../storage/versions/causal-history.ts'
 
 const largeBytes = 700
 const largeMax = 6

@@ -1,9 +1,13 @@
 import { equalBytes } from '../../core/bytes.ts'
-import { makeObjectKey, metaRowKey, parseObjectKey, valueRowKey } from '../../storage/keys.ts'
-import { MintedRows } from '../../storage/minted-rows.ts'
-import { decodeIdentity, encodeIdentity, Minter } from '../../storage/minter.ts'
-import { decodeForeignObject, decodeObject, encodeObject } from '../../storage/object-codec.ts'
-import { decodeRow, decodeSealed, encodeRow, encodeSealed } from '../../storage/row-codec.ts'
+import { makeObjectKey, metaRowKey, parseObjectKey, valueRowKey } from '../../storage/rows/keys.ts'
+import { decodeRow, decodeSealed, encodeRow, encodeSealed } from '../../storage/rows/row-codec.ts'
+import { decodeIdentity, encodeIdentity, Minter } from '../../storage/versions/dot-generator.ts'
+import {
+  decodeForeignObject,
+  decodeObject,
+  encodeObject
+} from '../../storage/versions/object-codec.ts'
+import { MintedRows } from '../../storage/versions/recent-dots.ts'
 import {
   contextOf,
   hashContent,
@@ -11,8 +15,13 @@ import {
   latestTimeOf,
   merge,
   type Versions
-} from '../../storage/version.ts'
-import { descends, emptyVector, formatDot, makeActor } from '../../storage/version-vector.ts'
+} from '../../storage/versions/version.ts'
+import {
+  descends,
+  emptyVector,
+  formatDot,
+  makeActor
+} from '../../storage/versions/version-vector.ts'
 import { SeededRandom } from '../sim/seeded-random.ts'
 import { newRow } from '../storage/open-store.ts'
 import { mutateBytes } from './byte-mutations.ts'

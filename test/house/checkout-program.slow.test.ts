@@ -17,7 +17,7 @@ import { after, before, test } from 'node:test'
 
 const root = join(import.meta.dirname, '../..')
 const checkout = mkdtempSync(join(tmpdir(), 'anneal-checkout-'))
-const source = join(checkout, 'server/cli/demo.ts')
+const source = join(checkout, 'cli/demo/demo.ts')
 const bundle = join(checkout, 'node_modules/.cache/package/dist/server/main.js')
 
 before(() => {
@@ -28,6 +28,9 @@ before(() => {
     'proto',
     'repair',
     'server',
+    'dashboard',
+    'bench',
+    'cli',
     'client',
     'bin',
     'deploy'

@@ -1,14 +1,14 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { type CausalContext, contextOfShown } from '../../storage/causal-context.ts'
-import type { Write } from '../../storage/coordinate.ts'
-import { encodeObject } from '../../storage/object-codec.ts'
+import type { Write } from '../../storage/versions/apply-write.ts'
+import { type CausalContext, contextOfShown } from '../../storage/versions/causal-context.ts'
+import { encodeObject } from '../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
   contextOf,
   latestTimeOf,
   merge,
   type Versions
-} from '../../storage/version.ts'
+} from '../../storage/versions/version.ts'
 import { type Rules, soundRules } from './mutants.ts'
 import { entriesMax, type Minted, ReplicaNode } from './replica-node.ts'
 import { type SeededRandom, seededRandom } from './seeded-random.ts'

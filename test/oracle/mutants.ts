@@ -1,6 +1,6 @@
-import { makeObjectKey } from '../../storage/keys.ts'
-import type { Minter } from '../../storage/minter.ts'
-import { type Actor, epochOf, makeActor } from '../../storage/version-vector.ts'
+import { makeObjectKey } from '../../storage/rows/keys.ts'
+import type { Minter } from '../../storage/versions/dot-generator.ts'
+import { type Actor, epochOf, makeActor } from '../../storage/versions/version-vector.ts'
 import { newRow } from '../storage/open-store.ts'
 
 /**

@@ -1,8 +1,12 @@
-import { isKnown } from '../../repair/arrival.ts'
-import type { ReportTable } from '../../repair/report-table.ts'
-import { mergeTables, vectorAt } from '../../repair/report-table.ts'
-import { coversVersion, isAtOrBelow, joinWatermarks } from '../../repair/watermark-vector.ts'
-import type { Write } from '../../storage/coordinate.ts'
+import { isKnown } from '../../repair/ingest/ingest-rule.ts'
+import type { ReportTable } from '../../repair/tombstones/report-table.ts'
+import { mergeTables, vectorAt } from '../../repair/tombstones/report-table.ts'
+import {
+  coversVersion,
+  isAtOrBelow,
+  joinWatermarks
+} from '../../repair/tombstones/watermark-vector.ts'
+import type { Write } from '../../storage/versions/apply-write.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -12,8 +16,8 @@ import {
   merge,
   type Version,
   type Versions
-} from '../../storage/version.ts'
-import { type Dot, formatDot, type VersionVector } from '../../storage/version-vector.ts'
+} from '../../storage/versions/version.ts'
+import { type Dot, formatDot, type VersionVector } from '../../storage/versions/version-vector.ts'
 import {
   type ProvingLife,
   ProvingNode,

@@ -1,23 +1,32 @@
-import { Collection } from '../../repair/collection.ts'
-import { type HintedDots, type ReportTable, reportOnSelf } from '../../repair/report-table.ts'
-import { openWatermarks } from '../../repair/watermark-journal.ts'
-import { encodeWatermark, noWatermark } from '../../repair/watermark-vector.ts'
-import type { Watermarks } from '../../repair/watermarks.ts'
-import { Consultation, opinionCodes } from '../../server/consultation.ts'
-import { Reception } from '../../server/reception.ts'
-import { type Coordinated, coordinate, type Write } from '../../storage/coordinate.ts'
-import { decodeDots } from '../../storage/dots-codec.ts'
-import { makeObjectKey } from '../../storage/keys.ts'
-import { type Quarantined, QuarantineStore } from '../../storage/quarantine-store.ts'
-import { Store } from '../../storage/store.ts'
-import { type ConflictMode, isLive, type Version, type Versions } from '../../storage/version.ts'
+import { Reception } from '../../repair/ingest/ingest.ts'
+import { Consultation, opinionCodes } from '../../repair/ingest/peer-check.ts'
+import { Collection } from '../../repair/tombstones/collection.ts'
+import {
+  type HintedDots,
+  type ReportTable,
+  reportOnSelf
+} from '../../repair/tombstones/report-table.ts'
+import { openWatermarks } from '../../repair/tombstones/watermark-journal.ts'
+import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
+import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import { makeObjectKey } from '../../storage/rows/keys.ts'
+import { type Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import { Store } from '../../storage/rows/store.ts'
+import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
+import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { decodeDots } from '../../storage/versions/dots-codec.ts'
+import {
+  type ConflictMode,
+  isLive,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
 import {
   type Dot,
   formatDot,
   type Incarnation,
   incarnationOf
-} from '../../storage/version-vector.ts'
-import { WatermarkStore } from '../../storage/watermark-store.ts'
+} from '../../storage/versions/version-vector.ts'
 import { nobodyReachable } from '../repair/open-replica.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'

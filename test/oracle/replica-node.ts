@@ -1,18 +1,18 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
-import { type Coordinated, coordinate, type Write } from '../../storage/coordinate.ts'
-import { makeObjectKey } from '../../storage/keys.ts'
-import { decodeForeignObject, encodeObject } from '../../storage/object-codec.ts'
-import { DamagedRowError, Store } from '../../storage/store.ts'
+import { makeObjectKey } from '../../storage/rows/keys.ts'
+import { DamagedRowError, Store } from '../../storage/rows/store.ts'
+import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
   isLive,
   merge,
   sameVersions,
   type Versions
-} from '../../storage/version.ts'
-import { type Actor, isOfIncarnation } from '../../storage/version-vector.ts'
+} from '../../storage/versions/version.ts'
+import { type Actor, isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import { newRow } from '../storage/open-store.ts'
 import { minterUnder, type Rules } from './mutants.ts'
 import type { SeededRandom } from './seeded-random.ts'

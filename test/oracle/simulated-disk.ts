@@ -1,7 +1,7 @@
 import { MemoryLevel } from 'memory-level'
 import { asBuffer } from '../../core/bytes.ts'
-import type { Database, DatabaseOperation } from '../../storage/database.ts'
-import { adaptLevel } from '../../storage/level.ts'
+import { adaptLevel } from '../../storage/leveldb/level.ts'
+import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 
 /** The rows that lie on a disk, by their keys as strings of characters below 256. */
 export type DiskImage = ReadonlyMap<string, Buffer>

@@ -1,6 +1,6 @@
-import type { CausalContext } from '../../storage/causal-context.ts'
-import type { ConflictMode, Version, Versions } from '../../storage/version.ts'
-import { compareDots, covers, formatDot } from '../../storage/version-vector.ts'
+import type { CausalContext } from '../../storage/versions/causal-context.ts'
+import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
+import { compareDots, covers, formatDot } from '../../storage/versions/version-vector.ts'
 
 /** The number of a write in a life. */
 export type WriteId = number

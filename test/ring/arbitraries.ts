@@ -5,7 +5,7 @@ import type {
   ClusterDocument,
   Member,
   QuorumSpec
-} from '../../ring/cluster-document.ts'
+} from '../../ring/cluster-metadata.ts'
 
 /** A member with everything that a test does not care about filled in. */
 export function memberOf(id: string, fields: Partial<Member> = {}): Member {

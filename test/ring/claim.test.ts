@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Member } from '../../ring/cluster-document.ts'
+import type { Member } from '../../ring/cluster-metadata.ts'
 import { buildRing, type Ring } from '../../ring/ring.ts'
 import { foundersOf, historyOf, memberOf, type Step, steps } from './arbitraries.ts'
 

@@ -3,13 +3,13 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../core/errors.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
-import type { ClusterDocument } from '../../ring/cluster-document.ts'
 import {
   areStrangers,
   clusterIdsMax,
   mergeClusterIds,
   validateClusterIds
 } from '../../ring/cluster-identity.ts'
+import type { ClusterDocument } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
 import { documents, memberOf } from './arbitraries.ts'
 

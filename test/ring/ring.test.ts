@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { Member } from '../../ring/cluster-document.ts'
+import type { Member } from '../../ring/cluster-metadata.ts'
 import { buildRing, type Ring } from '../../ring/ring.ts'
 import { documents, foundersOf, historyOf, memberOf, steps } from './arbitraries.ts'
 

@@ -1,5 +1,5 @@
 import { type BucketRecord, compareBucketRecords } from '../../ring/bucket-record.ts'
-import { changeBucket } from '../../server/change-bucket.ts'
+import { changeBucket } from '../../server/requests/change-bucket.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

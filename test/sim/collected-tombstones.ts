@@ -1,6 +1,11 @@
-import { parseObjectKey } from '../../storage/keys.ts'
-import type { Version, Versions } from '../../storage/version.ts'
-import { compareDots, covers, formatDot, type VersionVector } from '../../storage/version-vector.ts'
+import { parseObjectKey } from '../../storage/rows/keys.ts'
+import type { Version, Versions } from '../../storage/versions/version.ts'
+import {
+  compareDots,
+  covers,
+  formatDot,
+  type VersionVector
+} from '../../storage/versions/version-vector.ts'
 import { diesAtMs, versionsOf } from './disk-inspection.ts'
 
 interface Collected {

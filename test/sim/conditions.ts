@@ -1,4 +1,4 @@
-import type { KeyView } from '../../server/data-service.ts'
+import type { KeyView } from '../../server/requests/data-service.ts'
 import type { KeyHistory, WriteId } from './key-history.ts'
 import type { SeededRandom } from './seeded-random.ts'
 

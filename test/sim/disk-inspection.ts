@@ -1,9 +1,14 @@
-import { keyOf } from '../../server/coordinator/coordinator-context.ts'
-import { decodeHint, hintRowKey } from '../../storage/hint-row.ts'
-import { isMalformed, type ObjectKey, parseObjectKey, valueRowKey } from '../../storage/keys.ts'
-import { isKeptApart } from '../../storage/object-codec.ts'
-import { decodeRow, decodeSealed } from '../../storage/row-codec.ts'
-import type { Version } from '../../storage/version.ts'
+import { keyOf } from '../../server/requests/coordinator-context.ts'
+import { decodeHint, hintRowKey } from '../../storage/hints/hint-row.ts'
+import {
+  isMalformed,
+  type ObjectKey,
+  parseObjectKey,
+  valueRowKey
+} from '../../storage/rows/keys.ts'
+import { decodeRow, decodeSealed } from '../../storage/rows/row-codec.ts'
+import { isKeptApart } from '../../storage/versions/object-codec.ts'
+import type { Version } from '../../storage/versions/version.ts'
 import type { WriteId } from './key-history.ts'
 import type { SimDisk } from './sim-disk.ts'
 import { bucket, idOf } from './written-values.ts'

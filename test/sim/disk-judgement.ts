@@ -1,6 +1,6 @@
-import { parseObjectKey, valueRowKey } from '../../storage/keys.ts'
-import { isKeptApart } from '../../storage/object-codec.ts'
-import { formatDot } from '../../storage/version-vector.ts'
+import { parseObjectKey, valueRowKey } from '../../storage/rows/keys.ts'
+import { isKeptApart } from '../../storage/versions/object-codec.ts'
+import { formatDot } from '../../storage/versions/version-vector.ts'
 import { versionsOnDisk } from './disk-inspection.ts'
 import type { SimDisk } from './sim-disk.ts'
 

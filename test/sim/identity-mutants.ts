@@ -2,7 +2,7 @@ import type { Mutant } from './mutant.ts'
 import { twoClusters } from './situations.ts'
 
 const clusterIdentity = 'ring/cluster-identity.ts'
-const twoClustersTest = 'test/sim/two-clusters.test.ts'
+const twoClustersTest = 'test/server/cluster/cluster-identity.test.ts'
 
 /** Rules by which a node knows which cluster it is of. */
 export const identityMutants: readonly Mutant[] = [
@@ -36,7 +36,7 @@ export const identityMutants: readonly Mutant[] = [
     test: twoClustersTest,
     edits: [
       {
-        file: 'server/peer/peers.ts',
+        file: 'server/peers/peers.ts',
         find: 'isLooking && !this.#cluster.identity.sealed',
         replace: 'isLooking && this.#closed'
       }
@@ -48,7 +48,7 @@ export const identityMutants: readonly Mutant[] = [
     test: twoClustersTest,
     edits: [
       {
-        file: 'server/peer/other-cluster.ts',
+        file: 'server/peers/other-cluster.ts',
         find: '!cluster.seesAllMembers()',
         replace: 'nodeId === ""'
       }
@@ -57,10 +57,10 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'copy-speaks-for-its-original',
     rule: 'A copy of a data directory at another address is of another cluster.',
-    test: 'test/sim/copies.test.ts',
+    test: 'test/server/cluster/copies.test.ts',
     edits: [
       {
-        file: 'server/data-place.ts',
+        file: 'server/cluster/copied-directory.ts',
         find: 'const isCopy = hasMoved &&',
         replace: 'const isCopy = hasMoved && mark === "" &&'
       }

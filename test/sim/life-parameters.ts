@@ -1,4 +1,4 @@
-import type { ConflictMode } from '../../storage/version.ts'
+import type { ConflictMode } from '../../storage/versions/version.ts'
 import { ReplicaPlaces } from './replica-places.ts'
 import { SeededRandom } from './seeded-random.ts'
 

@@ -1,7 +1,12 @@
 import { AnnealError } from '../../core/errors.ts'
-import type { QuorumSpec } from '../../ring/cluster-document.ts'
-import { type Cursor, decodeCursor, encodeCursor, type KeyPage } from '../../server/key-walk.ts'
-import type { Node } from '../../server/node.ts'
+import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
+import type { Node } from '../../server/node/node.ts'
+import {
+  type Cursor,
+  decodeCursor,
+  encodeCursor,
+  type KeyPage
+} from '../../server/requests/list/key-scan.ts'
 import type { KeyHistory } from './key-history.ts'
 import type { ReplicaPlaces } from './replica-places.ts'
 import type { SeededRandom } from './seeded-random.ts'

@@ -25,7 +25,20 @@ export interface Mutant {
 }
 
 const root = join(import.meta.dirname, '../..')
-const copied = ['core', 'ring', 'storage', 'proto', 'repair', 'server', 'test', 'package.json']
+const copied = [
+  'core',
+  'ring',
+  'storage',
+  'proto',
+  'repair',
+  'server',
+  'dashboard',
+  'bench',
+  'cli',
+  'client',
+  'test',
+  'package.json'
+]
 
 /**
  * The files that a mutant changes, as they become. The checkout is only read.

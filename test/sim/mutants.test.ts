@@ -15,7 +15,7 @@ describe('mutants', () => {
     const mutant = (find: string) => ({
       name: 'none',
       rule: 'None.',
-      edits: [{ file: 'storage/minter.ts', find, replace: '' }]
+      edits: [{ file: 'storage/versions/dot-generator.ts', find, replace: '' }]
     })
     assert.throws(() => mutatedFiles(mutant('no such text')), /found 0 times/)
     assert.throws(() => mutatedFiles(mutant('return')), /found \d+ times/)

@@ -7,7 +7,7 @@ export const operatorMutants: readonly Mutant[] = [
     rule: 'Background repair that was paused is so after a restart.',
     edits: [
       {
-        file: 'server/repair/node-repair.ts',
+        file: 'server/node/open-repair.ts',
         find: 'Uint8Array.of(paused ? 1 : 0)',
         replace: 'Uint8Array.of(paused ? 0 : 0)'
       }
@@ -18,7 +18,7 @@ export const operatorMutants: readonly Mutant[] = [
     rule: 'Nothing is written on behalf of a repair that was cancelled.',
     edits: [
       {
-        file: 'server/repair/repair-runs.ts',
+        file: 'repair/schedule/repair-runs.ts',
         find: '(exchange) => exchange.run === id)',
         replace: "(exchange) => exchange.run === '')"
       }
@@ -29,7 +29,7 @@ export const operatorMutants: readonly Mutant[] = [
     rule: 'A dry run ships nothing.',
     edits: [
       {
-        file: 'repair/reconcile/leaf-repair.ts',
+        file: 'repair/anti-entropy/leaf-repair.ts',
         find: '  if (!context.options.dryRun) yield* exchangeRows(context, work)\n',
         replace: '  yield* exchangeRows(context, work)\n'
       }
@@ -38,10 +38,10 @@ export const operatorMutants: readonly Mutant[] = [
   {
     name: 'failed-read-repair-counts-as-repaired',
     rule: 'A replica counts as repaired once it has taken what a read gave it.',
-    test: 'test/sim/failure-metrics.test.ts',
+    test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [
       {
-        file: 'server/coordinator/repair-by-push.ts',
+        file: 'server/requests/read/repair-by-push.ts',
         find: "? 'repaired' : 'failed'",
         replace: "? 'repaired' : 'repaired'"
       }
@@ -50,10 +50,10 @@ export const operatorMutants: readonly Mutant[] = [
   {
     name: 'failed-exchange-counts-as-done',
     rule: 'Exchanges are counted by how they ended.',
-    test: 'test/sim/failure-metrics.test.ts',
+    test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [
       {
-        file: 'server/repair/session-totals.ts',
+        file: 'repair/schedule/session-totals.ts',
         find: '[outcome.end]: before.ends[outcome.end] + 1',
         replace: 'done: before.ends.done + 1'
       }

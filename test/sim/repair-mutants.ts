@@ -10,11 +10,11 @@ import {
   slowHintsOfDeleted
 } from './situations.ts'
 
-const arrival = 'repair/arrival.ts'
-const collection = 'repair/collection.ts'
-const reception = 'server/reception.ts'
-const hashTrees = 'storage/hash-trees.ts'
-const responder = 'repair/reconcile/responder-session.ts'
+const arrival = 'repair/ingest/ingest-rule.ts'
+const collection = 'repair/tombstones/collection.ts'
+const reception = 'repair/ingest/ingest.ts'
+const hashTrees = 'storage/trees/hash-trees.ts'
+const responder = 'repair/anti-entropy/responder-session.ts'
 
 /** Rules of hints, hash trees, exchanges and watermarks, each broken. */
 export const repairMutants: readonly Mutant[] = [
@@ -24,7 +24,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: hintsThatChange,
     edits: [
       {
-        file: 'storage/hint-store.ts',
+        file: 'storage/hints/hint-store.ts',
         find: "    if (!equalBytes(held.objectHash, objectHash)) return 'changed'\n",
         replace: ''
       }
@@ -35,14 +35,14 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A hint goes only when its target has it on disk.',
     edits: [
       {
-        file: 'server/arrival-service.ts',
+        file: 'server/replica/ingest-service.ts',
         find: 'local.receiveBytes(keyOf(bucket, key), object, sender).then(answerTo)',
         replace: `Promise.resolve(synced
       ? local.takeBytes(keyOf(bucket, key), object, sender, () => true)
       : local.receiveBytes(keyOf(bucket, key), object, sender)).then(answerTo)`
       },
       {
-        file: 'server/arrival-service.ts',
+        file: 'server/replica/ingest-service.ts',
         find: 'return synced ? received.then((answer) => local.sync().then(() => answer)) : received',
         replace: 'return received'
       }
@@ -54,7 +54,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: slowHintsAndLostDisks,
     edits: [
       {
-        file: 'repair/report-exchange.ts',
+        file: 'repair/tombstones/report-gossip.ts',
         find: 'upTo !== ended || elsewhere.isKnownOf(incarnation, others)',
         replace: 'true'
       }
@@ -63,10 +63,10 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'report-ignores-hints-elsewhere',
     rule: 'A report stays below what other members keep as hints.',
-    test: 'test/sim/hinted-handoff.slow.test.ts',
+    test: 'test/repair/hints/hinted-handoff.slow.test.ts',
     edits: [
       {
-        file: 'repair/report-exchange.ts',
+        file: 'repair/tombstones/report-gossip.ts',
         find: 'meetHintedDots(here, elsewhere.least(incarnations, others))',
         replace: 'here'
       }
@@ -78,7 +78,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: hintsThatExpire,
     edits: [
       {
-        file: 'repair/hint-delivery.ts',
+        file: 'repair/hints/hint-delivery.ts',
         find: "    if (route.kind === 'wait') {",
         replace: `    const { clock, maxAgeMs } = this.#options
     if (hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs) this.#expire(hint)
@@ -91,7 +91,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'The hints for one target have a bound.',
     edits: [
       {
-        file: 'storage/hint-store.ts',
+        file: 'storage/hints/hint-store.ts',
         find: '+ bytes > bytesPerTargetMax) {',
         replace: '+ bytes > bytesPerTargetMax * 1000) {'
       }
@@ -102,7 +102,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A tombstone is in the hash tree like any other version.',
     edits: [
       {
-        file: 'storage/store.ts',
+        file: 'storage/rows/store.ts',
         find: 'trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
         replace: `trees.change(
           key,
@@ -117,7 +117,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'Whatever changes a row changes its leaf.',
     edits: [
       {
-        file: 'storage/store.ts',
+        file: 'storage/rows/store.ts',
         find: '    if (trees !== undefined) {\n      changes',
         replace:
           '    if (trees !== undefined && (row === null || row.mintActor !== null)) {\n      changes'
@@ -164,7 +164,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: slowHintsOfDeleted,
     edits: [
       {
-        file: 'repair/watermarks.ts',
+        file: 'repair/tombstones/watermarks.ts',
         find: 'return !isLive(version, nowMs) && this.covers(partition, version)',
         replace: 'return !isLive(version, nowMs) && this.atOrBelow(partition, version.dot)'
       }
@@ -176,12 +176,12 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/reconcile/reconcile-session.ts',
+        file: 'repair/anti-entropy/initiator-session.ts',
         find: "progress.isToBeLookedAt ? 'again' : 'equal'",
         replace: "progress.passes < 0 ? 'again' : 'equal'"
       },
       {
-        file: 'repair/reconcile/leaf-repair.ts',
+        file: 'repair/anti-entropy/leaf-repair.ts',
         find: "    progress.obstacle = 'rows that should be everywhere are being written just now'\n",
         replace: ''
       }
@@ -192,7 +192,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A proof is made of rows that are on disk on both sides.',
     edits: [
       {
-        file: 'repair/reconcile/session-close.ts',
+        file: 'repair/anti-entropy/session-close.ts',
         find: "  yield* perform({ kind: 'sync' })\n",
         replace: ''
       },
@@ -209,7 +209,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/reconcile/leaf-repair.ts',
+        file: 'repair/anti-entropy/leaf-repair.ts',
         find: "    progress.obstacle = 'rows that should be everywhere are being written just now'\n",
         replace: ''
       }
@@ -263,7 +263,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: slowHints,
     edits: [
       {
-        file: 'repair/report-exchange.ts',
+        file: 'repair/tombstones/report-gossip.ts',
         find: 'const here = hinted(incarnations)',
         replace: 'const here = hinted(incarnations) && new Map()'
       }
@@ -275,7 +275,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: oldDisks,
     edits: [
       {
-        file: 'repair/watermarks.ts',
+        file: 'repair/tombstones/watermarks.ts',
         find: 'return this.#ahead.size > 0 && this.#ahead.has(partition)',
         replace: 'return this.#ahead.size < 0 && this.#ahead.has(partition)'
       }
@@ -286,7 +286,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'Before a peer can note a proof, this node can answer for it.',
     edits: [
       {
-        file: 'repair/watermarks.ts',
+        file: 'repair/tombstones/watermarks.ts',
         find: 'const changed = this.#prepared.note({ pair, table, partitions })',
         replace: 'const changed = this.#prepared.note({ pair, table, partitions: [] })'
       }
@@ -298,12 +298,12 @@ export const repairMutants: readonly Mutant[] = [
     situation: oldDisks,
     edits: [
       {
-        file: 'repair/first-hearing.ts',
+        file: 'repair/tombstones/first-hearing.ts',
         find: 'if (id === selfId || this.#heard.has(id)) continue',
         replace: 'if (id === selfId || id !== asking) continue'
       },
       {
-        file: 'repair/first-hearing.ts',
+        file: 'repair/tombstones/first-hearing.ts',
         find: 'if (id === asking || isReachable(id)) return true',
         replace: 'if (id === asking && isReachable(id)) return false'
       }
@@ -340,7 +340,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'crashed-node-is-sure',
     rule: 'Where a crash may have cost a node its own copy it does not speak against the others.',
-    test: 'test/repair/reception.test.ts',
+    test: 'test/repair/ingest/ingest.test.ts',
     edits: [
       {
         file: reception,
@@ -352,20 +352,20 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'cancelled-session-goes-on',
     rule: 'An exchange that was ended writes nothing any more, and is over.',
-    test: 'test/repair/reconcile-faults.test.ts',
+    test: 'test/repair/anti-entropy/faults.test.ts',
     edits: [
       {
-        file: 'repair/reconcile/call-performer.ts',
+        file: 'repair/anti-entropy/call-performer.ts',
         find: "    if (this.#stopped) throw new AnnealError('not_ready', 'the exchange was ended')\n",
         replace: "    if (this.#timers.size < 0) throw new AnnealError('not_ready', '')\n"
       },
       {
-        file: 'repair/reconcile/call-performer.ts',
+        file: 'repair/anti-entropy/call-performer.ts',
         find: '    this.#stopped = true\n    this.#queue.length = 0\n',
         replace: ''
       },
       {
-        file: 'repair/reconcile/call-performer.ts',
+        file: 'repair/anti-entropy/call-performer.ts',
         find: '    if (this.#stopped) return\n',
         replace: ''
       }
@@ -376,7 +376,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'What has rotted on disk is found, and taken from the other replicas.',
     edits: [
       {
-        file: 'server/repair/upkeep-tasks.ts',
+        file: 'server/node/maintenance-tasks.ts',
         find: '    if (rowsMax === 0) return false\n',
         replace: '    if (rowsMax >= 0) return false\n'
       }

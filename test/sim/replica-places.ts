@@ -1,5 +1,5 @@
 import { majority } from '../../ring/bucket-record.ts'
-import type { QuorumSpec } from '../../ring/cluster-document.ts'
+import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 
 /** How many replicas a key has, in each region where there are several, and what quorums of them amount to. */
 export class ReplicaPlaces {

@@ -6,11 +6,11 @@ import {
   returningReplicas
 } from './situations.ts'
 
-const writeOperation = 'server/coordinator/write-operation.ts'
-const readOperation = 'server/coordinator/read-operation.ts'
-const returnedReplicasTest = 'test/sim/returned-replicas.test.ts'
-const writeTally = 'server/coordinator/write-tally.ts'
-const readTally = 'server/coordinator/read-tally.ts'
+const writeOperation = 'server/requests/write/write-operation.ts'
+const readOperation = 'server/requests/read/read-operation.ts'
+const returnedReplicasTest = 'test/server/requests/read/returned-replicas.test.ts'
+const writeTally = 'server/requests/write/write-tally.ts'
+const readTally = 'server/requests/read/read-tally.ts'
 
 /** Rules of coordinators, contexts and peer links, each broken. */
 export const serverMutants: readonly Mutant[] = [
@@ -31,7 +31,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: regionsThatFail,
     edits: [
       {
-        file: 'server/coordinator/write-coordinator.ts',
+        file: 'server/requests/write/write-coordinator.ts',
         find: "localRegion === '' ? own : { ...own, localRegion }",
         replace: 'own'
       }
@@ -43,7 +43,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: mixedReleases,
     edits: [
       {
-        file: 'server/peer/handshake.ts',
+        file: 'server/peers/handshake.ts',
         find: '(side) => side.latestProtocolVersion === 0)',
         replace: '() => false)'
       }
@@ -55,7 +55,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: bucketsThatChange,
     edits: [
       {
-        file: 'server/peer/peers.ts',
+        file: 'server/peers/peers.ts',
         find: 'else if (!equalBytes(outcome.bucketsDigest, bucketsDigest))',
         replace: 'else if (bucketsDigest === null)'
       }
@@ -64,10 +64,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'bucket-confirmed-before-written',
     rule: 'A change of a bucket is confirmed by a node that has it on disk.',
-    test: 'test/sim/buckets.test.ts',
+    test: 'test/server/cluster/buckets.test.ts',
     edits: [
       {
-        file: 'server/peer-service.ts',
+        file: 'server/node/peer-service.ts',
         find: 'cluster.persisted.then(answer,',
         replace: 'Promise.resolve().then(answer,'
       }
@@ -76,10 +76,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'some-buckets-fetched',
     rule: 'A node fetches all groups of buckets that differ, however many messages that takes.',
-    test: 'test/sim/buckets.test.ts',
+    test: 'test/server/cluster/buckets.test.ts',
     edits: [
       {
-        file: 'server/peer/document-exchange.ts',
+        file: 'server/peers/metadata-gossip.ts',
         find: 'if (outcome.next > from)',
         replace: 'if (outcome.next < 0)'
       }
@@ -88,10 +88,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'carried-out-late',
     rule: 'A write that was passed on is not begun once it has been given up.',
-    test: 'test/sim/writing.test.ts',
+    test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
-        file: 'server/coordinator/write-coordinator.ts',
+        file: 'server/requests/write/write-coordinator.ts',
         find: 'if (this.#mayBeGivenUp(request))',
         replace: 'if (request.notAfterMs < 0)'
       }
@@ -100,10 +100,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'deletes-refused-with-values',
     rule: 'A disk that is nearly full takes deletes, which make room.',
-    test: 'test/sim/nearly-full-disk.test.ts',
+    test: 'test/server/process/nearly-full-disk.test.ts',
     edits: [
       {
-        file: 'server/disk-watch.ts',
+        file: 'server/process/full-disk.ts',
         find: "if (full === null || (kind === 'delete' && full.acceptsDeletes)) return null",
         replace: 'if (full === null) return null'
       }
@@ -112,10 +112,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'values-from-the-reserve-for-deletes',
     rule: 'What peers bring to a disk that is nearly full is taken only where it has no value that is new there.',
-    test: 'test/sim/nearly-full-disk.test.ts',
+    test: 'test/server/process/nearly-full-disk.test.ts',
     edits: [
       {
-        file: 'server/local-replica.ts',
+        file: 'server/replica/local-replica.ts',
         find: 'return kindOfArrival(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))',
         replace: "return kindOfArrival(this.#held(key), [], 'siblings')"
       }
@@ -126,7 +126,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A context is bound to its bucket and key.',
     edits: [
       {
-        file: 'server/context-token.ts',
+        file: 'server/requests/context-token.ts',
         find: 'return hasher.brief(head, key.bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
@@ -137,13 +137,13 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'Acknowledgements are counted by the node, so that one that comes twice counts once.',
     edits: [
       {
-        file: 'server/peer/peer-link.ts',
+        file: 'server/peers/peer-link.ts',
         find: '  readonly #pending = new PendingRequests<Pending>()\n',
         replace: `  readonly #pending = new PendingRequests<Pending>()
   readonly #settled = new Map<number, Pending>()\n`
       },
       {
-        file: 'server/peer/peer-link.ts',
+        file: 'server/peers/peer-link.ts',
         find: `    const pending = this.#pending.take(id)
     if (pending === undefined) return
 `,
@@ -175,7 +175,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A request of a peer that goes by another ring is refused.',
     edits: [
       {
-        file: 'server/peer-service.ts',
+        file: 'server/node/peer-service.ts',
         find: 'if (origin.epoch !== cluster.ring.epoch) {',
         replace: "if (origin.epoch === '') {"
       }
@@ -186,7 +186,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A request that arrives twice is carried out once.',
     edits: [
       {
-        file: 'server/peer/peer-acceptor.ts',
+        file: 'server/peers/peer-acceptor.ts',
         find: '    if (this.#recentIds.seen(id)) return\n',
         replace: ''
       }
@@ -195,10 +195,10 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'begun-after-a-stall',
     rule: 'After a stall no write is begun that its client may have given up.',
-    test: 'test/sim/writing.test.ts',
+    test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
-        file: 'server/peer/stall-detector.ts',
+        file: 'server/peers/stall-detector.ts',
         find: 'return nowMs > this.#dueMs + stallMs || this.#endedMs > sinceMs',
         replace: 'return nowMs < sinceMs'
       }
@@ -209,7 +209,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A write that was passed on, with an outcome that is not known, is not passed on again.',
     edits: [
       {
-        file: 'server/coordinator/write-coordinator.ts',
+        file: 'server/requests/write/write-coordinator.ts',
         find: "return outcome.reason === 'unreachable' || outcome.reason === 'overloaded'",
         replace: 'return outcome.reason !== null'
       }
@@ -254,13 +254,17 @@ export const serverMutants: readonly Mutant[] = [
     name: 'hint-confirmed-in-silence',
     rule: 'A hint counts for a write once all nodes know who keeps hints for its target.',
     test: returnedReplicasTest,
-    edits: [{ file: 'server/local-hints.ts', find: '    await Promise.all(heard)\n', replace: '' }]
+    edits: [
+      { file: 'server/replica/local-hints.ts', find: '    await Promise.all(heard)\n', replace: '' }
+    ]
   },
   {
     name: 'old-word-taken',
     rule: 'What a peer has told of its hints long ago says nothing any more.',
     test: returnedReplicasTest,
-    edits: [{ file: 'server/peer/told-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }]
+    edits: [
+      { file: 'server/peers/told-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }
+    ]
   },
   {
     name: 'hinted-keys-not-listed',
@@ -268,7 +272,7 @@ export const serverMutants: readonly Mutant[] = [
     test: returnedReplicasTest,
     edits: [
       {
-        file: 'server/key-walk.ts',
+        file: 'server/requests/list/key-scan.ts',
         find: 'const slices = [...hinted, ...rowSlices]',
         replace: 'const slices = rowSlices'
       }
@@ -308,7 +312,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'The replicas of a key are those that the ring names, not those that are up at the moment.',
     edits: [
       {
-        file: 'server/coordinator/coordinator-context.ts',
+        file: 'server/requests/coordinator-context.ts',
         find: '  return ring.replicas(partitionOf(key.token, ring.partitions))\n',
         replace: `  const walk = ring.walk(partitionOf(key.token, ring.partitions))
   return walk.filter((id) => id === context.selfId || context.peers.isUp(id)).slice(0, 3)\n`
@@ -320,7 +324,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A read that is asked for something as new as a context does not answer with less.',
     edits: [
       {
-        file: 'server/coordinator/read-operation.ts',
+        file: 'server/requests/read/read-operation.ts',
         find: 'if (descends(contextOf(versions), context)) return true\n',
         replace: 'if (descends(contextOf(versions), context) || context.size > 0) return true\n'
       }
@@ -331,7 +335,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'Every request to a peer ends, also where its link is lost.',
     edits: [
       {
-        file: 'server/peer/peer-link.ts',
+        file: 'server/peers/peer-link.ts',
         find: "    for (const [, { callback }] of lost) callback({ kind: 'noResponse', reason: 'lost' })\n",
         replace: '    lost.length = 0\n'
       }
@@ -342,7 +346,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A request to a peer ends by its deadline.',
     edits: [
       {
-        file: 'server/peer/peer-link.ts',
+        file: 'server/peers/peer-link.ts',
         find: 'if (pending.deadlineMs > nowMs) {',
         replace: 'if (pending.deadlineMs > nowMs / 1e9) {'
       }
@@ -353,7 +357,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A context carries the time of what was seen, so that what is written next is later.',
     edits: [
       {
-        file: 'server/context-token.ts',
+        file: 'server/requests/context-token.ts',
         find: 'varint(timeMs)',
         replace: 'varint(0 * timeMs)'
       }
@@ -364,7 +368,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A page that has no room for a key ends before it.',
     edits: [
       {
-        file: 'server/key-walk.ts',
+        file: 'server/requests/list/key-scan.ts',
         find: 'cut === undefined ? stopped : Buffer.from(cut.row)',
         replace: 'cut === undefined ? stopped : Buffer.concat([cut.row, Buffer.of(0)])'
       }
@@ -373,14 +377,20 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'deleted-keys-listed',
     rule: 'A listing names no key of which nothing is left.',
-    edits: [{ file: 'server/key-walk.ts', find: 'isAgreed ? first.live :', replace: 'isAgreed ||' }]
+    edits: [
+      {
+        file: 'server/requests/list/key-scan.ts',
+        find: 'isAgreed ? first.live :',
+        replace: 'isAgreed ||'
+      }
+    ]
   },
   {
     name: 'matched-version-kept',
     rule: 'A write that names the version which it replaces has seen it.',
     edits: [
       {
-        file: 'server/data-service.ts',
+        file: 'server/requests/data-service.ts',
         find: 'context: contextOf(versions), contextTimeMs,',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs,'
@@ -392,7 +402,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A condition is checked against what a read quorum holds.',
     edits: [
       {
-        file: 'server/data-service.ts',
+        file: 'server/requests/data-service.ts',
         find: 'const found = await this.#find(bucket, key, request, null)',
         replace: 'const found = await this.#find(bucket, key, { ...request, r: 1 }, null)'
       }

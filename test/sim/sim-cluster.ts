@@ -3,7 +3,7 @@ import { contextEntriesMax as contextEntriesUsually } from '../../core/limits.ts
 import type { Log } from '../../core/ports.ts'
 import { loadConfig } from '../../server/config/load-config.ts'
 import type { Config } from '../../server/config/schema.ts'
-import type { Node } from '../../server/node.ts'
+import type { Node } from '../../server/node/node.ts'
 import { SeededRandom } from './seeded-random.ts'
 import { SimDisk } from './sim-disk.ts'
 import { SimNetwork } from './sim-network.ts'

@@ -1,9 +1,9 @@
 import { MemoryLevel } from 'memory-level'
 import type { Timers } from '../../core/ports.ts'
-import type { Database, DatabaseOperation } from '../../storage/database.ts'
-import { isHintRowKey } from '../../storage/hint-row.ts'
-import { adaptLevel } from '../../storage/level.ts'
-import { survivesSalvage } from '../../storage/salvaged-rows.ts'
+import { isHintRowKey } from '../../storage/hints/hint-row.ts'
+import { adaptLevel } from '../../storage/leveldb/level.ts'
+import { survivesSalvage } from '../../storage/leveldb/salvage/salvaged-rows.ts'
+import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 import type { SeededRandom } from './seeded-random.ts'
 
 /** What lies on a platter: rows by their key as a string of characters below 256. */

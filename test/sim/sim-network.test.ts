@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { Journal, type Recorded, Recorder } from '../contract/recorder.ts'
+import { Journal, type Recorded, Recorder } from '../server/peers/grpc/recorder.ts'
 import { SeededRandom } from './seeded-random.ts'
 import { SimNetwork, type SimNetworkOptions } from './sim-network.ts'
 import { VirtualTime } from './virtual-time.ts'

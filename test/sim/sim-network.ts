@@ -7,7 +7,7 @@ import type {
   Listener,
   Transport
 } from '../../core/ports.ts'
-import { formatAddress, parseAddress } from '../../server/address.ts'
+import { formatAddress, parseAddress } from '../../server/config/address.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type EndpointNetwork, SimEndpoint, type SimHost } from './sim-endpoint.ts'
 import { type LatencyRange, SimTopology } from './sim-topology.ts'

@@ -1,12 +1,12 @@
 import type { Mutant } from './mutant.ts'
 import { forgottenRows, oldKeys, oldRows, salvagedDisks } from './situations.ts'
 
-const minter = 'storage/minter.ts'
-const coordinate = 'storage/coordinate.ts'
-const version = 'storage/version.ts'
-const store = 'storage/store.ts'
-const groupCommit = 'storage/group-commit.ts'
-const reception = 'server/reception.ts'
+const minter = 'storage/versions/dot-generator.ts'
+const coordinate = 'storage/versions/apply-write.ts'
+const version = 'storage/versions/version.ts'
+const store = 'storage/rows/store.ts'
+const groupCommit = 'storage/rows/group-commit.ts'
+const reception = 'repair/ingest/ingest.ts'
 
 /** Rules of dots, versions, rows and batches, each broken. */
 export const storageMutants: readonly Mutant[] = [
@@ -16,7 +16,7 @@ export const storageMutants: readonly Mutant[] = [
     situation: salvagedDisks,
     edits: [
       {
-        file: 'storage/salvaged-rows.ts',
+        file: 'storage/leveldb/salvage/salvaged-rows.ts',
         find: 'return !knowledge.some(({ from }) => from[0] === rowKey[0])',
         replace: 'return !knowledge.some(({ from }) => from.length === 0)'
       }
@@ -127,7 +127,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'receipt-of-the-past',
     rule: 'A writer is not told what siblings that it has not seen have replaced.',
-    test: 'test/storage/coordinate.test.ts',
+    test: 'test/storage/versions/apply-write.test.ts',
     edits: [
       {
         file: coordinate,
@@ -151,10 +151,10 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'siblings-of-a-lost-value',
     rule: 'Where a value of a row was lost, its siblings stay only beside what has replaced it.',
-    test: 'test/storage/store-damage.test.ts',
+    test: 'test/storage/rows/store-damage.test.ts',
     edits: [
       {
-        file: 'storage/row-operations.ts',
+        file: 'storage/rows/row-operations.ts',
         find: 'if (!lost.every(isKnown)) return next',
         replace: 'if (!lost.some(isKnown) && lost.length === 0) return next'
       }
@@ -264,7 +264,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A row is only believed when its checksum matches.',
     edits: [
       {
-        file: 'storage/row-codec.ts',
+        file: 'storage/rows/row-codec.ts',
         find: 'if (bytes[i] !== checksum[i]) throw',
         replace: 'if (checksum[i] === undefined) throw'
       }
@@ -275,7 +275,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A staged row shadows the database until its batch is written.',
     edits: [
       {
-        file: 'storage/row-reader.ts',
+        file: 'storage/rows/row-reader.ts',
         find: 'return staged === undefined ? this.#readRow(key) : staged.row',
         replace: 'return staged === null ? null : this.#readRow(key)'
       }
@@ -286,7 +286,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A value that is kept apart is written in one batch with its row.',
     edits: [
       {
-        file: 'storage/row-operations.ts',
+        file: 'storage/rows/row-operations.ts',
         find: "    operations.push({ type: 'put', key: rowKey, value: encodeSealed(rowKey, version.value) })\n",
         replace: ''
       }
@@ -297,7 +297,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A value that is kept apart goes with its version.',
     edits: [
       {
-        file: 'storage/row-operations.ts',
+        file: 'storage/rows/row-operations.ts',
         find: "    operations.push({ type: 'del', key: valueRowKey(key, version.dot) })\n",
         replace: ''
       }
@@ -346,7 +346,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A batch that was written unstages its own rows, not what was staged since.',
     edits: [
       {
-        file: 'storage/staged-rows.ts',
+        file: 'storage/rows/staged-rows.ts',
         find: 'this.#batches.shift()',
         replace: 'this.#batches.length = 0'
       }

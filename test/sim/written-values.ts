@@ -1,4 +1,4 @@
-import type { KeyView } from '../../server/data-service.ts'
+import type { KeyView } from '../../server/requests/data-service.ts'
 import type { WriteId } from './key-history.ts'
 
 /** Where all keys of a life are. */

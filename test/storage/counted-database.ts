@@ -1,5 +1,5 @@
-import type { Database } from '../../storage/database.ts'
-import { isObjectRowKey } from '../../storage/keys.ts'
+import type { Database } from '../../storage/rows/database.ts'
+import { isObjectRowKey } from '../../storage/rows/keys.ts'
 import { memoryDatabase } from './open-store.ts'
 
 /** A database, and how often its rows were asked for. */

@@ -1,10 +1,10 @@
 import { open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import type { Versions } from '../../storage/version.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import { put, writeOf } from './open-store.ts'
 import { temporaryLevel } from './temporary-level.ts'
-import { keyWithToken, openWorld } from './tree-world.ts'
+import { keyWithToken, openWorld } from './trees/tree-world.ts'
 
 export const levelOptions = {
   cacheBytes: 1024 * 1024,

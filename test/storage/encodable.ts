@@ -1,8 +1,8 @@
 import fc from 'fast-check'
-import type { Identity } from '../../storage/minter.ts'
-import type { Versions } from '../../storage/version.ts'
-import { type Dot, makeActor, type VersionVector } from '../../storage/version-vector.ts'
-import { causalHistories, statesOf } from './causal-history.ts'
+import type { Identity } from '../../storage/versions/dot-generator.ts'
+import type { Versions } from '../../storage/versions/version.ts'
+import { type Dot, makeActor, type VersionVector } from '../../storage/versions/version-vector.ts'
+import { causalHistories, statesOf } from './versions/causal-history.ts'
 
 /** Objects from the course of some history. */
 export const objects: fc.Arbitrary<Versions> = fc

@@ -1,4 +1,4 @@
-import type { Database, DatabaseOperation } from '../../storage/database.ts'
+import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 
 /** A batch that was handed to the database and waits for the test to say what becomes of it. */
 export interface HeldBatch {

@@ -2,8 +2,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import type { Database } from '../../storage/database.ts'
-import { openLevel } from '../../storage/level.ts'
+import { openLevel } from '../../storage/leveldb/level.ts'
+import type { Database } from '../../storage/rows/database.ts'
 import { type OpenedStore, openStore } from './open-store.ts'
 
 export interface TemporaryLevel {

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { after, before, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ClusterProcess } from '../cluster/cluster-process.ts'
-import { describe as describeAnswer, jsonOf, send, sendJson } from '../cluster/http-request.ts'
-import type { ServerProcess } from '../cluster/server-process.ts'
 import { program } from '../house/program.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { describe as describeAnswer, jsonOf, send, sendJson } from '../support/http-request.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 import { lacksPreviousRelease, previousProgram, previousRelease } from './previous-release.ts'
 
 const skip = await lacksPreviousRelease()

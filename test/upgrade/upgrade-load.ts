@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ServerProcess } from '../cluster/server-process.ts'
 import { type CallOutcome, type Knowledge, lwwPrefix, type Oracle } from '../faults/oracle.ts'
 import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { ServerProcess } from '../support/server-process.ts'
 
 const clients = 6
 const pauseMs = 30

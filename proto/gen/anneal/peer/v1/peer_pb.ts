@@ -1728,7 +1728,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
   message: string;
 
   /**
-   * Facts about a failed write that help its caller, as a JSON object: see proto/failure-details.ts. Empty: none.
+   * Facts about a failed write that help its caller, as a JSON object: see server/peers/wire/failure-details.ts. Empty: none.
    *
    * @generated from field: string details = 3;
    */

@@ -1,0 +1,315 @@
+import { asBuffer, equalBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { bucketRecordsMax, bucketsMax, membersMax } from '../../core/limits.ts'
+import type { Log } from '../../core/ports.ts'
+import { BucketTable } from '../../ring/bucket-table.ts'
+import { type ClusterIdentity, mergeClusterIds } from '../../ring/cluster-identity.ts'
+import {
+  type BucketProperties,
+  type BucketRecord,
+  type ClusterDocument,
+  documentDigest,
+  type Member
+} from '../../ring/cluster-metadata.ts'
+import { learnFromPeer } from '../../ring/learn-from-peer.ts'
+import { nextVersion } from '../../ring/member.ts'
+import { buildRing, type Ring, type RingOptions } from '../../ring/ring.ts'
+import type { ConflictMode } from '../../storage/versions/version.ts'
+import type { ClusterChange } from './cluster-rows.ts'
+
+export interface ClusterStateOptions {
+  readonly self: Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'>
+  readonly ring: RingOptions
+  /** What a new node calls the cluster that it may found: see `ClusterIdentity`. */
+  readonly newId: string
+  readonly log: Log
+  /** Writes a change down; resolves once it is durable. */
+  readonly persist: (change: ClusterChange) => Promise<void>
+  /** After every change that is not of buckets alone, already given to `persist`. */
+  readonly onChange: () => void
+}
+
+export const defaultProperties: BucketProperties = {
+  conflict: 'siblings',
+  ttlSeconds: null,
+  r: null,
+  w: null
+}
+
+/**
+ * What this node knows of the cluster: the mergeable document, and the ring that follows from it. Two nodes with the
+ * same document have the same ring, which the epoch on every peer message checks.
+ */
+export class ClusterState {
+  readonly #options: ClusterStateOptions
+  #document: ClusterDocument
+  #digest: string
+  /** Null until it is asked for after a change of the document. */
+  #wholeDigest: string | null = null
+  #ring: Ring
+  #warned = false
+  #lastBucket = new Uint8Array()
+  /** Null where the document has changed since. */
+  #lastMode: ConflictMode | null = null
+  #persisted: Promise<void> = Promise.resolve()
+
+  /** `stored`: what the changes given to `persist` add up to. */
+  constructor(options: ClusterStateOptions, stored: ClusterDocument) {
+    this.#options = options
+    const isNew = !stored.sealed && stored.ids.length === 0
+    this.#document = isNew ? { ...stored, ids: [options.newId] } : stored
+    this.#digest = digestWithoutBuckets(this.#document)
+    this.#ring = buildRing(this.#document.members.values(), options.ring)
+  }
+
+  get document(): ClusterDocument {
+    return this.#document
+  }
+
+  /** Of the document without its buckets, which have a digest of their own. */
+  get digest(): string {
+    return this.#digest
+  }
+
+  /** Of the document with its buckets, as release 0.1 computes it: it knows no ids, and drops them. */
+  get wholeDigest(): string {
+    this.#wholeDigest ??= documentDigest({ ...this.#document, ids: [] })
+    return this.#wholeDigest
+  }
+
+  get ring(): Ring {
+    return this.#ring
+  }
+
+  get identity(): ClusterIdentity {
+    return this.#document
+  }
+
+  get self(): Member | undefined {
+    return this.#document.members.get(this.#options.self.id)
+  }
+
+  /** The members but this node, without those that were removed. */
+  get others(): readonly Member[] {
+    const { id: ownId } = this.#options.self
+    const members = [...this.#document.members.values()]
+    return members.filter(({ id, state }) => id !== ownId && state !== 'removed')
+  }
+
+  /** Resolves once the document as it is now is durable. */
+  get persisted(): Promise<void> {
+    return this.#persisted
+  }
+
+  member(id: string): Member | undefined {
+    return this.#document.members.get(id)
+  }
+
+  /** Whether the node is in another region than this one. */
+  isFar(id: string): boolean {
+    return this.member(id)?.region !== this.self?.region
+  }
+
+  propertiesOf(bucket: string): BucketProperties {
+    return this.#document.buckets.get(bucket)?.properties ?? defaultProperties
+  }
+
+  /** How the bucket settles conflicts. Asked for at every write, and mostly of the same bucket as the last time. */
+  conflictModeOf(bucket: Uint8Array): ConflictMode {
+    if (this.#lastMode === null || !equalBytes(bucket, this.#lastBucket)) {
+      this.#lastBucket = Uint8Array.from(bucket)
+      this.#lastMode = this.propertiesOf(asBuffer(bucket).toString()).conflict
+    }
+    return this.#lastMode
+  }
+
+  /**
+   * A link to the node is ready. Founders put their ids together before they exchange documents: a write that comes in
+   * between fixes what they are.
+   */
+  meet({ ids, sealed }: ClusterIdentity): void {
+    if (this.#document.sealed || sealed) return
+    this.#replace({ ...this.#document, ids: mergeClusterIds(this.#document.ids, ids) })
+  }
+
+  /** Takes in a peer's document. Answers whether the peer is of this cluster: see `learnFromPeer`. */
+  merge(other: ClusterDocument): boolean {
+    const learned = learnFromPeer(this.#document, other)
+    if (learned === null) return false
+    const hadAnnounced = this.self !== undefined
+    const isTakenOver = learned.sealed && !this.#document.sealed
+    this.#replace(learned)
+    if (hadAnnounced && isTakenOver) this.announceSelf()
+    return true
+  }
+
+  /**
+   * Makes the own record agree with the configuration, as a new version where anything differs. A node that is new
+   * becomes a member at once while the cluster has taken no writes. Otherwise it is `joining` until it is taken in: see
+   * `takeNextIn`.
+   */
+  announceSelf(): void {
+    const { self, log } = this.#options
+    const known = this.self
+    if (known?.state === 'removed') {
+      log.error(
+        { member: self.id },
+        'this node was removed from the cluster and cannot come back under the same id'
+      )
+      return
+    }
+    if (known !== undefined && sameDescription(known, this.#selfAsAllowed(known))) return
+    const members = this.#document.members
+    if (known === undefined && members.size >= membersMax) {
+      log.error(
+        { member: self.id, members: members.size },
+        'the cluster has as many members as it may, the removed ones included: this node cannot join'
+      )
+      return
+    }
+    const { sealed } = this.#document
+    const state = known?.state ?? (sealed ? 'joining' : 'normal')
+    if (known === undefined && sealed && !this.#hasRoomFor(self)) {
+      log.warn(
+        { member: self.id },
+        'the cluster has data and as many members as replicas: this node waits outside the ring and holds nothing. Members cannot be added yet, only replaced: stop it'
+      )
+    }
+    const version = nextVersion(known?.version ?? 0)
+    const record: Member = {
+      ...(known === undefined ? self : this.#selfAsAllowed(known)),
+      version,
+      state,
+      joinedAt: known?.joinedAt ?? 0,
+      removedAt: known?.removedAt ?? 0
+    }
+    this.#replace({ ...this.#document, members: new Map(members).set(self.id, record) })
+  }
+
+  /**
+   * Takes a node that waits into the ring of a cluster with fewer members than replicas: every member holds every key there,
+   * so nothing moves. Only the member with the lowest id does so, and one after the other. If nodes that come at the same time
+   * went in by themselves they could be more than there is room for, and keys would be left to those that hold nothing yet.
+   */
+  takeNextIn(isUp: (id: string) => boolean): void {
+    const { members } = this.#document
+    const [lowest] = this.#ring.memberIds.toSorted()
+    if (lowest !== this.#options.self.id) return
+    const waiting = [...members.values()].filter(({ state }) => state === 'joining')
+    const next = waiting.find((member) => isUp(member.id) && this.#hasRoomFor(member))
+    if (next === undefined) return
+    const record: Member = { ...next, state: 'normal', version: nextVersion(next.version) }
+    this.#options.log.info({ member: next.id }, 'a node that waited is a member now')
+    this.#replace({ ...this.#document, members: new Map(members).set(next.id, record) })
+  }
+
+  /** Whether every member holds every key, or each of the region those of the region, with one more of them as well. */
+  #hasRoomFor({ region }: Pick<Member, 'region'>): boolean {
+    const { replication } = this.#options.ring
+    const { memberIds } = this.#ring
+    if ('n' in replication) return memberIds.length < replication.n
+    const copies = replication.regions.get(region)
+    // There is no data where no replicas are.
+    if (copies === undefined) return true
+    return memberIds.filter((id) => this.member(id)?.region === region).length < copies
+  }
+
+  /** The cluster has data and as many members as replicas: nobody more becomes a member. */
+  get isClosed(): boolean {
+    const { replication } = this.#options.ring
+    const regions = 'n' in replication ? [''] : [...replication.regions.keys()]
+    return this.#document.sealed && !regions.some((region) => this.#hasRoomFor({ region }))
+  }
+
+  /**
+   * Gives an id to a cluster whose data was written by release 0.1. Only the member with the lowest id does so, and only when
+   * every other one knows of ids and holds the same document: so there is no other id, and there will be none.
+   */
+  giveId(isEqual: (id: string) => boolean): void {
+    const { sealed, ids } = this.#document
+    const [lowest, ...others] = this.#ring.memberIds.toSorted()
+    if (!sealed || ids.length > 0 || lowest !== this.#options.self.id) return
+    if (others.every(isEqual)) this.#replace({ ...this.#document, ids: [this.#options.newId] })
+  }
+
+  /** Notes that the cluster has taken writes. Durable before any write staged after this call is. */
+  seal(): void {
+    if (!this.#document.sealed) this.#replace({ ...this.#document, sealed: true })
+  }
+
+  /** Null takes the properties back to their defaults. Errors: `bad_parameter` where there are too many buckets. */
+  setBucket(bucket: string, properties: BucketProperties | null): void {
+    const known = this.#document.buckets.get(bucket)
+    if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
+    const version = nextVersion(known?.version ?? 0)
+    const record: BucketRecord = { version, writer: this.#options.self.id, properties }
+    this.mergeBuckets(BucketTable.of([[bucket, record]]))
+  }
+
+  /** Takes in records of a node that is known to be of this cluster. */
+  mergeBuckets(buckets: BucketTable): void {
+    this.#replace({ ...this.#document, buckets: this.#document.buckets.merge(buckets) })
+  }
+
+  // Only where a record is added: what others have added meanwhile is taken in whatever it comes to.
+  #checkRoom(known: BucketRecord | undefined): void {
+    const { configured, size } = this.#document.buckets
+    if (configured >= bucketsMax) {
+      const problem = `${configured} buckets have properties of their own, and no more may: take some back to the defaults first`
+      throw new AnnealError('bad_parameter', problem)
+    }
+    if (known === undefined && size >= bucketRecordsMax) {
+      const problem = `${size} buckets have had properties of their own, and no more may`
+      throw new AnnealError('bad_parameter', problem)
+    }
+  }
+
+  // Zone, region and weight decide what a node holds: with data in the cluster they only change as a topology change.
+  #selfAsAllowed(known: Member): ClusterStateOptions['self'] {
+    const { self, log } = this.#options
+    if (!this.#document.sealed) return self
+    const { zone, region, weight } = known
+    const kept = { ...self, zone, region, weight }
+    if (!this.#warned && !sameDescription({ ...known, http: self.http, peer: self.peer }, self)) {
+      this.#warned = true
+      log.warn(
+        { zone, region, weight },
+        'zone, region and weight stay what they were, since another ring would move data'
+      )
+    }
+    return kept
+  }
+
+  #replace(document: ClusterDocument): boolean {
+    const digest = digestWithoutBuckets(document)
+    const isOtherwiseNew = digest !== this.#digest
+    const buckets = document.buckets.changesSince(this.#document.buckets)
+    if (!isOtherwiseNew && buckets.size === 0) return false
+    this.#document = document
+    this.#lastMode = null
+    this.#wholeDigest = null
+    this.#digest = digest
+    const change = { document: isOtherwiseNew ? document : null, buckets }
+    this.#persisted = this.#options.persist(change)
+    // A failed write stops the node; whoever waits for this promise learns of it too.
+    this.#persisted.catch(() => {})
+    if (!isOtherwiseNew) return true
+    this.#ring = buildRing(document.members.values(), this.#options.ring, this.#ring)
+    this.#options.onChange()
+    return true
+  }
+}
+
+function sameDescription(member: Member, self: ClusterStateOptions['self']): boolean {
+  return (
+    member.http === self.http &&
+    member.peer === self.peer &&
+    member.zone === self.zone &&
+    member.region === self.region &&
+    member.weight === self.weight
+  )
+}
+
+function digestWithoutBuckets(document: ClusterDocument): string {
+  return documentDigest({ ...document, buckets: BucketTable.empty })
+}

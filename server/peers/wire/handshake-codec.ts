@@ -1,0 +1,125 @@
+import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
+import { ownBytes } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import {
+  type Handshake,
+  HandshakeSchema,
+  type Hello,
+  HelloSchema,
+  LinkMessageSchema
+} from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { validateClusterIds } from '../../../ring/cluster-identity.ts'
+import { timeMsMax } from '../../../storage/versions/version.ts'
+
+const handshakeBytesMax = 16 * 1024
+
+/** What both sides say of themselves before anything else, with whatever a later release has added to it. */
+export type Greeting = Hello
+
+export type HandshakeStep =
+  | { readonly step: 'hello'; readonly greeting: Greeting }
+  | { readonly step: 'welcome'; readonly greeting: Greeting; readonly proof: Uint8Array }
+  | { readonly step: 'proof'; readonly proof: Uint8Array }
+  | { readonly step: 'accepted'; readonly clockMs: number }
+  | { readonly step: 'refused'; readonly code: string; readonly detail: string }
+
+export function encodeHandshake(step: HandshakeStep): Uint8Array {
+  return toBinary(LinkMessageSchema, create(LinkMessageSchema, { handshake: toWire(step) }))
+}
+
+export function createGreeting(fields: MessageInitShape<typeof HelloSchema>): Greeting {
+  return create(HelloSchema, fields)
+}
+
+/** The bytes of a greeting, as the proofs are computed over them. */
+export function encodeGreeting(greeting: Greeting): Uint8Array {
+  return toBinary(HelloSchema, greeting)
+}
+
+/** The same for release 0.1, which drops the fields that it does not know before it computes a proof. */
+export function encodeFirstGreeting(greeting: Greeting): Uint8Array {
+  const { protocolVersion, clusterName, partitions, replicas } = greeting
+  const { nodeId, release, nonce, process } = greeting
+  const described = { protocolVersion, clusterName, partitions, replicas, nodeId, release }
+  return encodeGreeting(createGreeting({ ...described, nonce, process }))
+}
+
+/** Errors: DecodeError for anything that is not a handshake message. */
+export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
+  // Before anything is made of it: whoever sends it has proven nothing yet.
+  if (bytes.length > handshakeBytesMax) {
+    throw new DecodeError(`${bytes.length} bytes, which no handshake has`)
+  }
+  let message: ReturnType<typeof parse>
+  try {
+    message = parse(bytes)
+  } catch (thrown) {
+    throw new DecodeError(
+      `not a peer message: ${thrown instanceof Error ? thrown.message : thrown}`
+    )
+  }
+  const step = message.handshake?.step
+  switch (step?.case) {
+    case 'hello':
+      return { step: 'hello', greeting: greetingFrom(step.value) }
+    case 'welcome':
+      if (step.value.hello === undefined) throw new DecodeError('a welcome without a greeting')
+      return { step: 'welcome', greeting: greetingFrom(step.value.hello), proof: step.value.proof }
+    case 'proof':
+      return { step: 'proof', proof: step.value.proof }
+    case 'accepted':
+      return { step: 'accepted', clockMs: clockFrom(step.value) }
+    case 'refused':
+      return { step: 'refused', code: step.value.code, detail: step.value.detail }
+    default:
+      throw new DecodeError('a message that is not part of a handshake')
+  }
+}
+
+// Of a copy: a greeting is kept for as long as the connection lasts, and must not hold on to what it came in.
+function parse(bytes: Uint8Array) {
+  return fromBinary(LinkMessageSchema, ownBytes(bytes))
+}
+
+/** What the sender's monotonic clock says. Deadlines are reckoned by it, and are written as whole numbers. */
+export function clockFrom({ clockMs }: { readonly clockMs: number }): number {
+  if (clockMs >= 0 && clockMs <= timeMsMax) return clockMs
+  throw new DecodeError(`a clock at ${clockMs} ms`)
+}
+
+// Whoever sends a greeting has proven nothing yet, and what it says of itself is repeated in refusals and logs.
+const greetingTextMax = 256
+const greetingBytesMax = 64
+
+function greetingFrom(hello: Hello): Greeting {
+  const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
+  for (const text of [clusterName, replicas, nodeId, peerAddress, release]) {
+    if (text.length > greetingTextMax) throw new DecodeError('a greeting with far too long a name')
+  }
+  for (const bytes of [nonce, process]) {
+    if (bytes.length > greetingBytesMax) throw new DecodeError('a greeting with too many bytes')
+  }
+  validateClusterIds(hello.clusterIds)
+  return hello
+}
+
+function toWire(step: HandshakeStep): Handshake {
+  switch (step.step) {
+    case 'hello':
+      return create(HandshakeSchema, { step: { case: 'hello', value: step.greeting } })
+    case 'welcome': {
+      const value = { hello: step.greeting, proof: step.proof }
+      return create(HandshakeSchema, { step: { case: 'welcome', value } })
+    }
+    case 'proof':
+      return create(HandshakeSchema, { step: { case: 'proof', value: { proof: step.proof } } })
+    case 'accepted':
+      return create(HandshakeSchema, {
+        step: { case: 'accepted', value: { clockMs: step.clockMs } }
+      })
+    case 'refused': {
+      const value = { code: step.code, detail: step.detail }
+      return create(HandshakeSchema, { step: { case: 'refused', value } })
+    }
+  }
+}

@@ -1,0 +1,107 @@
+import { create } from '@bufbuild/protobuf'
+import {
+  BucketSchema,
+  ClusterDocumentSchema,
+  type Bucket as WireBucket,
+  type BucketProperties as WireBucketProperties,
+  type ClusterDocument as WireClusterDocument,
+  type Member as WireMember
+} from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { validateBucketRecord } from '../../../ring/bucket-record.ts'
+import { BucketTable } from '../../../ring/bucket-table.ts'
+import {
+  type BucketProperties,
+  type BucketRecord,
+  type ClusterDocument,
+  type Member,
+  type QuorumSpec,
+  validateDocument
+} from '../../../ring/cluster-metadata.ts'
+
+export function encodeDocument(document: ClusterDocument): WireClusterDocument {
+  const members = [...document.members.values()].map(
+    ({ joinedAt, removedAt, version, ...rest }) => ({
+      ...rest,
+      version: BigInt(version),
+      joinedAt: BigInt(joinedAt),
+      removedAt: BigInt(removedAt)
+    })
+  )
+  const buckets = [...document.buckets].map(encodeBucket)
+  const { sealed, ids } = document
+  return create(ClusterDocumentSchema, { members, buckets, sealed, ids: [...ids] })
+}
+
+/** Errors: DecodeError where the document breaks a limit or a rule. */
+export function decodeDocument(wire: WireClusterDocument): ClusterDocument {
+  const document = {
+    members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
+    buckets: BucketTable.of(wire.buckets.map(bucketFrom)),
+    sealed: wire.sealed,
+    ids: wire.ids
+  }
+  validateDocument(document)
+  return document
+}
+
+/** The record of a bucket as a message. */
+export function encodeBucket([name, { version, writer, properties }]: readonly [
+  string,
+  BucketRecord
+]) {
+  const bucket = { name, version: BigInt(version), writer }
+  return create(
+    BucketSchema,
+    properties === null ? bucket : { ...bucket, properties: propertiesToWire(properties) }
+  )
+}
+
+/** Errors: DecodeError where a record breaks a rule. */
+export function decodeBuckets(wire: readonly WireBucket[]): BucketTable {
+  const buckets = wire.map(bucketFrom)
+  for (const [name, record] of buckets) validateBucketRecord(name, record)
+  return BucketTable.of(buckets)
+}
+
+function bucketFrom({ name, version, writer, properties }: WireBucket): [string, BucketRecord] {
+  const known = properties === undefined ? null : propertiesFrom(properties)
+  return [name, { version: Number(version), writer, properties: known }]
+}
+
+// States, conflict modes and quorums come as the strings they are; `validateDocument` refuses unknown ones.
+function memberFrom({ id, http, peer, zone, region, weight, ...wire }: WireMember): Member {
+  return {
+    id,
+    http,
+    peer,
+    zone,
+    region,
+    weight,
+    state: wire.state as Member['state'],
+    version: Number(wire.version),
+    joinedAt: Number(wire.joinedAt),
+    removedAt: Number(wire.removedAt)
+  }
+}
+
+function propertiesToWire({ conflict, ttlSeconds, r, w }: BucketProperties) {
+  return {
+    conflict,
+    ...(ttlSeconds === null ? {} : { ttlSeconds: BigInt(ttlSeconds) }),
+    ...(r === null ? {} : { r: String(r) }),
+    ...(w === null ? {} : { w: String(w) })
+  }
+}
+
+function propertiesFrom({ conflict, ttlSeconds, r, w }: WireBucketProperties): BucketProperties {
+  return {
+    conflict: conflict as BucketProperties['conflict'],
+    ttlSeconds: ttlSeconds === undefined ? null : Number(ttlSeconds),
+    r: r === undefined ? null : quorumFrom(r),
+    w: w === undefined ? null : quorumFrom(w)
+  }
+}
+
+function quorumFrom(text: string): QuorumSpec {
+  return /^\d+$/.test(text) ? Number(text) : (text as QuorumSpec)
+}

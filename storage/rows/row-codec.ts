@@ -1,0 +1,119 @@
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+import { checksumBytes, checksumOf, digestBytes } from '../../core/hash.ts'
+import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
+import type { Versions } from '../versions/version.ts'
+import { type Actor, decodeActor } from '../versions/version-vector.ts'
+
+/** An object as this node keeps it. */
+export interface Row {
+  readonly versions: Versions
+  /**
+   * The actor since which this node knows of all that it has minted on this row; null where the row came from elsewhere.
+   * Neither replicated nor hashed, since it is true of this node alone.
+   */
+  readonly mintActor: Actor | null
+  /** `hashObject(versions)`. */
+  readonly objectHash: Uint8Array
+  /** `encodeObject(versions, 'row')`. */
+  readonly objectBytes: Buffer
+}
+
+const format = 1
+const mintActorFlag = 1
+
+/** checksum 8 | format | flags | [mint actor 14] | object hash 16 | object. The checksum covers the row's key too. */
+export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
+  const actorBytes = row.mintActor?.length ?? 0
+  const headBytes = checksumBytes + 2 + actorBytes + row.objectHash.length
+  const writer = new ByteWriter(headBytes + row.objectBytes.length)
+  writer.uint32(0).uint32(0)
+  writer.uint8(format).uint8(row.mintActor === null ? 0 : mintActorFlag)
+  if (row.mintActor !== null) writer.latin1(row.mintActor)
+  writer.bytes(row.objectHash).bytes(row.objectBytes)
+  return seal(rowKey, writer.finish())
+}
+
+/** Errors: DecodeError where the bytes are not what was written under this key. */
+export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
+  return new KeptRow(open(rowKey, bytes)).decoded()
+}
+
+/** As `decodeRow`, for many rows of which most are passed on as they are: those are decoded when somebody looks into them. */
+export function decodePassedRow(rowKey: Uint8Array, bytes: Buffer): Row {
+  const row = new KeptRow(open(rowKey, bytes))
+  return isPlainObject(row.objectBytes) ? row : row.decoded()
+}
+
+/** Most rows are read to be replaced: what nobody asks for is not even made a view of. */
+class KeptRow implements Row {
+  readonly mintActor: Actor | null
+  readonly objectHash: Buffer
+  /** At the object. */
+  readonly #reader: ByteReader
+  #objectBytes: Buffer | null = null
+  #versions: Versions | null = null
+
+  constructor(reader: ByteReader) {
+    const { mintActor, objectHash } = decodeHead(reader)
+    this.mintActor = mintActor
+    this.objectHash = objectHash
+    this.#reader = reader
+  }
+
+  get objectBytes(): Buffer {
+    const reader = this.#reader
+    this.#objectBytes ??= reader.fork().bytes(reader.remaining)
+    return this.#objectBytes
+  }
+
+  get versions(): Versions {
+    this.#versions ??= decodeObject(this.#reader.fork(), this.objectHash)
+    return this.#versions
+  }
+
+  /** The row itself, whose versions have been looked at. Errors: DecodeError where they cannot be. */
+  decoded(): this {
+    this.#versions ??= this.versions
+    return this
+  }
+}
+
+/** The row's `objectHash` alone, at a fraction of the cost. Errors: as `decodeRow`, but the object is not looked at. */
+export function decodeObjectHash(rowKey: Uint8Array, bytes: Buffer): Buffer {
+  return decodeHead(open(rowKey, bytes)).objectHash
+}
+
+function decodeHead(reader: ByteReader): { mintActor: Actor | null; objectHash: Buffer } {
+  const found = reader.uint8()
+  if (found !== format) throw new DecodeError(`row format ${found}, where ${format} is known`)
+  const flags = reader.uint8()
+  if (flags > mintActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
+  const mintActor = flags & mintActorFlag ? decodeActor(reader) : null
+  return { mintActor, objectHash: reader.bytes(digestBytes) }
+}
+
+/** For rows that are bytes to everybody but their owner: values kept apart, what a node knows of itself. */
+export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
+  return seal(rowKey, Buffer.concat([Buffer.alloc(checksumBytes), content]))
+}
+
+export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
+  const reader = open(rowKey, bytes)
+  return reader.bytes(reader.remaining)
+}
+
+function seal(rowKey: Uint8Array, bytes: Buffer): Buffer {
+  const checksum = checksumOf(rowKey, bytes)
+  for (let i = 0; i < checksumBytes; i++) bytes[i] = checksum[i] ?? 0
+  return bytes
+}
+
+function open(rowKey: Uint8Array, bytes: Buffer): ByteReader {
+  if (bytes.length < checksumBytes) throw new DecodeError('a row shorter than its checksum')
+  const checksum = checksumOf(rowKey, bytes)
+  for (let i = 0; i < checksumBytes; i++) {
+    if (bytes[i] !== checksum[i]) throw new DecodeError('the checksum does not match')
+  }
+  return new ByteReader(bytes, checksumBytes)
+}

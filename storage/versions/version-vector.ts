@@ -1,0 +1,257 @@
+import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+
+/**
+ * Who mints dots: one incarnation of one node, since one of its counters, which is called the epoch. Kept as a string of
+ * 14 characters below 256 (8 bytes of incarnation, 6 bytes of epoch, big-endian), so that it is a map key, compares as its
+ * bytes do, and costs no parsing.
+ */
+export type Actor = string
+
+/** 8 random bytes as a string of characters below 256; drawn anew whenever a node may have forgotten something. */
+export type Incarnation = string
+
+export const incarnationLength = 8
+const actorLength = incarnationLength + 6
+
+/** Counters have 6 bytes where they are part of a key. */
+export const counterMax = 2 ** 48 - 1
+
+/** One write: unique for ever, because an actor's counter never repeats. */
+export interface Dot {
+  readonly actor: Actor
+  readonly counter: number
+}
+
+/**
+ * What somebody knows of a key. Each entry is a run of counters: known is everything that the actor's incarnation has
+ * minted on the key from the epoch on up to the entry's counter, under whatever epoch.
+ */
+export type VersionVector = ReadonlyMap<Actor, number>
+
+export const emptyVector: VersionVector = new Map()
+
+/** The epoch is a counter of the same incarnation, and no dot of the actor has a lower one. */
+export function makeActor(incarnation: Incarnation, epoch: number): Actor {
+  const bytes = Buffer.allocUnsafe(6)
+  bytes.writeUIntBE(epoch, 0, 6)
+  return incarnation + bytes.toString('latin1')
+}
+
+export function incarnationOf(actor: Actor): Incarnation {
+  return actor.slice(0, incarnationLength)
+}
+
+export function epochOf(actor: Actor): number {
+  let epoch = 0
+  for (let i = incarnationLength; i < actorLength; i++) epoch = epoch * 256 + actor.charCodeAt(i)
+  return epoch
+}
+
+/** Whether the actor's incarnation is the given one, without cutting strings apart. */
+export function isOfIncarnation(actor: Actor, incarnation: string): boolean {
+  return actor.startsWith(incarnation)
+}
+
+/** For people: `1f00d5a2c3b4e697/12`. */
+export function formatActor(actor: Actor): string {
+  const bytes = Buffer.from(actor, 'latin1')
+  return `${toHex(bytes.subarray(0, incarnationLength))}/${bytes.readUIntBE(incarnationLength, 6)}`
+}
+
+export function formatDot(dot: Dot): string {
+  return `${formatActor(dot.actor)}:${dot.counter}`
+}
+
+export function compareDots(a: Dot, b: Dot): number {
+  if (a.actor !== b.actor) return a.actor < b.actor ? -1 : 1
+  return a.counter - b.counter
+}
+
+export function covers(vector: VersionVector, { actor, counter }: Dot): boolean {
+  const known = vector.get(actor)
+  return (known !== undefined && known >= counter) || hasRun(vector, actor, counter, counter)
+}
+
+/** Whether one entry covers all counters of the actor's incarnation from `first` to `last`. */
+function hasRun(vector: VersionVector, actor: Actor, first: number, last: number): boolean {
+  for (const [other, counter] of vector) {
+    if (counter < last || epochOf(other) > first) continue
+    if (areOfOneIncarnation(other, actor)) return true
+  }
+  return false
+}
+
+/** The entries that cover one of the dots, so many at the most. */
+export function entriesCovering(
+  vector: VersionVector,
+  dots: readonly Dot[],
+  entriesMax: number
+): VersionVector {
+  const covering = new Map<Actor, number>()
+  for (const [actor, last] of vector) {
+    const isCovered = (dot: Dot) =>
+      areOfOneIncarnation(actor, dot.actor) && last >= dot.counter && epochOf(actor) <= dot.counter
+    if (covering.size < entriesMax && dots.some(isCovered)) covering.set(actor, last)
+  }
+  return covering
+}
+
+function areOfOneIncarnation(a: Actor, b: Actor): boolean {
+  for (let i = 0; i < incarnationLength; i++) if (a.charCodeAt(i) !== b.charCodeAt(i)) return false
+  return true
+}
+
+/** Whether `a` knows all that `b` knows. */
+export function descends(a: VersionVector, b: VersionVector): boolean {
+  return missingFrom(a, b).length === 0
+}
+
+/** The last write of each entry of `b` that `a` does not know all of. */
+export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
+  const missing: Dot[] = []
+  let whole: VersionVector | null = null
+  for (const [actor, counter] of b) {
+    if ((a.get(actor) ?? 0) >= counter) continue
+    // Only where runs that follow each other are one does a run of `b` lie in one of them.
+    whole ??= condensed(a)
+    if (!hasRun(whole, actor, epochOf(actor), counter)) missing.push({ actor, counter })
+  }
+  return missing
+}
+
+/** The same knowledge in as few entries as possible, those of one incarnation in the order of their counters. */
+export function condensed(vector: VersionVector): VersionVector {
+  // Nearly always each incarnation has one entry.
+  if (!hasSeveralOfOne(vector)) return vector
+  const runs = new Map<Actor, number>()
+  let first: Actor = ''
+  let last = 0
+  for (const [actor, counter] of sortedEntries(vector)) {
+    const goesOn = areOfOneIncarnation(first, actor) && epochOf(actor) <= last + 1
+    if (!goesOn) first = actor
+    last = goesOn ? Math.max(last, counter) : counter
+    runs.set(first, last)
+  }
+  return runs
+}
+
+/** Whether an incarnation has more than one entry; also true of long vectors that are not in order. */
+function hasSeveralOfOne(vector: VersionVector): boolean {
+  if (vector.size < 2) return false
+  if (vector.size > comparedEachMax) {
+    let previous = ''
+    for (const actor of vector.keys()) {
+      if (actor < previous || areOfOneIncarnation(previous, actor)) return true
+      previous = actor
+    }
+    return false
+  }
+  const actors = [...vector.keys()]
+  for (let i = 1; i < actors.length; i++) {
+    for (let j = 0; j < i; j++) {
+      if (areOfOneIncarnation(actors[i] ?? '', actors[j] ?? '')) return true
+    }
+  }
+  return false
+}
+
+/** With more entries than that, comparing each with each takes longer than putting them in order. */
+const comparedEachMax = 8
+
+/** As what was read is, and nearly always still is once a write was added to it. */
+function isInOrder(vector: VersionVector): boolean {
+  let previous = ''
+  for (const actor of vector.keys()) {
+    if (actor < previous) return false
+    previous = actor
+  }
+  return true
+}
+
+function sortedEntries(vector: VersionVector): Iterable<readonly [Actor, number]> {
+  return isInOrder(vector) ? vector : [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
+}
+
+/** One entry after the other: `new Map(vector)` takes twice as long. */
+export function copyOf(vector: VersionVector): Map<Actor, number> {
+  const copy = new Map<Actor, number>()
+  for (const [actor, counter] of vector) copy.set(actor, counter)
+  return copy
+}
+
+export function addDot(vector: Map<Actor, number>, dot: Dot): void {
+  if ((vector.get(dot.actor) ?? 0) < dot.counter) vector.set(dot.actor, dot.counter)
+}
+
+export function addVector(vector: Map<Actor, number>, other: VersionVector): void {
+  for (const [actor, counter] of other) {
+    if ((vector.get(actor) ?? 0) < counter) vector.set(actor, counter)
+  }
+}
+
+/** The same knowledge without these writes: an entry that covers one of them is split around it. */
+export function without(vector: VersionVector, dots: readonly Dot[]): VersionVector {
+  if (dots.length === 0) return vector
+  const inOrder = dots.toSorted((a, b) => a.counter - b.counter)
+  const left = new Map<Actor, number>()
+  for (const [actor, last] of vector) {
+    const epoch = epochOf(actor)
+    let from = epoch
+    const keepUpTo = (counter: number): void => {
+      if (counter < from) return
+      const rest = from === epoch ? actor : makeActor(incarnationOf(actor), from)
+      addDot(left, { actor: rest, counter })
+    }
+    for (const dot of inOrder) {
+      if (dot.counter < from || dot.counter > last || !areOfOneIncarnation(dot.actor, actor))
+        continue
+      keepUpTo(dot.counter - 1)
+      from = dot.counter + 1
+    }
+    keepUpTo(last)
+  }
+  return left
+}
+
+/** Canonical: entries in the order of their actors. */
+export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
+  writer.varint(vector.size)
+  if (vector.size === 0) return
+  for (const [actor, counter] of sortedEntries(vector)) writer.latin1(actor).varint(counter)
+}
+
+/** Errors: DecodeError, also where the entries are not in canonical order. */
+export function decodeVector(reader: ByteReader): VersionVector {
+  const size = reader.varint()
+  if (size === 0) return emptyVector
+  const vector = new Map<Actor, number>()
+  let previous = ''
+  for (let i = 0; i < size; i++) {
+    const actor = decodeActor(reader)
+    if (actor <= previous) throw new DecodeError('a version vector out of order')
+    previous = actor
+    vector.set(actor, decodeCounter(reader, actor))
+  }
+  return vector
+}
+
+export function encodeDot(writer: ByteWriter, dot: Dot): void {
+  writer.latin1(dot.actor).varint(dot.counter)
+}
+
+export function decodeDot(reader: ByteReader): Dot {
+  const actor = decodeActor(reader)
+  return { actor, counter: decodeCounter(reader, actor) }
+}
+
+export function decodeActor(reader: ByteReader): Actor {
+  return reader.latin1(actorLength)
+}
+
+function decodeCounter(reader: ByteReader, actor: Actor): number {
+  const counter = reader.varint()
+  if (counter === 0 || counter > counterMax) throw new DecodeError(`a counter of ${counter}`)
+  if (counter < epochOf(actor)) throw new DecodeError(`a counter of ${counter} before its epoch`)
+  return counter
+}

@@ -1,0 +1,283 @@
+import { assert } from '../../core/assert.ts'
+import { firstIndex } from '../../core/binary-search.ts'
+import { ByteWriter, equalBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { type Hasher, hash128 } from '../../core/hash.ts'
+import {
+  type Actor,
+  addDot,
+  addVector,
+  compareDots,
+  covers,
+  type Dot,
+  encodeDot,
+  epochOf,
+  formatDot,
+  type Incarnation,
+  incarnationOf,
+  type VersionVector
+} from './version-vector.ts'
+
+export type ConflictMode = 'siblings' | 'lww'
+
+/** Names in lower case, ordered by name, each name once. */
+export type Meta = readonly (readonly [name: string, value: string])[]
+
+/** Milliseconds since 1970 beyond which there are no dates: no version is that late. */
+export const timeMsMax = 8.64e15
+
+/** What a writer said, and when. A tombstone has no content type, no meta and no value. */
+export interface Payload {
+  readonly tombstone: boolean
+  readonly contentType: string
+  readonly meta: Meta
+  /** Milliseconds since 1970, later than the time of everything that the writer had seen. */
+  readonly timeMs: number
+  /** 0: never. */
+  readonly expiresAtMs: number
+  /** Bytes of the value. */
+  readonly size: number
+  /** Null where the value is kept in a row of its own and was not read, and for tombstones. */
+  readonly value: Uint8Array | null
+}
+
+/** One write as a replica holds it. Immutable; the same dot means the same payload, for ever and everywhere. */
+export interface Version extends Payload {
+  readonly dot: Dot
+  /** What its writer had seen. */
+  readonly past: VersionVector
+  /** 16 bytes over dot and payload, computed once, by the coordinator that minted the dot. */
+  readonly contentHash: Uint8Array
+}
+
+/** What a replica holds for a key: versions ordered by dot, none covered by the past of another. */
+export type Versions = readonly Version[]
+
+export function hashContent(dot: Dot, payload: Payload): Uint8Array {
+  return contentDigest(dot, payload, hash128)
+}
+
+/** Whether the content hash is that of dot and payload. */
+export function hasItsContent(version: Version): boolean {
+  return equalBytes(contentDigest(version.dot, version, hash128.brief), version.contentHash)
+}
+
+function contentDigest(dot: Dot, payload: Payload, hash: Hasher['brief']): Uint8Array {
+  const writer = hashed.clear()
+  encodeDot(writer, dot)
+  writer
+    .uint8(payload.tombstone ? 1 : 0)
+    .varint(payload.timeMs)
+    .varint(payload.expiresAtMs)
+  writer.string(payload.contentType).varint(payload.meta.length)
+  for (const [name, value] of payload.meta) writer.string(name).string(value)
+  writer.varint(payload.size)
+  if (payload.value === null) {
+    assert(payload.size === 0, 'the content of a version is hashed with its value at hand')
+    return hash(writer.finish())
+  }
+  return hash(writer.finish(), payload.value)
+}
+
+// Never seen by anyone else: it is filled and hashed within one call.
+const hashed = new ByteWriter(1024)
+
+/** 16 bytes that are equal exactly where two replicas hold the same versions. Pasts do not take part. */
+export function hashObject(versions: Versions): Uint8Array {
+  const [first] = versions
+  if (first !== undefined && versions.length === 1) return first.contentHash
+  return hash128(...versions.map((version) => version.contentHash))
+}
+
+/**
+ * The union by dot, less every version whose dot is covered by the past of another (dotted version vectors, Preguiça
+ * et al. 2010). Commutative, associative, idempotent.
+ *
+ * Errors: AnnealError `internal` where one dot comes with two payloads, which no correct node can produce.
+ */
+export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
+  const [left] = a
+  const [right] = b
+  if (right === undefined) return mode === 'lww' ? greatest(a) : a
+  if (left === undefined) return mode === 'lww' ? greatest(b) : b
+  // Nearly always, and no union has to be made.
+  if (mode === 'lww' && a.length === 1 && b.length === 1) return [greaterOf(left, right)]
+  const union = unionByDot(a, b)
+  if (mode === 'lww') return greatest(union)
+  if (union.length > comparedEachMax) return notSeen(union)
+  return union.filter(
+    (version) => !union.some((other) => other !== version && covers(other.past, version.dot))
+  )
+}
+
+/** Of so few versions each is compared with each, which is faster. */
+const comparedEachMax = 16
+
+/** A run of counters of one incarnation in somebody's past. */
+interface Run {
+  readonly from: number
+  readonly to: number
+  readonly by: Version
+}
+
+/** How far the runs reach that begin no later than some counter. */
+interface Reach {
+  readonly from: number
+  /** The one that ends last. */
+  readonly furthest: Run
+  /** The end of the last one in the past of any other version; 0 where there is none. */
+  readonly toOfOthers: number
+}
+
+/** The versions whose dots no past of another covers. However many they are, each past is gone through once. */
+function notSeen(versions: Versions): Versions {
+  const runs = new Map<Incarnation, Run[]>()
+  for (const version of versions) {
+    for (const [actor, to] of version.past) {
+      const run = { from: epochOf(actor), to, by: version }
+      const known = runs.get(incarnationOf(actor))
+      if (known === undefined) runs.set(incarnationOf(actor), [run])
+      else known.push(run)
+    }
+  }
+  const reaches = new Map([...runs].map(([incarnation, all]) => [incarnation, reachesOf(all)]))
+  return versions.filter((version) => {
+    const { actor, counter } = version.dot
+    const reach = reachAt(reaches.get(incarnationOf(actor)) ?? [], counter)
+    if (reach === undefined) return true
+    const { furthest, toOfOthers } = reach
+    return (furthest.by === version ? toOfOthers : furthest.to) < counter
+  })
+}
+
+function reachAt(reaches: readonly Reach[], counter: number): Reach | undefined {
+  return reaches[firstIndex(reaches.length, (i) => (reaches[i]?.from ?? 0) > counter) - 1]
+}
+
+function reachesOf(runs: Run[]): Reach[] {
+  const reaches: Reach[] = []
+  for (const run of runs.sort((a, b) => a.from - b.from)) {
+    const before = reaches.at(-1)
+    reaches.push(
+      before === undefined ? { from: run.from, furthest: run, toOfOthers: 0 } : further(before, run)
+    )
+  }
+  return reaches
+}
+
+function further({ furthest, toOfOthers }: Reach, run: Run): Reach {
+  const { from } = run
+  const isSame = run.by === furthest.by
+  if (run.to > furthest.to) {
+    return { from, furthest: run, toOfOthers: isSame ? toOfOthers : furthest.to }
+  }
+  return { from, furthest, toOfOthers: isSame ? toOfOthers : Math.max(toOfOthers, run.to) }
+}
+
+/**
+ * In an `lww` bucket only the greatest (time, dot) is kept. A version's time is above the time of everything that its
+ * writer had seen, so this order contains the causal one, and keeping a maximum needs no pasts to be associative.
+ */
+function greatest(versions: Versions): Versions {
+  if (versions.length < 2) return versions
+  return [versions.reduce((a, b) => greaterOf(a, b))]
+}
+
+function greaterOf(a: Version, b: Version): Version {
+  if (compareDots(a.dot, b.dot) === 0) return sameVersion(a, b)
+  return isLater(b, a) ? b : a
+}
+
+/** A write by which it is told whether it wins. Where its time was not told, it counts as the earliest. */
+export interface Timed {
+  readonly dot: Dot
+  readonly timeMs: number | null
+}
+
+/** The order in which the latest write wins: merging and repair must go by the same. */
+export function isLater(a: Timed, b: Timed): boolean {
+  const aMs = a.timeMs ?? 0
+  const bMs = b.timeMs ?? 0
+  return aMs !== bMs ? aMs > bMs : compareDots(a.dot, b.dot) > 0
+}
+
+function unionByDot(a: Versions, b: Versions): Version[] {
+  const union: Version[] = []
+  let i = 0
+  let j = 0
+  while (true) {
+    const left = a[i]
+    const right = b[j]
+    if (left === undefined) return union.concat(b.slice(j))
+    if (right === undefined) return union.concat(a.slice(i))
+    const order = compareDots(left.dot, right.dot)
+    if (order === 0) union.push(sameVersion(left, right))
+    else union.push(order < 0 ? left : right)
+    if (order <= 0) i++
+    if (order >= 0) j++
+  }
+}
+
+function sameVersion(a: Version, b: Version): Version {
+  if (!equalBytes(a.contentHash, b.contentHash)) {
+    throw new AnnealError('internal', `dot ${formatDot(a.dot)} stands for two different payloads`)
+  }
+  return a.value === null && b.value !== null ? b : a
+}
+
+/** The join of the pasts and dots of what somebody is shown: what that somebody may overwrite from now on. */
+export function contextOf(versions: Versions): Map<Actor, number> {
+  const context = new Map<Actor, number>()
+  for (const version of versions) addVersion(context, version)
+  return context
+}
+
+/** The version itself, and all that its writer had seen. */
+export function addVersion(context: Map<Actor, number>, version: Version): void {
+  addVector(context, version.past)
+  addDot(context, version.dot)
+}
+
+export function latestTimeOf(versions: Versions): number {
+  let latest = 0
+  for (const version of versions) if (version.timeMs > latest) latest = version.timeMs
+  return latest
+}
+
+/** Neither a tombstone nor expired, which counts as one. */
+export function isLive(version: Version, nowMs: number): boolean {
+  return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
+}
+
+/**
+ * For how long the version has been dead by then; below zero where it is not. A time that is still to come, from a clock that
+ * was ahead, counts: were it forgotten, the next write would be earlier, and lose to this one wherever it is still held.
+ */
+export function deadForMs({ tombstone, timeMs, expiresAtMs }: Version, nowMs: number): number {
+  if (!tombstone && expiresAtMs === 0) return Number.NEGATIVE_INFINITY
+  return nowMs - Math.max(timeMs, expiresAtMs)
+}
+
+/**
+ * What is left of a row once those of its versions go that may; the row as it is where none may. Where the latest write wins
+ * by now, what has lost to it goes along: it would be left over, and come to light, when the one that won goes.
+ */
+export function withoutThose(
+  versions: Versions,
+  mode: ConflictMode,
+  mayGo: (version: Version) => boolean
+): Versions {
+  if (!versions.some(mayGo)) return versions
+  const held = merge(versions, [], mode)
+  return versions.filter((version) => held.includes(version) && !mayGo(version))
+}
+
+export function sameVersions(a: Versions, b: Versions): boolean {
+  return (
+    a.length === b.length &&
+    a.every((version, i) => {
+      const other = b[i]
+      return other !== undefined && compareDots(version.dot, other.dot) === 0
+    })
+  )
+}

@@ -1,0 +1,134 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { AnnealClient, AnnealClientError } from '../../client/index.ts'
+import { codeBlocks } from '../docs/code-blocks.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+
+let cluster: ClusterProcess
+let clients: readonly AnnealClient[]
+
+before(async () => {
+  cluster = await ClusterProcess.start()
+  clients = cluster.urls.map((url) => new AnnealClient({ nodes: [url] }))
+})
+
+after(() => cluster?.stop())
+
+function clientOf(index: number): AnnealClient {
+  return clients[index % clients.length] ?? assert.fail('there is no such node')
+}
+
+test('what was read, a value or none, is replaced with the context of that read', async () => {
+  for (const [i, text] of ['first', 'second', 'third'].entries()) {
+    const { context } = await clientOf(i).get('profiles', 'ada')
+    await clientOf(i + 1).put('profiles', 'ada', text, { context })
+    const read = await clientOf(i + 2).get('profiles', 'ada')
+    assert.ok(read.kind === 'value')
+    assert.equal(Buffer.from(read.value).toString(), text)
+  }
+})
+
+test('meta of any language comes back, with one value and with siblings', async () => {
+  const meta = { place: 'Zürich', dinosaur: '🦕', plain: 'x' }
+  await clientOf(0).put('metas', 'one', 'a', { meta, contentType: 'text/plain' })
+  const one = await clientOf(1).get('metas', 'one')
+  assert.ok(one.kind === 'value')
+  assert.deepEqual(Object.fromEntries(one.meta), meta)
+  const written = await clientOf(2).put('metas', 'one', 'b', { meta })
+  const both = await clientOf(0).get('metas', 'one')
+  assert.ok(both.kind === 'siblings')
+  for (const sibling of both.siblings) assert.deepEqual(Object.fromEntries(sibling.meta), meta)
+  const etags = both.siblings.map(({ etag }) => etag)
+  assert.deepEqual(etags.sort(), [one.etag, written.etag].sort())
+})
+
+test('many who count up one after the other, each on the ETag that it read, lose no count', async () => {
+  await clientOf(0).put('counters', 'visits', '0', { ifNoneMatch: '*' })
+  const countUp = async (i: number): Promise<void> => {
+    for (;;) {
+      const read = await clientOf(i).get('counters', 'visits')
+      assert.ok(read.kind === 'value')
+      const next = String(Number(Buffer.from(read.value)) + 1)
+      try {
+        await clientOf(i).put('counters', 'visits', next, { ifMatch: read.etag })
+        return
+      } catch (thrown) {
+        assert.ok(thrown instanceof AnnealClientError)
+        assert.equal(thrown.code, 'precondition_failed')
+      }
+    }
+  }
+  for (let i = 0; i < 9; i++) await countUp(i)
+  const read = await clientOf(0).get('counters', 'visits')
+  assert.ok(read.kind === 'value')
+  assert.equal(Buffer.from(read.value).toString(), '9')
+  await assert.rejects(clientOf(1).put('counters', 'visits', '0', { ifNoneMatch: '*' }), {
+    code: 'precondition_failed'
+  })
+})
+
+test('a batch gives values as they were written, and siblings where there are several', async () => {
+  const bytes = Uint8Array.from({ length: 256 }, (_, byte) => byte)
+  const ofBucket = { bucket: 'batches' }
+  await clientOf(0).put('batches', 'two', 'a')
+  const [one, two] = await clientOf(1).batch([
+    { op: 'put', ...ofBucket, key: 'one', value: bytes, contentType: 'image/x' },
+    { op: 'put', ...ofBucket, key: 'two', value: 'b' }
+  ])
+  const results = await clientOf(2).batch([
+    { op: 'get', ...ofBucket, key: 'one' },
+    { op: 'get', ...ofBucket, key: 'two' },
+    { op: 'get', ...ofBucket, key: 'none' }
+  ])
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    [200, 300, 404]
+  )
+  assert.deepEqual(results[0]?.value, bytes)
+  assert.deepEqual([results[0]?.contentType, results[0]?.etag], ['image/x', one?.etag])
+  const siblings = results[1]?.siblings ?? []
+  assert.deepEqual(siblings.map(({ value }) => Buffer.from(value).toString()).sort(), ['a', 'b'])
+  assert.ok(siblings.some(({ etag }) => etag === two?.etag))
+})
+
+test('a bucket is set to keep the last write only, and what is not given is the default again', async () => {
+  const defaults = { conflict: 'siblings', ttl: null, r: null, w: null }
+  assert.deepEqual(await clientOf(0).bucket('last'), defaults)
+  const lww = { ...defaults, conflict: 'lww', w: 'all' } as const
+  assert.deepEqual(await clientOf(0).setBucket('last', { conflict: 'lww', w: 'all' }), lww)
+  assert.deepEqual(await clientOf(0).bucket('last'), lww)
+  for (const text of ['a', 'b']) await clientOf(0).put('last', 'k', text)
+  assert.equal((await clientOf(0).get('last', 'k')).kind, 'value')
+  assert.deepEqual(await clientOf(0).setBucket('last', {}), defaults)
+})
+
+interface Shop {
+  addToCart(customer: string, item: string): Promise<string[]>
+  reserve(seat: string, customer: string): Promise<boolean>
+}
+
+test('the application in the guide does what it says', async (t) => {
+  const root = join(import.meta.dirname, '../..')
+  const page = readFileSync(join(root, 'docs/how-to/write-an-application.md'), 'utf8')
+  const [block] = codeBlocks(page).filter(({ language }) => language === 'ts')
+  // Imports of the package by its own name need it to be built.
+  const program = block?.lines
+    .join('\n')
+    .replace("'anneal'", `'${join(root, 'client/index.ts')}'`)
+    .replace(/nodes: \[.*\]/, `nodes: ${JSON.stringify(cluster.urls)}`)
+  const directory = mkdtempSync(join(tmpdir(), 'anneal-shop-'))
+  t.after(() => rmSync(directory, { recursive: true }))
+  writeFileSync(join(directory, 'shop.mts'), program ?? '')
+  const shop: Shop = await import(join(directory, 'shop.mts'))
+  await shop.addToCart('ada', 'tea')
+  await clientOf(1).put('carts', 'ada', '["bread"]')
+  assert.deepEqual((await shop.addToCart('ada', 'tea')).sort(), ['bread', 'tea'])
+  assert.equal((await clientOf(2).get('carts', 'ada')).kind, 'value')
+  assert.deepEqual(
+    [await shop.reserve('1a', 'ada'), await shop.reserve('1a', 'bob')],
+    [true, false]
+  )
+})

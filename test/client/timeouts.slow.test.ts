@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict'
+import type { ServerResponse } from 'node:http'
+import { test } from 'node:test'
+import { AnnealClient } from '../../client/client.ts'
+import { deadAddress, sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
+import { failureOf } from './client-failure.ts'
+
+test('a node is given the time that it takes until it says what is wrong', async (t) => {
+  // As long as a node waits for its replicas that was told nothing else.
+  const answer = (response: ServerResponse) => sendProblem(response, 504, 'timeout')
+  const slow = await startFakeNode(t, (_, response) => setTimeout(answer, 5100, response))
+  const client = new AnnealClient({ nodes: [slow.url, `http://${deadAddress}`] })
+  assert.equal((await failureOf(client.get('b', 'k'))).code, 'timeout')
+})
+
+test('a read has the time of one call for all nodes together', async (t) => {
+  const silent = await Promise.all([1, 2, 3].map(() => startFakeNode(t, () => {})))
+  const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
+  const urls = silent.map(({ url }) => url)
+  const startedMs = performance.now()
+  await failureOf(new AnnealClient({ nodes: urls, timeoutMs: 2000 }).get('b', 'k'))
+  const tookMs = performance.now() - startedMs
+  assert.ok(tookMs >= 1900 && tookMs < 5900, `${tookMs} ms`)
+  const client = new AnnealClient({ nodes: [silent[0]?.url ?? '', good.url], timeoutMs: 4000 })
+  assert.equal((await client.get('b', 'k')).kind, 'value')
+})

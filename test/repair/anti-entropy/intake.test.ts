@@ -1,0 +1,114 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { compareBytes } from '../../../core/bytes.ts'
+import type { RangeSide, ShippedRow } from '../../../repair/anti-entropy/range-side.ts'
+import { partitionOf } from '../../../ring/token.ts'
+import { Pair } from './pair.ts'
+import { keyOf, MemorySide, sideWith, version } from './side.ts'
+
+const partitions = Array.from({ length: 16 }, (_, p) => p)
+const rows = 2000
+
+/** Takes in rows as an empty replica does that needs time for them: one message for each partition. */
+class SlowSide extends MemorySide {
+  /** The partitions of the rows, in the order in which they came. */
+  readonly taken: number[] = []
+  work: (partition: number) => Promise<void> = () => Promise.resolve()
+  /** Called for a few rows at a time. */
+  othersAreAsked: () => Promise<void> | null = () => null
+
+  override async receive(
+    arriving: readonly ShippedRow[],
+    peer: string,
+    isWanted: () => boolean
+  ): ReturnType<RangeSide['receive']> {
+    const [first] = arriving
+    assert.ok(first)
+    const partition = partitionOf(first.key.token, this.partitionCount)
+    this.taken.push(partition)
+    await this.work(partition)
+    const outcomes = await super.receive(arriving, peer, isWanted)
+    const asked = this.othersAreAsked()
+    return asked === null ? outcomes : outcomes.map((outcome) => asked.then(() => outcome))
+  }
+}
+
+class OrderedSide extends MemorySide {
+  /** Rows that came after one with a greater key. */
+  outOfTurn = 0
+  #last: Buffer = Buffer.alloc(0)
+
+  override receive(
+    arriving: readonly ShippedRow[],
+    peer: string,
+    isWanted: () => boolean
+  ): ReturnType<RangeSide['receive']> {
+    for (const { key } of arriving) {
+      if (compareBytes(key.row, this.#last) < 0) this.outOfTurn++
+      else this.#last = key.row
+    }
+    return super.receive(arriving, peer, isWanted)
+  }
+}
+
+describe('messages with rows', () => {
+  test('are taken in one after the other, while the next ones are asked for', async () => {
+    const ours = new SlowSide()
+    const theirs = sideWith(rows)
+    const pair = new Pair(ours, theirs)
+    let requests = 0
+    let asksMeanwhile = 0
+    pair.onRequest = () => requests++
+    ours.work = async () => {
+      const before = requests
+      await new Promise<void>((resolve) => pair.time.set(resolve, 5))
+      asksMeanwhile += requests - before
+    }
+    const { end, reason } = await pair.run({ partitions })
+    assert.equal(end, 'done', reason)
+    const runs = ours.taken.filter((partition, i) => partition !== ours.taken[i - 1])
+    assert.equal(runs.length, partitions.length, `not one after the other: ${runs.join(' ')}`)
+    assert.ok(asksMeanwhile > 0)
+    assert.deepEqual(ours.roots(), theirs.roots())
+  })
+
+  test('do not wait for one about whose rows others are asked', async () => {
+    const ours = new SlowSide()
+    const theirs = sideWith(rows)
+    const pair = new Pair(ours, theirs)
+    const answered = Promise.withResolvers<void>()
+    let isAsked = false
+    ours.othersAreAsked = () => {
+      if (isAsked) return null
+      isAsked = true
+      return answered.promise
+    }
+    const othersCame = Promise.withResolvers<void>()
+    ours.work = async () => {
+      // The message that was asked for behind it waits for it.
+      if (new Set(ours.taken).size >= partitions.length - 1) othersCame.resolve()
+    }
+    const running = pair.start({ partitions })
+    await pair.time.until(othersCame.promise)
+    assert.ok(ours.received < rows, 'the message behind it waits')
+    answered.resolve()
+    const { end, reason } = await pair.time.until(running.ended)
+    assert.equal(end, 'done', reason)
+    assert.deepEqual(ours.roots(), theirs.roots())
+  })
+
+  test('bring an empty replica its rows in the order of their keys, whoever begins', async () => {
+    for (const isBegunByEmpty of [true, false]) {
+      const full = new MemorySide()
+      const value = Buffer.alloc(1000)
+      for (let i = 0; i < 6000; i++)
+        full.set(keyOf('b', `key ${i}`), [version('n1', [], { value })])
+      const empty = new OrderedSide()
+      const pair = isBegunByEmpty ? new Pair(empty, full) : new Pair(full, empty)
+      const { end, reason } = await pair.run({ partitions })
+      assert.equal(end, 'done', reason)
+      assert.deepEqual(empty.roots(), full.roots())
+      assert.equal(empty.outOfTurn, 0)
+    }
+  })
+})

@@ -1,0 +1,198 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { bringsRows } from '../../../repair/anti-entropy/messages.ts'
+import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
+import { RequestMemory } from '../../../repair/anti-entropy/request-memory.ts'
+import { Pair } from './pair.ts'
+import { keyOf, MemorySide, version } from './side.ts'
+
+const mebibyte = 1024 * 1024
+
+/** All rows but one are only at the other side, each of so many bytes. */
+function largeRows(count: number, size: number) {
+  const ours = new MemorySide(1)
+  const theirs = new MemorySide(1)
+  const same = [version('x')]
+  for (const side of [ours, theirs]) side.set(keyOf('b', 'same'), same)
+  for (let i = 0; i < count; i++) {
+    theirs.set(keyOf('b', `large ${i}`), [version('n2', [], { value: Buffer.alloc(size, i) })])
+  }
+  const pair = new Pair(ours, theirs)
+  return { ours, theirs, pair, answers: slowDown(pair) }
+}
+
+function slowPair(ours: MemorySide, theirs: MemorySide): Pair {
+  const pair = new Pair(ours, theirs)
+  slowDown(pair)
+  return pair
+}
+
+/** Answers take a second for each MiB; brings their sizes. */
+function slowDown(pair: Pair): number[] {
+  const sizes: number[] = []
+  const deliver = pair.deliver.bind(pair)
+  pair.deliver = (body, respond) =>
+    deliver(body, (answer) => {
+      const bytes = answer.kind === 'reconciled' ? answer.payload.length : 0
+      sizes.push(bytes)
+      pair.time.set(() => respond(answer), (1000 * bytes) / mebibyte)
+    })
+  return sizes
+}
+
+/** A line that carries one message after the other, in either direction; small ones have one of their own. */
+function narrow(pair: Pair, bytesPerSecond: number): { bytes: number } {
+  const carried = { bytes: 0 }
+  const carrier = () => {
+    let freeMs = 0
+    return (bytes: number, arrive: () => void) => {
+      carried.bytes += bytes
+      freeMs = Math.max(freeMs, pair.time.monotonic()) + (1000 * bytes) / bytesPerSecond
+      pair.time.set(arrive, freeMs - pair.time.monotonic())
+    }
+  }
+  const [there, back] = [carrier(), carrier()]
+  const deliver = pair.deliver.bind(pair)
+  pair.deliver = (body, respond, channel) => {
+    if (channel === 'small') return deliver(body, respond)
+    there(body.payload.length, () =>
+      deliver(body, (answer) => {
+        const bytes = answer.kind === 'reconciled' ? answer.payload.length : 0
+        back(bytes, () => respond(answer))
+      })
+    )
+  }
+  return carried
+}
+
+describe('a large row on a narrow line', () => {
+  for (const way of ['there', 'back'] as const) {
+    test(`goes over once, however long it takes (${way})`, async () => {
+      const { ours, theirs } = largeRows(1, 12 * mebibyte)
+      const pair = way === 'back' ? new Pair(ours, theirs) : new Pair(theirs, ours)
+      const carried = narrow(pair, mebibyte / 5)
+      const { end, counters } = await pair.run({ partitions: [0] })
+      assert.equal(end, 'done')
+      assert.deepEqual(ours.roots(), theirs.roots())
+      assert.equal(counters.restarts, 0)
+      assert.ok(carried.bytes < 13 * mebibyte, `${carried.bytes} bytes`)
+    })
+  }
+
+  test('does not end the exchange while more is sent after it', async () => {
+    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+    for (let i = 0; i < 60; i++) {
+      const value = Buffer.alloc(i === 7 ? 8 * mebibyte : 150_000, i)
+      ours.set(keyOf('b', `key ${i}`), [version('n1', [], { value })])
+    }
+    const pair = new Pair(ours, theirs)
+    const carried = narrow(pair, 200_000)
+    let freeMs = 0
+    pair.ourBudget = () => {
+      freeMs = Math.max(freeMs, pair.time.monotonic()) + 2900
+      return new Promise((resolve) => pair.time.set(resolve, freeMs - pair.time.monotonic()))
+    }
+    const { counters } = await pair.run({ partitions: Array.from({ length: 16 }, (_, i) => i) })
+    assert.deepEqual(ours.roots(), theirs.roots())
+    assert.equal(counters.restarts, 0)
+    assert.ok(carried.bytes < 20 * mebibyte, `${carried.bytes} bytes`)
+  })
+})
+
+describe('large rows that are fetched', () => {
+  test('are sent again at once where the connection broke that they went by', async () => {
+    const { ours, theirs, pair, answers } = largeRows(1, 12 * mebibyte)
+    const session = pair.start({ partitions: [0] })
+    await pair.time.pass(6000)
+    const brokeMs = pair.time.monotonic()
+    pair.breakLink()
+    await pair.time.until(session.ended)
+    assert.deepEqual(ours.roots(), theirs.roots())
+    assert.equal(answers.filter((bytes) => bytes > mebibyte).length, 2)
+    assert.ok(pair.time.monotonic() < brokeMs + 15_000, `${pair.time.monotonic() - brokeMs} ms`)
+  })
+
+  test('are sent once where they were asked for again before the peer had read them', async () => {
+    const { ours, theirs, pair, answers } = largeRows(250, 600)
+    pair.theirBudget = () => new Promise((resolve) => pair.time.set(resolve, 3900))
+    await pair.run({ partitions: [0] })
+    assert.deepEqual(ours.roots(), theirs.roots())
+    const bytes = answers.reduce((a, b) => a + b, 0)
+    assert.ok(bytes < 250 * 600 * 1.5, `${bytes} bytes`)
+  })
+
+  test('are not waited for for ever where none comes, though the peer is there', async () => {
+    const { pair } = largeRows(1, 100)
+    const deliver = pair.deliver.bind(pair)
+    pair.deliver = (body, respond) => {
+      const { question } = decodeQuestion(Buffer.from(body.payload))
+      if (bringsRows(question)) deliver({ ...body, number: 0 }, () => {})
+      else deliver(body, respond)
+    }
+    const beganMs = pair.time.monotonic()
+    const { end } = await pair.run({ partitions: [0] })
+    assert.equal(end, 'failed')
+    const hours = (pair.time.monotonic() - beganMs) / 3_600_000
+    assert.ok(hours < 1.1, `${hours} hours`)
+  })
+
+  test('come a few at a time, so that a slow network brings each answer in time', async () => {
+    const { ours, theirs, pair, answers } = largeRows(20, mebibyte)
+    const { counters } = await pair.run({ partitions: [0] })
+    assert.ok(Math.max(...answers) < 2 * mebibyte, `${Math.max(...answers)} bytes`)
+    assert.deepEqual(ours.roots(), theirs.roots())
+    assert.equal(counters.rowsReceived, 20)
+    assert.equal(counters.restarts, 0)
+  })
+
+  test('come also where one of them alone takes longer than an answer may at first', async () => {
+    for (const isOurs of [true, false]) {
+      const { ours, theirs, pair } = largeRows(1, 12 * mebibyte)
+      const asking = isOurs ? pair : slowPair(theirs, ours)
+      const { end } = await asking.run({ partitions: [0] })
+      assert.equal(end, 'done')
+      assert.deepEqual(ours.roots(), theirs.roots())
+    }
+  })
+
+  test('come together where they are not that large', async () => {
+    const { ours, theirs, pair } = largeRows(64, 3000)
+    const { counters } = await pair.run({ partitions: [0] })
+    assert.deepEqual(ours.roots(), theirs.roots())
+    assert.equal(counters.roundTrips, 5)
+  })
+})
+
+describe('requests of a session', () => {
+  const ignore = { respond: () => {}, connection: {} }
+  const answered = (memory: RequestMemory, number: number, bytes = 1) => {
+    memory.begin(number, ignore)
+    memory.answer(number, Buffer.alloc(bytes), 0)
+  }
+
+  test('are answered once more from memory, however large the newest answers are', () => {
+    const memory = new RequestMemory()
+    for (const number of [1, 2, 3, 4, 5]) answered(memory, number, 9 * mebibyte)
+    assert.equal(memory.recall(1).kind, 'forgotten')
+    for (const number of [2, 3, 4, 5]) assert.equal(memory.recall(number).kind, 'answered')
+  })
+
+  test('are carried out where they are overtaken by many others', () => {
+    const memory = new RequestMemory()
+    answered(memory, 1)
+    for (let number = 3; number < 40; number++) answered(memory, number)
+    assert.equal(memory.recall(1).kind, 'forgotten')
+    assert.equal(memory.recall(2).kind, 'new')
+    answered(memory, 2)
+    for (let number = 40; number < 80; number++) answered(memory, number)
+    assert.equal(memory.recall(2).kind, 'forgotten', 'and only once')
+  })
+
+  test('are carried out anew where they failed, also after many others', () => {
+    const memory = new RequestMemory()
+    memory.begin(1, ignore)
+    memory.fail(1)
+    for (let number = 2; number < 40; number++) answered(memory, number)
+    assert.equal(memory.recall(1).kind, 'new')
+  })
+})

@@ -1,0 +1,160 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import { Pair } from './pair.ts'
+import { keyOf, MemorySide, version } from './side.ts'
+
+const numbers = (count: number) => Array.from({ length: count }, (_, i) => i)
+
+describe('an exchange with much to ship', () => {
+  test('proves nothing of which rows are left, though only one answer was lost', async () => {
+    const [ours, theirs] = [new MemorySide(256), new MemorySide(256)]
+    for (const i of numbers(5000)) {
+      const row = [version('n1', [], { value: Buffer.alloc(3500, i) })]
+      ours.set(keyOf('b', `key ${i}`), row)
+      if (i % 2 === 0) theirs.set(keyOf('b', `key ${i}`), row)
+    }
+    const pair = new Pair(ours, theirs)
+    const deliver = pair.deliver.bind(pair)
+    let isLost = false
+    pair.deliver = (body, respond) => {
+      const isFirst =
+        !isLost && decodeQuestion(Buffer.from(body.payload)).question.kind === 'exchange'
+      isLost ||= isFirst
+      deliver(body, isFirst ? () => {} : respond)
+    }
+    const { partitions } = await pair.run({ partitions: numbers(256) })
+    assert.ok(isLost)
+    const [here, there] = [ours.roots(), theirs.roots()]
+    for (const [partition, { verdict }] of partitions) {
+      if (verdict === 'equal') assert.equal(here[partition], there[partition], `${partition}`)
+    }
+  })
+
+  test('ships each row once that is set aside on its way', async () => {
+    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+    for (const i of numbers(2000)) {
+      const row = [version('n1')]
+      for (const side of [ours, theirs]) side.set(keyOf('b', `live ${i}`), row)
+    }
+    const deleted = 5000
+    for (const i of numbers(deleted)) theirs.set(keyOf('b', `deleted ${i}`), [version('n1')])
+    ours.judge = ({ object }) => {
+      return { kind: 'quarantined', dots: decodeForeignObject(object).map(({ dot }) => dot) }
+    }
+    const { counters } = await new Pair(ours, theirs).run({ partitions: numbers(16) })
+    assert.equal(counters.rowsReceived, deleted)
+    assert.equal(theirs.size, 2000)
+  })
+
+  test('lists each leaf a few times at the most, however many of its rows are asked for', async () => {
+    const [ours, theirs] = [new MemorySide(1), new MemorySide(1)]
+    for (const i of numbers(15_000)) {
+      const row = [version('n1')]
+      theirs.set(keyOf('b', `key ${i}`), row)
+      if (i % 6 === 0) ours.set(keyOf('b', `key ${i}`), row)
+    }
+    let listed = 0
+    const list = theirs.list.bind(theirs)
+    theirs.list = (partition, leaves) => {
+      listed += leaves.length
+      return list(partition, leaves)
+    }
+    await new Pair(ours, theirs).run({ partitions: [0] })
+    assert.deepEqual(ours.roots(), theirs.roots())
+    assert.ok(listed <= 4 * 1024, `${listed} leaves`)
+  })
+
+  test('has proven what is equal long before its end, and let go of it', async () => {
+    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+    for (const i of numbers(20_000)) {
+      const key = keyOf('b', `key ${i}`)
+      const isMissing = ours.trees.leafOf(key).partition === 3
+      const row = [version('n1', [], { value: Buffer.alloc(isMissing ? 10_000 : 1) })]
+      theirs.set(key, row)
+      if (!isMissing) ours.set(key, row)
+    }
+    const pair = new Pair(ours, theirs)
+    pair.theirBudget = () => new Promise((resolve) => pair.time.set(resolve, 3900))
+    const settled: number[] = []
+    const session = pair.start({
+      partitions: numbers(16),
+      onSettled: (outcomes) => settled.push(...outcomes.keys())
+    })
+    await pair.time.pass(12_000)
+    assert.equal(pair.theirLocks.held, 1)
+    assert.equal(pair.ourLocks.held, 1)
+    assert.deepEqual(
+      settled,
+      numbers(16).filter((partition) => partition !== 3)
+    )
+    session.cancel('paused')
+    const { partitions } = await pair.time.until(session.ended)
+    const equal = [...partitions.values()].filter(({ verdict }) => verdict === 'equal')
+    assert.equal(equal.length, 15)
+  })
+
+  for (const isOurs of [true, false]) {
+    for (const { rows, bytes, afterMs } of [
+      { rows: 2000, bytes: 10_000, afterMs: 60_000 },
+      { rows: 200, bytes: 100_000, afterMs: 130_000 }
+    ]) {
+      test(`proves what a new disk has been given, one partition after the other (ours: ${isOurs}, ${rows} rows)`, async () => {
+        const { pair, empty, full } = newDisk({ isOurs, rows, bytes })
+        const session = pair.start({ partitions: numbers(16) })
+        await pair.time.pass(afterMs)
+        const proven = provenIn(empty)
+        assert.ok(proven > 0 && proven < 16, `${proven} proven`)
+        assert.equal(pair.theirLocks.held, 16 - proven)
+        const { end, counters } = await pair.time.until(session.ended)
+        assert.equal(end, 'done')
+        assert.deepEqual(empty.roots(), full.roots())
+        assert.equal(counters.rowsReceived + counters.rowsSent, rows)
+        assert.equal(counters.differences, rows)
+        assert.equal(counters.rowsToShip, 0)
+      })
+    }
+
+    test(`proves it so also where users write meanwhile (ours: ${isOurs})`, async () => {
+      const rows = 4000
+      const { pair, empty, full } = newDisk({ isOurs, rows, bytes: 10_000 })
+      const session = pair.start({ partitions: numbers(16) })
+      await pair.time.pass(20_000)
+      for (const i of numbers(200)) {
+        const row = [version('n1')]
+        for (const side of [empty, full]) side.set(keyOf('b', `new ${i}`), row)
+      }
+      const seen = new Set<number>()
+      while (provenIn(empty) < 16) {
+        seen.add(provenIn(empty))
+        await pair.time.pass(10_000)
+      }
+      assert.ok(seen.size > 3, `proven at a time: ${[...seen]}`)
+      const { end, counters } = await pair.time.until(session.ended)
+      assert.equal(end, 'done')
+      assert.deepEqual(empty.roots(), full.roots())
+      assert.ok(counters.rowsReceived + counters.rowsSent <= rows + 200)
+      assert.equal(counters.rowsToShip + counters.leavesToCompare, 0)
+    })
+  }
+})
+
+const provenIn = ({ proofs }: MemorySide) => proofs.flatMap(({ partitions }) => partitions).length
+
+/** Each request takes almost four seconds. */
+function newDisk(disk: {
+  readonly isOurs: boolean
+  readonly rows: number
+  readonly bytes: number
+}) {
+  const [empty, full] = [new MemorySide(16), new MemorySide(16)]
+  for (const i of numbers(disk.rows)) {
+    full.set(keyOf('b', `key ${i}`), [version('n1', [], { value: Buffer.alloc(disk.bytes, i) })])
+  }
+  const pair = disk.isOurs ? new Pair(empty, full) : new Pair(full, empty)
+  const budget = () => new Promise<void>((resolve) => pair.time.set(resolve, 3900))
+  pair.theirBudget = budget
+  pair.ourBudget = budget
+  return { pair, empty, full }
+}

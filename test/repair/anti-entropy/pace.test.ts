@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { Throttle } from '../../../repair/pacing/throttle.ts'
+import { Pair } from './pair.ts'
+import { keyOf, MemorySide, sideWith, version } from './side.ts'
+
+const partitions = Array.from({ length: 16 }, (_, p) => p)
+const rows = 3000
+
+describe('the bytes that an exchange moves', () => {
+  test('are taken from the budget of each side as they are, not as they might have been', async () => {
+    const pair = new Pair(new MemorySide(), sideWith(rows))
+    const { counters } = await pair.run({ partitions })
+    const taken = pair.budgets.reduce((sum, bytes) => sum + bytes, 0)
+    // Messages of a few KiB are free on the side that gets them.
+    assert.equal(taken, counters.dataBytesReceived)
+  })
+
+  test('wait a while where the other side pauses, and then leave its partitions to others', async () => {
+    const sides = [sideWith(rows), withUpdates()]
+    for (const [theirs, pauseMs] of sides.flatMap((side) => [
+      [side, 8000] as const,
+      [side, 120_000] as const
+    ])) {
+      const ours = theirs.get(keyOf('b', 'key 0')).length === 1 ? new MemorySide() : sideWith(rows)
+      const pair = new Pair(ours, theirs)
+      const { promise, resolve } = Promise.withResolvers<void>()
+      pair.theirBudget = () => promise
+      const began = pair.time.now()
+      const running = pair.start({ partitions })
+      pair.time.set(resolve, pauseMs)
+      const { end, reason } = await pair.time.until(running.ended)
+      const tookMs = pair.time.now() - began
+      if (pauseMs > 60_000) {
+        assert.deepEqual(
+          [end, reason],
+          ['busy', 'the peer ships no rows now, since its repair pauses']
+        )
+        assert.ok(tookMs < 40_000, `${tookMs} ms`)
+      } else {
+        assert.equal(end, 'done', reason)
+        assert.ok(tookMs >= pauseMs)
+        assert.deepEqual(ours.roots(), theirs.roots())
+      }
+    }
+  })
+})
+
+describe('beside busy users', () => {
+  test('only leaves that are written to while the trees are copied are looked into', async () => {
+    const [ours, theirs] = [new MemorySide(256), new MemorySide(256)]
+    const pair = new Pair(ours, theirs)
+    pair.requestsPerSecond = 1000
+    const beganMs = pair.time.now()
+    let written = 0
+    // A write each millisecond, on both sides at once.
+    const goOn = () => {
+      for (; written < pair.time.now() - beganMs; written++) {
+        const key = keyOf('b', `key ${written}`)
+        const versions = [version('n1', [], { timeMs: pair.time.now() })]
+        for (const side of [ours, theirs]) side.put(key, versions)
+      }
+    }
+    await pair.time.pass(3000)
+    goOn()
+    let copyMs = 0
+    for (const side of [ours, theirs]) {
+      side.onCall = (name) => {
+        goOn()
+        if (name !== 'snapshots') return
+        pair.time.work(1)
+        copyMs++
+      }
+    }
+    const { end, counters } = await pair.run({
+      partitions: Array.from({ length: 256 }, (_, p) => p)
+    })
+    assert.equal(end, 'done')
+    assert.equal(counters.differences, 0)
+    assert.ok(counters.leavesCompared > 0, 'some were written to between the copies')
+    assert.ok(counters.leavesCompared <= copyMs, `${counters.leavesCompared} in ${copyMs} ms`)
+  })
+})
+
+describe('while repair pauses', () => {
+  function paused(pair: Pair): Throttle {
+    const throttle = new Throttle({ clock: pair.time, timers: pair.time, bytesPerSecond: 1000 })
+    throttle.setRate(0)
+    return throttle
+  }
+
+  test('exchanges that are cancelled before their turn take nothing of the rate that comes back', async () => {
+    const pair = new Pair(sideWith(rows), sideWith(rows / 2))
+    const throttle = paused(pair)
+    pair.ourBudget = (bytes, _peer, isWanted) => throttle.pass(bytes, isWanted)
+    for (let i = 0; i < 3; i++) {
+      const running = pair.start({ partitions })
+      await pair.time.pass(10_000)
+      assert.equal(throttle.waiting, 1)
+      running.cancel('paused')
+      await pair.time.until(running.ended)
+    }
+    throttle.setRate(1000)
+    await pair.time.until(throttle.pass(1))
+    assert.equal(throttle.passedBytes, 1)
+  })
+
+  test('what peers have asked for and given up leaves nothing behind', async () => {
+    for (const [ours, theirs] of [
+      [new MemorySide(), sideWith(rows)],
+      [sideWith(rows), withUpdates()]
+    ] as const) {
+      const pair = new Pair(ours, theirs)
+      const throttle = paused(pair)
+      pair.theirBudget = (bytes, _peer, isWanted) => throttle.pass(bytes, isWanted)
+      for (let i = 0; i < 3; i++) assert.equal((await pair.run({ partitions })).end, 'busy')
+      await pair.time.pass(1000)
+      void throttle.pass(1)
+      assert.equal(throttle.waiting, 1)
+    }
+  })
+})
+
+/** Rows of which the other side holds only one of two versions. */
+function withUpdates(): MemorySide {
+  const side = sideWith(rows)
+  for (let i = 0; i < 50; i++) side.put(keyOf('b', `key ${i}`), [version('n2')])
+  return side
+}
+
+describe('rows that are left to be shipped', () => {
+  test('are known from the beginning where one side is empty, and fall to none', async () => {
+    for (const [ours, theirs] of [
+      [new MemorySide(), sideWith(rows)],
+      [sideWith(rows), new MemorySide()]
+    ] as const) {
+      const pair = new Pair(ours, theirs)
+      let most = 0
+      const running = pair.start({ partitions })
+      pair.onRequest = () => {
+        const { rowsToShip, rowsSent, rowsReceived } = running.counters
+        most = Math.max(most, rowsToShip)
+        if (most > 0) assert.ok(rowsToShip + rowsSent + rowsReceived <= rows)
+      }
+      await pair.time.until(running.ended)
+      assert.ok(most > rows * 0.8, `${most} of ${rows} rows were expected`)
+      assert.equal(running.counters.rowsToShip, 0)
+    }
+  })
+})

@@ -1,0 +1,270 @@
+import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
+import {
+  type ReconcileOrder,
+  ReconcileRunner,
+  type ReconcileRunnerOptions,
+  type RequestOutcome,
+  type RunningSession
+} from '../../../repair/anti-entropy/initiator.ts'
+import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
+import type { RangeSide } from '../../../repair/anti-entropy/range-side.ts'
+import { ReconcileResponder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
+import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import { WorkShare } from '../../../repair/pacing/work-share.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../../server/peers/wire/frame-codec.ts'
+import type { Failure, Reconciled, ReconcileRequest } from '../../../server/peers/wire/frames.ts'
+import { SeededRandom } from '../../sim/seeded-random.ts'
+import { tableName } from './side.ts'
+
+interface Timer {
+  readonly atMs: number
+  readonly order: number
+  readonly callback: () => void
+}
+
+/** Time that passes only when nothing else is left to do, and at once. */
+export class StillTime implements Clock, Timers {
+  #nowMs = 1_000_000
+  #order = 0
+  #underWay = 0
+  readonly #timers = new Set<Timer>()
+
+  now(): number {
+    return this.#nowMs
+  }
+
+  monotonic(): number {
+    return this.#nowMs
+  }
+
+  set(callback: () => void, delayMs: number): TimerHandle {
+    const timer = { atMs: this.#nowMs + delayMs, order: this.#order++, callback }
+    this.#timers.add(timer)
+    return timer
+  }
+
+  clear(timer: TimerHandle): void {
+    for (const known of this.#timers) if (known === timer) this.#timers.delete(known)
+  }
+
+  atEndOfTurn(callback: () => void): void {
+    this.soon(callback)
+  }
+
+  /** Something is under way: time stands still until it has happened. */
+  soon(callback: () => void): void {
+    this.#underWay++
+    setImmediate(() => {
+      this.#underWay--
+      callback()
+    })
+  }
+
+  get waiting(): number {
+    return this.#timers.size
+  }
+
+  /** Lets time pass until the promise settles. */
+  async until<T>(promise: Promise<T>): Promise<T> {
+    let settled = false
+    const done = () => {
+      settled = true
+    }
+    promise.then(done, done)
+    for (let idle = 0; !settled; ) {
+      await new Promise((resolve) => setImmediate(resolve))
+      idle = this.#underWay > 0 ? 0 : idle + 1
+      if (idle < 4) continue
+      idle = 0
+      this.#fireNext()
+    }
+    return promise
+  }
+
+  /** Something keeps the processor busy for so long. */
+  work(ms: number): void {
+    this.#nowMs += ms
+  }
+
+  async pass(ms: number): Promise<void> {
+    await this.until(new Promise<void>((resolve) => this.set(resolve, ms)))
+  }
+
+  #fireNext(): void {
+    let next: Timer | null = null
+    for (const timer of this.#timers) {
+      const isSooner =
+        next === null ||
+        timer.atMs < next.atMs ||
+        (timer.atMs === next.atMs && timer.order < next.order)
+      if (isSooner) next = timer
+    }
+    if (next === null) return
+    this.#timers.delete(next)
+    this.#nowMs = Math.max(this.#nowMs, next.atMs)
+    next.callback()
+  }
+}
+
+/** What becomes of a message. */
+export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
+
+type Body = ReconcileRequest | Reconciled | Failure
+
+type Budget = ReconcileRunnerOptions['budget']
+
+/** Two sides, and between them a network that counts bytes and does what a test wants of it. */
+export class Pair {
+  readonly time = new StillTime()
+  readonly ourLocks = new PartitionLocks()
+  readonly theirLocks = new PartitionLocks()
+  readonly responder: ReconcileResponder
+  readonly runner: ReconcileRunner
+  readonly reports: ResponderReport[] = []
+  /** Bytes of all messages that were sent and answered, in both directions. */
+  bytes = 0
+  requests = 0
+  fate: (direction: 'request' | 'answer', count: number) => Fate = () => 'arrives'
+  /** Whatever is sent passes by here first. */
+  onRequest: (body: ReconcileRequest) => void = () => {}
+  answerInstead: ((body: ReconcileRequest) => RequestOutcome | null) | null = null
+  readonly budgets: number[] = []
+  /** How much users ask of both sides. */
+  requestsPerSecond = 0
+  /** When this side may move bytes. */
+  ourBudget: Budget = () => Promise.resolve()
+  /** When the other side may. */
+  theirBudget: Budget = () => Promise.resolve()
+  #messages = 0
+  readonly #inFlight = new Set<(outcome: RequestOutcome) => void>()
+  #connection = {}
+
+  constructor(ours: RangeSide, theirs: RangeSide) {
+    const { time } = this
+    const requestsPerSecond = () => this.requestsPerSecond
+    const share = () => new WorkShare({ clock: time, timers: time, requestsPerSecond })
+    const ports = { clock: time, timers: time }
+    this.responder = new ReconcileResponder({
+      ...ports,
+      share: share(),
+      budget: (...claim) => {
+        this.budgets.push(claim[0])
+        return this.theirBudget(...claim)
+      },
+      side: theirs,
+      locks: this.theirLocks,
+      onEnd: (report) => this.reports.push(report)
+    })
+    this.runner = new ReconcileRunner({
+      ...ports,
+      share: share(),
+      budget: (...claim) => {
+        this.budgets.push(claim[0])
+        return this.ourBudget(...claim)
+      },
+      side: ours,
+      locks: this.ourLocks,
+      random: new SeededRandom('pair'),
+      request: (_, ...request) => this.#request(...request)
+    })
+  }
+
+  start(
+    order: Partial<ReconcileOrder> & { readonly partitions: readonly number[] }
+  ): RunningSession {
+    return this.runner.start({ peer: 'n2', table: tableName, ...order })
+  }
+
+  run(
+    order: Partial<ReconcileOrder> & { readonly partitions: readonly number[] }
+  ): Promise<SessionOutcome> {
+    return this.time.until(this.start(order).ended)
+  }
+
+  /** The connection breaks, and another one is made at once: what was on its way does not arrive. */
+  breakLink(): void {
+    this.#connection = {}
+    for (const settle of this.#inFlight) settle({ kind: 'noResponse', reason: 'lost' })
+  }
+
+  /** Hands a request to the other side, as often as a faulty network likes. */
+  deliver(
+    body: ReconcileRequest,
+    respond: (body: Reconciled | Failure) => void,
+    _channel: Channel = 'bulk'
+  ): void {
+    try {
+      this.responder.handle(body, { nodeId: 'n1', connection: this.#connection }, respond)
+    } catch (error) {
+      respond({ kind: 'failure', code: 'bad_request', message: String(error), details: '' })
+    }
+  }
+
+  #request(
+    channel: Channel,
+    body: ReconcileRequest,
+    timeoutMs: number,
+    callback: (outcome: RequestOutcome) => void
+  ): void {
+    this.requests++
+    this.onRequest(body)
+    const instead = this.answerInstead?.(body) ?? null
+    if (instead !== null) {
+      this.time.soon(() => callback(instead))
+      return
+    }
+    let settled = false
+    const settle = (outcome: RequestOutcome) => {
+      if (settled) return
+      settled = true
+      this.#inFlight.delete(settle)
+      this.time.clear(timer)
+      callback(outcome)
+    }
+    this.#inFlight.add(settle)
+    const timer = this.time.set(() => settle({ kind: 'noResponse', reason: 'timeout' }), timeoutMs)
+    // What merely keeps a session alive has nothing to do with the exchange, and depends on the clock.
+    const counted = body.number > 0
+    this.#carry('request', body, counted, (request) => {
+      if (request.kind !== 'reconcile') return
+      const respond = (answer: Reconciled | Failure) => {
+        this.#carry('answer', answer, counted, (arrived) => {
+          if (arrived.kind !== 'reconcile') settle(arrived)
+        })
+      }
+      this.deliver(request, respond, channel)
+    })
+  }
+
+  // Through the real frames, so that what is counted and what arrives is what the wire would have.
+  #carry(
+    direction: 'request' | 'answer',
+    body: Body,
+    counted: boolean,
+    arrive: (body: Body) => void
+  ): void {
+    const frame = encodeFrame({ id: 100, epoch: 'e'.repeat(32), body })
+    const message = encodeLinkMessage([frame])
+    if (counted) this.bytes += message.length
+    const deliver = () => {
+      const [decoded] = decodeLinkMessage(message)
+      const found = decoded?.body
+      if (
+        found?.kind === 'reconcile' ||
+        found?.kind === 'reconciled' ||
+        found?.kind === 'failure'
+      ) {
+        arrive(found)
+      }
+    }
+    const fate = this.fate(direction, this.#messages++)
+    if (fate === 'lost') return
+    if (fate === 'late') this.time.set(deliver, 12_000)
+    else this.time.soon(deliver)
+    if (fate === 'twice') this.time.set(deliver, 20)
+  }
+}

@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { keyOf } from '../../../server/requests/coordinator-context.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+import type { SimNode } from '../../sim/sim-node.ts'
+
+const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
+const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 1 }
+
+function up({ node }: SimNode) {
+  assert.ok(node)
+  return node
+}
+
+describe('a hint from an old disk, of what was deleted since', () => {
+  for (const n of [1, 2]) {
+    it(`is set aside where a key has ${n} of 2 nodes`, async () => {
+      const settings = [`replication.n=${n}`, 'repair.intervalMs=1000', 'tombstones.graceMs=0']
+      const cluster = new SimCluster({ seed: 1, nodes: 2, partitions: 8, settings })
+      assert.equal(await cluster.start(), true)
+      const comesTrue = (holds: () => boolean) => cluster.time.runUntil(holds, 60_000)
+      const [target] = cluster.nodeAt(0).cluster.ring.replicas((objectKey.token[0] ?? 0) >> 5)
+      const away = cluster.nodes.find(({ id }) => id === target)
+      const holder = cluster.nodes.find(({ id }) => id !== target)
+      assert.ok(away && holder)
+      away.crash()
+      assert.equal(await comesTrue(() => !up(holder).peers.isUp(away.id)), true)
+      await cluster.settle(up(holder).data.put('b', 'k', put))
+      await cluster.time.advance(100)
+      const old = holder.disk.copy()
+      void away.start()
+      assert.equal(await cluster.untilReady(60_000), true)
+      const keepsNone = () => up(holder).handoff.store.backlog().length === 0
+      assert.equal(await comesTrue(keepsNone), true)
+      await cluster.settle(up(away).data.delete('b', 'k', {}))
+      assert.equal(await comesTrue(() => up(away).store.read(objectKey) === null), true)
+
+      await cluster.settle(holder.stop())
+      holder.replaceDisk(old)
+      void holder.start()
+      assert.equal(await cluster.untilReady(60_000), true)
+      assert.equal(keepsNone(), false)
+      assert.equal(await comesTrue(keepsNone), true, 'it is not kept for ever')
+      assert.equal(up(away).store.read(objectKey), null)
+      assert.equal(up(away).arriving.quarantine.count, 1)
+      for (const node of cluster.nodes) await cluster.settle(node.stop())
+    })
+  }
+})

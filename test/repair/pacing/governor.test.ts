@@ -1,0 +1,186 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import fc from 'fast-check'
+import { Governor, type GovernorObservation } from '../../../repair/pacing/governor.ts'
+import { lawRuns } from '../../core/law-runs.ts'
+
+const limits = { bytesPerSecondMax: 1_000_000, latencyTargetMs: 50, pendingBytesTarget: 1000 }
+const lowest = limits.bytesPerSecondMax / 64
+const alone: GovernorObservation = {
+  nowMs: 0,
+  foregroundP99Ms: null,
+  eventLoopDelayMs: 0,
+  pendingBytes: 0,
+  isUrgent: false
+}
+const calm: GovernorObservation = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
+const slow = (p99: number): GovernorObservation => ({ ...calm, foregroundP99Ms: p99 })
+
+function stepped(observations: readonly GovernorObservation[]): Governor {
+  const governor = new Governor(limits)
+  for (const observation of observations) governor.step(observation)
+  return governor
+}
+
+const beatMs = 250
+
+const times = (count: number, observation: GovernorObservation) =>
+  Array.from({ length: count }, (_, i) => ({ ...observation, nowMs: i * beatMs }))
+
+const mean = (values: readonly number[]) => values.reduce((a, b) => a + b, 0) / values.length
+
+describe('the governor', () => {
+  it('gives the whole rate where nobody is disturbed, however late the event loop is', () => {
+    const { pace } = stepped(times(20, { ...alone, eventLoopDelayMs: 500 }))
+    assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: '' })
+  })
+
+  it('halves the rate at once where the foreground is above its target, and says why', () => {
+    const { pace } = stepped([slow(83)])
+    assert.equal(pace.state, 'slowed')
+    assert.equal(pace.bytesPerSecond, 500_000)
+    assert.equal(pace.reason, 'foreground p99 83 ms is above 50 ms')
+  })
+
+  it('does not pause for one slow moment, and does where it stays far above the target', () => {
+    assert.equal(stepped(times(3, slow(400))).pace.state, 'slowed')
+    assert.deepEqual(stepped(times(4, slow(400))).pace, {
+      state: 'paused',
+      bytesPerSecond: 0,
+      reason: 'foreground p99 400 ms is above 50 ms'
+    })
+  })
+
+  it('pauses where the lowest rate does not help either', () => {
+    assert.equal(stepped(times(5, slow(60))).pace.state, 'slowed')
+    assert.equal(stepped(times(12, slow(60))).pace.state, 'paused')
+  })
+
+  it('slows down for a late event loop and for a disk that is behind', () => {
+    assert.match(stepped([{ ...calm, eventLoopDelayMs: 70 }]).pace.reason, /event loop is 70 ms/)
+    assert.match(stepped([{ ...alone, pendingBytes: 2048 }]).pace.reason, /2 KiB wait for the disk/)
+  })
+
+  it('does not pause where a node answers no reads before it is repaired, and says so', () => {
+    const governor = stepped(times(10, slow(400)))
+    const { state, bytesPerSecond, reason } = governor.step({ ...slow(400), isUrgent: true })
+    assert.equal(state, 'slowed')
+    assert.ok(bytesPerSecond > 0 && bytesPerSecond < 100_000)
+    assert.match(reason, /foreground p99 400 ms is above 50 ms; .*answers no reads/)
+    assert.equal(governor.step(slow(400)).state, 'paused')
+  })
+
+  it('goes on by itself, slowly at first, and comes back to the whole rate', () => {
+    const governor = stepped(times(10, slow(400)))
+    assert.equal(governor.pace.state, 'paused')
+    assert.equal(governor.step(calm).state, 'slowed')
+    assert.match(governor.pace.reason, /400 ms is above 50 ms; that is over/)
+    assert.ok(governor.pace.bytesPerSecond > 0 && governor.pace.bytesPerSecond < 100_000)
+    for (const observation of times(41, calm)) governor.step(observation)
+    assert.equal(governor.pace.state, 'running')
+  })
+
+  it('goes on where users wait as long without it, and takes what it saw then for its measure', () => {
+    const governor = stepped(times(60, slow(200)))
+    assert.equal(governor.pace.state, 'paused')
+    for (const observation of times(70, slow(200))) governor.step(observation)
+    assert.equal(governor.pace.state, 'slowed')
+    assert.match(
+      governor.pace.reason,
+      /200 ms is above 50 ms; users waited while repair stood still, too/
+    )
+    for (const observation of times(41, slow(290))) governor.step(observation)
+    assert.equal(governor.pace.state, 'running')
+    assert.equal(governor.step(slow(310)).state, 'slowed')
+  })
+
+  it('stands still again now and then, to see whether users would be better off without it', () => {
+    const governor = new Governor(limits)
+    const states = times(5000, slow(200)).map((observation) => governor.step(observation).state)
+    const begun = states.filter((state, i) => state === 'paused' && states[i - 1] !== 'paused')
+    const pausedFraction = states.filter((state) => state === 'paused').length / states.length
+    assert.ok(begun.length > 5, `paused ${begun.length} times`)
+    assert.ok(pausedFraction > 0.1 && pausedFraction < 0.3, `paused for ${pausedFraction}`)
+  })
+
+  it('goes on where users wait as long at its lowest rate, if it may not pause', () => {
+    const governor = stepped(times(60, { ...slow(200), isUrgent: true }))
+    assert.equal(governor.pace.bytesPerSecond, lowest)
+    for (const seen of times(80, { ...slow(200), isUrgent: true })) governor.step(seen)
+    assert.match(governor.pace.reason, /users waited while repair hardly moved, too/)
+    for (const seen of times(41, { ...slow(200), isUrgent: true })) governor.step(seen)
+    assert.equal(governor.pace.state, 'running')
+  })
+
+  it('goes on where users wait without it for nine seconds of ten', () => {
+    const governor = new Governor(limits)
+    const rates = times(4000, slow(200)).map(
+      (seen, i) =>
+        governor.step(i % 40 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
+    )
+    assert.ok(mean(rates) > limits.bytesPerSecondMax / 2, `${mean(rates)} bytes per second`)
+  })
+
+  it('does not take what the repair of other nodes does to users for the way things are without it', () => {
+    const governors = [0, 1, 2].map(() => new Governor(limits))
+    const p99s = times(8000, calm).map(({ nowMs }) => {
+      const rates = governors.map(({ pace }) => pace.bytesPerSecond / limits.bytesPerSecondMax)
+      const p99 = 60 + 600 * mean(rates)
+      // They start one after the other.
+      for (const [i, governor] of governors.entries()) {
+        if (nowMs >= i * 40_000) governor.step({ ...slow(p99), nowMs })
+      }
+      return p99
+    })
+    const later = p99s.slice(2000)
+    assert.ok(Math.max(...later) < 60 * 2, `up to ${Math.max(...later)} ms, and 60 without repair`)
+  })
+
+  it('says of a disk that is behind nothing that was seen of users', () => {
+    const governor = stepped(times(140, slow(200)))
+    const { reason } = governor.step({ ...slow(200), pendingBytes: 2048 })
+    assert.equal(reason, '2 KiB wait for the disk, which is above 1 KiB')
+  })
+
+  it('stands still as long as the disk is behind', () => {
+    const { pace } = stepped(times(1000, { ...calm, pendingBytes: 3000 }))
+    assert.equal(pace.state, 'paused')
+    assert.match(pace.reason, /3 KiB wait for the disk/)
+  })
+
+  it('keeps to the target again once that has been met for a while', () => {
+    const governor = stepped([...times(200, slow(200)), ...times(20, calm)])
+    assert.equal(governor.step(slow(60)).state, 'slowed')
+    assert.equal(governor.pace.reason, 'foreground p99 60 ms is above 50 ms')
+  })
+
+  it('never exceeds its maximum, and is at 0 exactly while it is paused', () => {
+    const observation = fc.record({
+      nowMs: fc.nat(),
+      foregroundP99Ms: fc.option(fc.double({ min: 0, max: 500, noNaN: true })),
+      eventLoopDelayMs: fc.double({ min: 0, max: 200, noNaN: true }),
+      pendingBytes: fc.nat(3000),
+      isUrgent: fc.boolean()
+    })
+    fc.assert(
+      fc.property(fc.array(observation), (observations) => {
+        const governor = new Governor(limits)
+        for (const seen of observations) {
+          const before = governor.pace.bytesPerSecond
+          const { state, bytesPerSecond, reason } = governor.step(seen)
+          assert.ok(bytesPerSecond <= limits.bytesPerSecondMax)
+          assert.equal(bytesPerSecond === 0, state === 'paused')
+          assert.ok(state !== 'paused' || !seen.isUrgent)
+          assert.equal(reason === '', state === 'running')
+          const isCalm =
+            (seen.foregroundP99Ms === null ||
+              Math.max(seen.foregroundP99Ms, seen.eventLoopDelayMs) <= 50) &&
+            seen.pendingBytes <= 1000
+          if (isCalm) assert.ok(bytesPerSecond >= before)
+          else assert.ok(bytesPerSecond <= Math.max(before, seen.isUrgent ? lowest : 0))
+        }
+      }),
+      lawRuns(500)
+    )
+  })
+})

@@ -1,0 +1,214 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import type { RepairStatus } from '../../client/repair-types.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { jsonOf, sendJson } from '../support/http-request.ts'
+import { parseMetrics } from '../support/parse-metrics.ts'
+import { ended, read, runOf, startRepair, treesOf } from '../support/repair-calls.ts'
+import type { ServerProcess } from '../support/server-process.ts'
+
+const valueBytes = 1000
+const keysPerBatch = 300
+const onlyRepair = ['hints.enabled=false', 'readRepair.mode=off', 'repair.enabled=false']
+
+async function write(node: ServerProcess, count: number, round: string): Promise<void> {
+  const value = Buffer.from(round.padEnd(valueBytes, '.')).toString('base64')
+  for (let from = 0; from < count; from += keysPerBatch) {
+    const keys = Array.from({ length: Math.min(keysPerBatch, count - from) }, (_, i) => from + i)
+    const ops = keys.map((key) => ({ op: 'put', bucket: 'b', key: `k${key}`, value }))
+    const { results } = jsonOf<{ results: { status: number }[] }>(
+      await sendJson(node.url, 'POST', '/kv/batch', { ops })
+    )
+    for (const { status } of results) assert.equal(status, 204)
+  }
+}
+
+/** Resolves when rows are being shipped, with whom they are exchanged. */
+async function untilShipping(node: ServerProcess, id: string): Promise<string> {
+  let peer = ''
+  await node.until('ships rows', async () => {
+    const { rowsReceived, state } = await runOf(node, id)
+    assert.equal(state, 'running', 'the repair is slow enough to be met in the middle')
+    const { exchanges } = await read<RepairStatus>(node, '/admin/repair')
+    peer = exchanges[0]?.peer ?? ''
+    return rowsReceived > 0 && peer !== ''
+  })
+  return peer
+}
+
+async function assertEqual(cluster: ClusterProcess, keys: number): Promise<void> {
+  const [first] = cluster.nodes
+  assert.ok(first)
+  const trees = await treesOf(first)
+  assert.equal(
+    trees.reduce((sum, tree) => sum + tree.keys, 0),
+    keys
+  )
+  for (const node of cluster.nodes) assert.deepEqual(await treesOf(node), trees)
+}
+
+describe('an exchange that is interrupted', () => {
+  const keys = 900
+  let cluster: ClusterProcess
+  let round = 0
+
+  before(async () => {
+    cluster = await ClusterProcess.start({
+      // Slow enough to be met in the middle.
+      set: [...onlyRepair, 'repair.maxBytesPerSecond=524288']
+    })
+  })
+
+  after(() => cluster.stop())
+
+  /** The third node misses all keys once more, and is compared with the others. */
+  async function shipping() {
+    const [first, , third] = cluster.nodes
+    assert.ok(first && third)
+    await third.end('SIGKILL')
+    await write(first, keys, `round ${++round}`)
+    await third.start()
+    await cluster.settled()
+    const id = await startRepair(third, { mode: 'incremental' })
+    const peer = await untilShipping(third, id)
+    const sender = cluster.nodes.find((node) => node.id === peer)
+    assert.ok(sender)
+    return { third, sender, id }
+  }
+
+  async function endsWithTheNextRound(third: ServerProcess): Promise<void> {
+    const run = await ended(third, await startRepair(third, { mode: 'incremental' }))
+    assert.deepEqual([run.state, run.skipped], ['done', []], run.reason ?? '')
+    await assertEqual(cluster, keys)
+  }
+
+  it('is in the metrics of both sides while it goes on', async () => {
+    const { third, sender, id } = await shipping()
+    const counted = async (node: ServerProcess, name: string) => {
+      const answer = await fetch(`${node.url}/metrics`)
+      return parseMetrics(await answer.text()).samples.get(name) ?? 0
+    }
+    // The first exchange of these two: there is nothing else to count.
+    await third.until('counts the rows with its peer', async () => {
+      const counts = await Promise.all([
+        counted(third, `anneal_repair_rows_received_total{peer="${sender.id}"}`),
+        counted(sender, `anneal_repair_rows_sent_total{peer="${third.id}"}`)
+      ])
+      assert.equal((await runOf(third, id)).state, 'running')
+      return counts.every((count) => count > 0)
+    })
+    await ended(third, id)
+  })
+
+  it('by the death of the sender loses nothing, and hangs nowhere', async () => {
+    const { third, sender, id } = await shipping()
+    await sender.end('SIGKILL')
+    await sender.start()
+    await cluster.settled()
+    await ended(third, id)
+    await endsWithTheNextRound(third)
+  })
+
+  it('by the death of the receiver leaves trees that are exact, and no locks', async () => {
+    const { third } = await shipping()
+    await third.end('SIGKILL')
+    await third.start()
+    await cluster.settled()
+    for (const { verified } of await treesOf(third, true)) assert.equal(verified, true)
+    await endsWithTheNextRound(third)
+  })
+
+  it('by a sender that hangs is given up, and taken up again when it goes on', async () => {
+    const { third, sender, id } = await shipping()
+    sender.signal('SIGSTOP')
+    await third.until(
+      'has given the exchange up',
+      async () => {
+        const { exchanges } = await read<RepairStatus>(third, '/admin/repair')
+        return exchanges.every(({ peer }) => peer !== sender.id)
+      },
+      45
+    )
+    sender.signal('SIGCONT')
+    await cluster.settled()
+    await ended(third, id)
+    await endsWithTheNextRound(third)
+  })
+
+  it('by an operator writes nothing more', async () => {
+    const { third, id } = await shipping()
+    const answer = await fetch(`${third.url}/admin/repair/${id}`, { method: 'DELETE' })
+    await answer.body?.cancel()
+    assert.equal((await runOf(third, id)).state, 'cancelled')
+    await third.until('has no exchange', async () => {
+      const { exchanges } = await read<RepairStatus>(third, '/admin/repair')
+      return exchanges.length === 0
+    })
+    const before = await treesOf(third)
+    const { rowsReceived } = await runOf(third, id)
+    assert.ok(rowsReceived < keys)
+    assert.deepEqual(await treesOf(third), before)
+    await endsWithTheNextRound(third)
+  })
+})
+
+describe('repair while users are served too slowly', () => {
+  const keys = 1500
+  let cluster: ClusterProcess
+
+  before(async () => {
+    cluster = await ClusterProcess.start({
+      set: [
+        ...onlyRepair,
+        'repair.maxBytesPerSecond=262144',
+        // No disk is that fast: whatever users do is too slow.
+        'repair.latencyTargetMs=1'
+      ]
+    })
+  })
+
+  after(() => cluster.stop())
+
+  it('pauses, says why, and goes on by itself when they are gone', async () => {
+    const [first, , third] = cluster.nodes
+    assert.ok(first && third)
+    await third.end('SIGKILL')
+    await write(first, keys, 'missed')
+    await third.start()
+    await cluster.settled()
+    let stopped = false
+    const user = async (): Promise<void> => {
+      for (let i = 0; !stopped; i++) {
+        const url = `${third.url}/kv/b/other${i % 50}`
+        const answer = await fetch(url, { method: 'PUT', body: 'x' })
+        await answer.body?.cancel()
+      }
+    }
+    const users = Array.from({ length: 8 }, user)
+    const id = await startRepair(third, { mode: 'incremental' })
+    try {
+      await third.until(
+        'has paused its repair',
+        async () => {
+          const metrics = await (await fetch(`${third.url}/metrics`)).text()
+          return metrics.includes('anneal_repair_pace{state="paused"} 1')
+        },
+        30
+      )
+      let reason: string | null = null
+      await third.until('has said why', async () => {
+        const run = await runOf(third, id)
+        assert.equal(run.state, 'running')
+        reason = run.reason
+        return reason !== null
+      })
+      assert.match(reason ?? '', /paused: .*(foreground p99|event loop).* is above 1 ms/)
+    } finally {
+      stopped = true
+      await Promise.all(users)
+    }
+    const run = await ended(third, id)
+    assert.equal(run.state, 'done', run.reason ?? '')
+    assert.ok(run.rowsReceived >= keys)
+  })
+})

@@ -1,0 +1,298 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { toHex } from '../../../core/bytes.ts'
+import type { Node } from '../../../server/node/node.ts'
+import type { Outcome } from '../../../server/peers/peer-link.ts'
+import { setAside } from '../../sim/quarantine-check.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+import { bucket } from '../../sim/written-values.ts'
+
+const settings = (graceMs = 1000) => [
+  'hints.enabled=false',
+  'repair.intervalMs=2000',
+  'cluster.heartbeatMs=500',
+  `tombstones.graceMs=${graceMs}`
+]
+const put = { contentType: 'text/plain', meta: [] }
+const keys = ['a', 'b', 'c', 'd', 'e']
+const patienceMs = 120_000
+
+async function startCluster(seed: number, graceMs?: number): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed, nodes: 3, settings: settings(graceMs) })
+  assert.equal(await cluster.start(), true, 'the cluster gets ready')
+  return cluster
+}
+
+async function writeAll(cluster: SimCluster, ttlSeconds?: number): Promise<void> {
+  const node = cluster.nodeAt(0)
+  for (const key of keys) {
+    const value = Buffer.from(`value of ${key}`)
+    await cluster.settle(node.data.put('bucket', key, { ...put, value, w: 'all', ttlSeconds }))
+  }
+}
+
+async function deleteAll(cluster: SimCluster): Promise<void> {
+  const node = cluster.nodeAt(1)
+  for (const key of keys) {
+    const { context } = await cluster.settle(node.data.get('bucket', key, {}))
+    await cluster.settle(node.data.delete('bucket', key, { context: context ?? undefined }))
+  }
+}
+
+const collectedBy = ({ node }: { readonly node: Node | null }) =>
+  node?.repair.collection.counts.collected ?? 0
+const allCollected = (cluster: SimCluster) =>
+  cluster.nodes.every((node) => collectedBy(node) === keys.length)
+
+/** Whether something that was written is not proven yet. */
+function isHeldUp({ repair, arriving }: Node): boolean {
+  return repair.trees.partitions.some((partition) => {
+    const { pairsWithoutProof, pairsNotUpToDate } = arriving.watermarks.holdup(partition)
+    return pairsWithoutProof.length + pairsNotUpToDate.length > 0
+  })
+}
+
+const rootsOf = ({ node }: { readonly node: Node | null }) =>
+  node?.repair.trees.partitions.map((partition) => toHex(node.repair.trees.root(partition)))
+
+/** What any node would tell of the keys. */
+async function statesOf(cluster: SimCluster): Promise<string[]> {
+  const states: string[] = []
+  for (let index = 0; index < 3; index++) {
+    for (const key of keys) {
+      const view = await cluster.settle(cluster.nodeAt(index).data.get('bucket', key, { r: 'one' }))
+      states.push(view.state)
+    }
+  }
+  return [...new Set(states)]
+}
+
+describe('tombstones in a simulated cluster', () => {
+  it('are kept while a replica is down, and collected everywhere once all are proven', async () => {
+    const cluster = await startCluster(1)
+    await writeAll(cluster)
+    cluster.nodes[2]?.crash()
+    await cluster.time.advance(5000)
+    await deleteAll(cluster)
+    await cluster.time.advance(60_000)
+    assert.deepEqual(cluster.nodes.map(collectedBy), [0, 0, 0])
+    assert.deepEqual(cluster.nodeAt(0).repair.collection.counts.notProven, keys.length)
+    void cluster.nodes[2]?.start()
+    assert.equal(await cluster.untilReady(60_000), true)
+    const isDone = await cluster.time.runUntil(
+      () => cluster.nodes.slice(0, 2).every((node) => collectedBy(node) === keys.length),
+      patienceMs
+    )
+    assert.equal(isDone, true, 'all tombstones go')
+    assert.deepEqual(await statesOf(cluster), ['none'])
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('are given to a new disk as long as the others keep them', async () => {
+    const cluster = await startCluster(5, 3_600_000)
+    await writeAll(cluster)
+    await deleteAll(cluster)
+    const hasAll = ({ node }: { readonly node: Node | null }) =>
+      node?.repair.collection.counts.waitingForGrace === keys.length
+    const isProven = () => cluster.nodes.every(({ node }) => node !== null && !isHeldUp(node))
+    const isReady = () => isProven() && cluster.nodes.every(hasAll)
+    assert.equal(await cluster.time.runUntil(isReady, patienceMs), true)
+    const [first, , third] = cluster.nodes
+    assert.ok(first && third)
+    await cluster.settle(third.stop())
+    third.replaceDisk(new Map())
+    void third.start()
+    assert.equal(await cluster.time.runUntil(() => hasAll(third), patienceMs), true)
+    assert.deepEqual(rootsOf(third), rootsOf(first))
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('keep no old disk from being brought level that has what would have expired since', async () => {
+    const cluster = await startCluster(6, 60_000)
+    await writeAll(cluster, 200)
+    await cluster.time.advance(20_000)
+    const [, , third] = cluster.nodes
+    const before = third?.disk.copy()
+    assert.ok(third && before)
+    await deleteAll(cluster)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    await cluster.time.advance(201_000 - cluster.time.nowMs)
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.equal(await cluster.untilReady(60_000), true)
+    await cluster.time.advance(20_000)
+    assert.equal(cluster.nodeAt(2).arriving.watermarks.partitionsBehind, 0)
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('bury also what a node with an old disk is asked for as soon as it is there', async () => {
+    const cluster = await startCluster(3)
+    await writeAll(cluster)
+    const [, , third] = cluster.nodes
+    const before = third?.disk.copy()
+    assert.ok(third && before)
+    await deleteAll(cluster)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.equal(await cluster.time.runUntil(() => third.node !== null, 60_000), true)
+    const shown: string[] = []
+    for (const key of Array.from({ length: 40 }, () => keys).flat()) {
+      const reads = [2, 0].map((index) => cluster.nodeAt(index).data.get('bucket', key, { r: 1 }))
+      const answers = await cluster.settle(Promise.allSettled(reads))
+      for (const answer of answers) {
+        shown.push(answer.status === 'fulfilled' ? answer.value.state : 'no answer')
+      }
+      await cluster.time.advance(10)
+    }
+    assert.deepEqual(
+      [...new Set(shown)].filter((state) => state !== 'no answer'),
+      ['none']
+    )
+    assert.equal(shown.at(-2), 'none', 'it answers in the end')
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('are not taken back in what a node with an old disk lists', async () => {
+    const cluster = await startCluster(3)
+    await writeAll(cluster)
+    await cluster.time.advance(20_000)
+    const [, , third] = cluster.nodes
+    const before = third?.disk.copy()
+    assert.ok(third && before)
+    await deleteAll(cluster)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.equal(await cluster.time.runUntil(() => third.node !== null, 60_000), true)
+    const range = { bucket: Buffer.from('bucket'), prefix: Buffer.alloc(0), limit: 10 }
+    const cursor = { partition: 0, from: Buffer.alloc(0) }
+    const listed = new Set<string>()
+    let lastStatus = ''
+    for (let i = 0; i < 100; i++) {
+      const page = cluster
+        .nodeAt(2)
+        .walk.page({ ...range, cursor, r: 1, sloppy: true, timeoutMs: 2000 })
+      const [answer] = await cluster.settle(Promise.allSettled([page]))
+      lastStatus = answer.status
+      if (answer.status === 'fulfilled') for (const key of answer.value.keys) listed.add(key)
+      for (let partition = 0; partition < cluster.partitions; partition++) {
+        const nowMs = cluster.nodeAt(0).clock.now()
+        const ask = {
+          kind: 'listKeys',
+          ...range,
+          partition,
+          from: cursor.from,
+          nowMs,
+          hintsFor: ''
+        } as const
+        const outcome = await cluster.settle(
+          new Promise<Outcome>((done) => {
+            cluster.nodeAt(0).peers.request('n3', 'bulk', ask, 2000, done)
+          })
+        )
+        if (outcome.kind !== 'keysListed') continue
+        for (const { key, live } of outcome.keys) if (live) listed.add(`${key} to a peer`)
+      }
+      await cluster.time.advance(20)
+    }
+    assert.deepEqual([...listed], [])
+    assert.equal(lastStatus, 'fulfilled', 'it answers in the end')
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('are not missed, once they are gone, by readers that had seen them', async () => {
+    const cluster = new SimCluster({ seed: 4, nodes: 5, settings: settings() })
+    assert.equal(await cluster.start(), true)
+    const node = cluster.nodeAt(0)
+    const written = await cluster.settle(
+      node.data.put('bucket', 'a', { ...put, value: Buffer.from('a') })
+    )
+    const { context } = await cluster.settle(node.data.delete('bucket', 'a', written))
+    const read = (index: number) =>
+      cluster.settle(cluster.nodeAt(index).data.get('bucket', 'a', { context }))
+    assert.equal((await read(3)).state, 'deleted')
+    const isGone = () =>
+      cluster.nodes.reduce((sum, each) => sum + collectedBy(each), 0) === 3 &&
+      cluster.nodes.every((each) => each.node?.isReady)
+    assert.equal(await cluster.time.runUntil(isGone, patienceMs), true)
+    for (const index of cluster.nodes.keys()) assert.equal((await read(index)).state, 'none')
+
+    // A replica that cannot be asked may be the one that has what was seen.
+    const holder = cluster.nodes.find((each) => collectedBy(each) === 1)
+    holder?.crash()
+    await cluster.time.advance(10_000)
+    const other = cluster.nodes.findIndex((each) => each !== holder)
+    await assert.rejects(read(other), { code: 'stale' })
+    for (const each of cluster.nodes) if (each !== holder) await cluster.settle(each.stop())
+  })
+
+  it('bring nothing back where a disk from before the delete returns', async () => {
+    const cluster = await startCluster(2)
+    await writeAll(cluster)
+    await cluster.time.advance(20_000)
+    const [, , third] = cluster.nodes
+    const before = third?.disk.copy()
+    assert.ok(third && before)
+    const etags = new Map<string, string>()
+    for (const key of keys) {
+      const { etag } = await cluster.settle(cluster.nodeAt(0).data.get('bucket', key, {}))
+      etags.set(key, etag)
+    }
+    await deleteAll(cluster)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.equal(await cluster.untilReady(60_000), true)
+    await cluster.time.advance(60_000)
+    assert.deepEqual(await statesOf(cluster), ['none'])
+    const aside = await cluster.settle(cluster.nodeAt(2).quarantine.list(100))
+    assert.deepEqual(aside.map(({ key }) => key).sort(), keys)
+    for (const { key, etag } of aside) assert.equal(etag, etags.get(key), 'as it was read')
+    assert.equal(cluster.nodeAt(2).arriving.watermarks.partitionsBehind, 0)
+
+    const [one] = aside
+    assert.ok(one)
+    const { quarantine } = cluster.nodeAt(2)
+    // Two who ask at the same time bring it back once.
+    await cluster.settle(Promise.all([one, one].map(({ id }) => quarantine.restore(id))))
+    // So do nodes that have both set it aside, one after the other.
+    const others = cluster.nodes.flatMap(({ node }) =>
+      node?.arriving.quarantine.get(one.id) ? [node.quarantine] : []
+    )
+    assert.ok(others.length > 0)
+    for (const other of others) await cluster.settle(other.restore(one.id))
+    assert.ok(cluster.nodes.every(({ node }) => node?.arriving.quarantine.get(one.id) === null))
+    const restored = await cluster.settle(cluster.nodeAt(0).data.get('bucket', one.key, {}))
+    assert.deepEqual(
+      restored.siblings.map(({ value }) => String(value)),
+      [`value of ${one.key}`]
+    )
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+
+  it('give back a value also where the same is there for a shorter time', async () => {
+    const cluster = await startCluster(7)
+    const { data, quarantine } = cluster.nodeAt(0)
+    const value = Buffer.from('a')
+    const write = (ttlSeconds: number) =>
+      cluster.settle(data.put(bucket, 'a', { ...put, value, w: 'all', ttlSeconds }))
+    await write(3600)
+    await setAside(cluster, 'a')
+    await write(60)
+    const [entry] = await cluster.settle(quarantine.list(1))
+    assert.ok(entry)
+    await cluster.settle(quarantine.restore(entry.id))
+    await cluster.time.advance(120_000)
+    const { siblings } = await cluster.settle(data.get(bucket, 'a', {}))
+    assert.deepEqual(
+      siblings.map((sibling) => String(sibling.value)),
+      ['a']
+    )
+    for (const node of cluster.nodes) await cluster.settle(node.stop())
+  })
+})

@@ -1,0 +1,84 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import type { BucketRecord } from '../../../ring/bucket-record.ts'
+import { BucketTable } from '../../../ring/bucket-table.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+
+const count = 3000
+const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+const record: BucketRecord = { version: 1, writer: 'n1', properties: lww }
+// All of them together are 600 KB.
+const nameOf = (i: number) => `${i}-`.padEnd(200, 'x')
+const buckets = BucketTable.of(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
+
+async function clusterWithBuckets({
+  diskMs = { min: 0.1, max: 0.5 },
+  heartbeatMs = 1000
+} = {}): Promise<SimCluster> {
+  const cluster = new SimCluster({
+    seed: 1,
+    nodes: 3,
+    diskMs,
+    latencyMs: { minMs: 20, maxMs: 30 },
+    settings: ['repair.enabled=false', `cluster.heartbeatMs=${heartbeatMs}`]
+  })
+  assert.ok(await cluster.start())
+  cluster.nodeAt(0).cluster.mergeBuckets(buckets)
+  assert.ok(await cluster.time.runUntil(() => agree(cluster), 200_000))
+  return cluster
+}
+
+function agree({ nodes }: SimCluster): boolean {
+  const digests = nodes.map(({ node }) => String(node?.cluster.document.buckets.digest))
+  return new Set(digests).size === 1
+}
+
+it('a node that was away while buckets changed is sent those, and not all', async () => {
+  const cluster = await clusterWithBuckets()
+  const [, , third = assert.fail()] = cluster.nodes
+  third.crash()
+  await cluster.time.advance(5000)
+  await cluster.settle(changeBucket(cluster.nodeAt(0), nameOf(7), { ...lww, ttlSeconds: 60 }))
+  await cluster.settle(changeBucket(cluster.nodeAt(1), nameOf(8), null))
+  let bytes = 0
+  cluster.network.onTrace = (line) => {
+    bytes += Number(line.slice(line.lastIndexOf(' ')))
+  }
+  void third.start()
+  assert.ok(await cluster.untilReady(60_000))
+  assert.ok(await cluster.time.runUntil(() => agree(cluster), 60_000))
+  assert.equal(third.node?.cluster.propertiesOf(nameOf(7)).ttlSeconds, 60)
+  assert.equal(third.node?.cluster.propertiesOf(nameOf(8)).conflict, 'siblings')
+  assert.ok(bytes < 200_000, `${bytes} bytes`)
+})
+
+it('a node with a new disk knows all buckets before it is ready, from messages of bounded size', async () => {
+  const cluster = await clusterWithBuckets()
+  const [, , third = assert.fail()] = cluster.nodes
+  await cluster.settle(third.stop())
+  third.replaceDisk(new Map())
+  let largest = 0
+  cluster.network.onTrace = (line) => {
+    largest = Math.max(largest, Number(line.slice(line.lastIndexOf(' '))))
+  }
+  void third.start()
+  assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 60_000))
+  assert.equal(third.node?.cluster.document.buckets.size, count)
+  assert.ok(largest < 100_000, `${largest} bytes`)
+})
+
+it('a change is acknowledged once a majority has it on disk, and does not wait for the rest', async () => {
+  const diskMs = { min: 0.1, max: 0.5 }
+  // Between two heartbeats, which others would learn of the change by.
+  const cluster = await clusterWithBuckets({ diskMs, heartbeatMs: 60_000 })
+  diskMs.min = diskMs.max = 2000
+  const startedMs = cluster.time.nowMs
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', lww))
+  const tookMs = cluster.time.nowMs - startedMs
+  // Its own disk, and then that of another node.
+  assert.ok(tookMs >= 4000 && tookMs < 6000, `${tookMs} ms`)
+  diskMs.min = diskMs.max = 1
+  cluster.nodes[2]?.crash()
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', null))
+})

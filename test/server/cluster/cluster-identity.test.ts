@@ -1,0 +1,143 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { SimCluster, type SimClusterOptions } from '../../sim/sim-cluster.ts'
+
+const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
+const later = (cluster: SimCluster, ms: number) => cluster.time.run(cluster.time.nowMs + ms)
+
+/** Ready, and with data on every node. */
+async function clusterWithData(options: SimClusterOptions): Promise<SimCluster> {
+  const cluster = new SimCluster(options)
+  assert.ok(await cluster.start())
+  const { place } = cluster
+  const value = Buffer.from(`of cluster ${place}`)
+  await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...write, value, w: 'all' }))
+  return cluster
+}
+
+async function assertWhole(cluster: SimCluster): Promise<void> {
+  const addresses = cluster.nodes.map(({ address }) => address)
+  const ids = new Set<string>()
+  for (const [index, { id }] of cluster.nodes.entries()) {
+    const node = cluster.nodeAt(index)
+    const members = [...node.cluster.document.members.values()]
+    assert.deepEqual(members.map(({ peer }) => peer).sort(), addresses.toSorted(), id)
+    assert.ok(node.isReady, `${id}: ${node.unreadiness}`)
+    const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))
+    const values = siblings.map(({ value }) => Buffer.from(value ?? []).toString())
+    assert.deepEqual(values, [`of cluster ${cluster.place}`])
+    ids.add(node.cluster.identity.ids.join())
+  }
+  assert.equal(ids.size, 1)
+}
+
+describe('founders that are written to as soon as they are ready', () => {
+  test('are one cluster for good', async () => {
+    for (let seed = 0; seed < 5; seed++) {
+      const latencyMs = { minMs: 1, maxMs: 60 }
+      const cluster = new SimCluster({ seed, nodes: 4, expectedNodes: 0, latencyMs })
+      // Two pairs, each of which finds itself before it finds the other one.
+      for (const a of ['n1', 'n2'])
+        for (const b of ['n3', 'n4']) cluster.network.setLatency(a, b, { minMs: 100, maxMs: 400 })
+      const startsIn = cluster.random.fork('starts')
+      const isWritten = new Set<string>()
+      for (const node of cluster.nodes) {
+        cluster.time.schedule(() => void node.start(), startsIn.between(0, 300))
+      }
+      const writeToReady = () => {
+        for (const { id, node } of cluster.nodes) {
+          if (!node?.isReady || isWritten.has(id)) continue
+          isWritten.add(id)
+          node.data.put('b', `from ${id}`, { ...write, w: 1 }).catch(() => {})
+        }
+        return isWritten.size === cluster.nodes.length
+      }
+      assert.ok(await cluster.time.runUntil(writeToReady, 30_000), `seed ${seed}`)
+      await later(cluster, 20_000)
+      const identities = cluster.nodes.map(({ node }) => node?.cluster.identity.ids.join())
+      assert.equal(new Set(identities).size, 1, `seed ${seed}`)
+      for (const { node } of cluster.nodes)
+        assert.deepEqual(node?.peers.strangers, [], `seed ${seed}`)
+    }
+  })
+})
+
+describe('an empty node whose seeds name two clusters with data', () => {
+  test('comes to one of them, and changes neither', async () => {
+    for (let seed = 0; seed < 2; seed++) {
+      const first = await clusterWithData({ seed, nodes: 3 })
+      const second = await clusterWithData({ seed: `${seed}/2`, nodes: 3, beside: first })
+      const clusters = [first, second]
+      const seeds = clusters.flatMap(({ nodes }) => nodes.map(({ address }) => address)).join()
+      const settings = ['cluster.expectedNodes=0', `seeds=${seeds}`]
+      const [, , , lost] = new SimCluster({ seed: 'lost', nodes: 4, beside: second, settings })
+        .nodes
+      assert.ok(lost)
+      void lost.start()
+      await later(first, 30_000)
+      const { cluster, peers } = lost.node ?? assert.fail()
+      assert.equal(cluster.self?.state, 'joining')
+      const home = clusters.filter(
+        ({ nodes }) => nodes[0]?.node?.cluster.identity.ids.join() === cluster.identity.ids.join()
+      )
+      assert.equal(home.length, 1)
+      assert.ok(peers.strangers.length > 0, 'it says that there is another cluster')
+      await first.settle(lost.stop())
+      for (const one of clusters.filter((other) => other !== home[0])) await assertWhole(one)
+    }
+  })
+})
+
+test('a member that was down when its cluster got data goes to no other one that it meets first', async () => {
+  const first = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await first.start())
+  const second = await clusterWithData({ seed: 2, nodes: 3, beside: first })
+  const member = first.nodes[2] ?? assert.fail()
+  await first.settle(member.stop())
+  const value = Buffer.from('of cluster 0')
+  await first.settle(first.nodeAt(0).data.put('b', 'k', { ...write, value, w: 2 }))
+  for (const { id } of first.nodes)
+    first.network.setLatency(id, member.id, { minMs: 200, maxMs: 200 })
+  const seeds = [...second.nodes, ...first.nodes].map(({ address }) => address).join()
+  member.changeSettings([`seeds=${seeds}`])
+  // There is room for a member of its id.
+  const [, , namesake = assert.fail()] = second.nodes
+  await second.settle(namesake.stop())
+  void member.start()
+  await later(first, 20_000)
+  void namesake.start()
+  await later(first, 20_000)
+  for (const cluster of [first, second]) await assertWhole(cluster)
+})
+
+describe('two clusters with data, the same node ids and one secret', () => {
+  test('stay two when all nodes of one have those of the other among their seeds', async () => {
+    const first = await clusterWithData({ seed: 1, nodes: 3 })
+    const second = await clusterWithData({ seed: 2, nodes: 3, beside: first })
+    const seeds = [first, second].flatMap(({ nodes }) => nodes.map(({ address }) => address)).join()
+    for (const node of second.nodes) {
+      await second.settle(node.stop())
+      node.changeSettings([`seeds=${seeds}`])
+      void node.start()
+      await later(second, 5000)
+    }
+    for (const cluster of [first, second]) await assertWhole(cluster)
+  })
+
+  test('stay two when the address of a member has been given to the other one', async () => {
+    const first = await clusterWithData({ seed: 1, nodes: 3 })
+    const second = await clusterWithData({ seed: 2, nodes: 3, beside: first })
+    const [restarted, gone] = first.nodes
+    assert.ok(restarted && gone)
+    await first.settle(gone.stop())
+    first.network.alias(gone.address, second.nodes[1]?.address ?? '')
+    await first.settle(restarted.stop())
+    void restarted.start()
+    const isReady = () => restarted.node?.isReady === true
+    assert.ok(await first.time.runUntil(isReady, 10_000), restarted.node?.unreadiness)
+    first.network.alias(gone.address, gone.address)
+    void gone.start()
+    await later(first, 10_000)
+    for (const cluster of [first, second]) await assertWhole(cluster)
+  })
+})

@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Connection, Timers } from '../../../core/ports.ts'
+import { FrameSender } from '../../../server/peers/frame-sender.ts'
+import { decodeLinkMessage, encodeFrame } from '../../../server/peers/wire/frame-codec.ts'
+
+const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTurn: (callback) => callback() }
+
+test('what nobody waits for any more when the other side takes more is not sent', () => {
+  const sent: number[] = []
+  const awaited = new Set([1, 2, 3, 4])
+  const connection: Connection = {
+    channel: 'bulk',
+    remote: 'peer',
+    send: (message) => {
+      sent.push(...decodeLinkMessage(message).map(({ id }) => id))
+      return false
+    },
+    close: () => {}
+  }
+  const sender = new FrameSender(connection, timers, (id) => awaited.has(id))
+  const object = Buffer.alloc(40 * 1024 * 1024)
+  const body = { kind: 'replicate', bucket: object, key: object, object, synced: false } as const
+  const gossip = { kind: 'gossip', document: null } as const
+  for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
+  for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: gossip }))
+  assert.deepEqual(sent, [1])
+  assert.ok(sender.isOverfull)
+
+  awaited.delete(2)
+  awaited.delete(3)
+  sender.drained()
+  assert.deepEqual(sent, [1, 4])
+  assert.equal(sender.waitingFrames, 0)
+  assert.ok(!sender.isOverfull)
+})

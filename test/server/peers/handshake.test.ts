@@ -1,0 +1,206 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import fc from 'fast-check'
+import { deriveKeys } from '../../../core/secrets.ts'
+import {
+  AcceptorHandshake,
+  type AcceptorHandshakeOptions,
+  DialerHandshake,
+  type HandshakeOutcome
+} from '../../../server/peers/handshake.ts'
+import type { OwnCluster } from '../../../server/peers/other-cluster.ts'
+import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
+import { decodeHandshake, encodeHandshake } from '../../../server/peers/wire/handshake-codec.ts'
+import { lawRuns } from '../../core/law-runs.ts'
+import { withoutData } from '../../fuzz/handshake-targets.ts'
+
+const keys = deriveKeys('anneal', 'secret')
+
+/** A node whose random bytes are all `byte`. */
+function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHandshakeOptions {
+  return {
+    self: {
+      ...versions,
+      clusterName: 'anneal',
+      partitions: 256,
+      replicas: 'replication.n 3',
+      nodeId,
+      release: `0.${byte}.0`,
+      process: Buffer.alloc(16, byte),
+      peerAddress: `${nodeId}:9801`
+    },
+    cluster: withoutData,
+    keys,
+    random: { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 },
+    clock: { now: () => 0, monotonic: () => 7 },
+    isOwnNonce: () => false,
+    isTaken: () => false
+  }
+}
+
+interface Meeting {
+  readonly dialer: HandshakeOutcome
+  readonly acceptor: HandshakeOutcome
+}
+
+/** Passes messages on, each changed by `onTheWay`, until one side has nothing to say. */
+function meet(
+  dialing: AcceptorHandshakeOptions,
+  accepting: AcceptorHandshakeOptions,
+  onTheWay: (message: Uint8Array) => Uint8Array = (message) => message
+): Meeting {
+  const dialer = new DialerHandshake(dialing)
+  const acceptor = new AcceptorHandshake(accepting)
+  let accepted = acceptor.receive(onTheWay(dialer.start()))
+  for (;;) {
+    assert.ok(accepted.send !== null)
+    const dialed = dialer.receive(onTheWay(accepted.send))
+    if (dialed.send === null) return { dialer: dialed, acceptor: accepted }
+    accepted = acceptor.receive(onTheWay(dialed.send))
+    if (accepted.send === null) return { dialer: dialed, acceptor: accepted }
+  }
+}
+
+const ranges: fc.Arbitrary<VersionRange> = fc
+  .tuple(fc.integer({ min: 1, max: 9 }), fc.nat({ max: 4 }))
+  .map(([protocolVersion, more]) => ({
+    protocolVersion,
+    latestProtocolVersion: protocolVersion + more
+  }))
+
+describe('nodes of different releases', () => {
+  test('speak the latest version that both know, and refuse each other where there is none', () => {
+    fc.assert(
+      fc.property(ranges, ranges, (a, b) => {
+        const { dialer, acceptor } = meet(node('a', 1, a), node('b', 2, b))
+        const latest = Math.min(a.latestProtocolVersion, b.latestProtocolVersion)
+        if (latest >= Math.max(a.protocolVersion, b.protocolVersion)) {
+          assert.ok(dialer.kind === 'ready' && acceptor.kind === 'ready')
+          assert.deepEqual([dialer.version, acceptor.version], [latest, latest])
+        } else {
+          assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
+          assert.deepEqual([dialer.code, acceptor.code], ['protocol', 'protocol'])
+        }
+      }),
+      lawRuns(200)
+    )
+  })
+
+  test('that refuse each other say which of them has to be upgraded', () => {
+    const old = node('n1', 1, { protocolVersion: 2, latestProtocolVersion: 2 })
+    const latest = node('n2', 9, { protocolVersion: 5, latestProtocolVersion: 8 })
+    for (const { dialer, acceptor } of [meet(old, latest), meet(latest, old)]) {
+      assert.ok(dialer.kind === 'refused' && acceptor.kind === 'refused')
+      assert.equal(dialer.detail, acceptor.detail)
+      assert.match(dialer.detail, /node n1 of release 0\.1\.0 speaks version 2 /)
+      assert.match(dialer.detail, /node n2 of release 0\.9\.0 speaks versions 5 to 8 /)
+      assert.match(dialer.detail, /: upgrade node n1 to a release between the two first$/)
+    }
+  })
+
+  test('prove what they have read of a greeting, also where they do not know all of it', () => {
+    const both = { protocolVersion: 3, latestProtocolVersion: 4 }
+    const news = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
+    const dialer = new DialerHandshake(node('a', 1, both))
+    dialer.greeting.$unknown = [...news]
+    const { send } = new AcceptorHandshake(node('b', 2, both)).receive(dialer.start())
+    assert.equal(dialer.receive(send ?? Buffer.alloc(0)).kind, 'continue')
+
+    const addOnTheWay = (message: Uint8Array) => {
+      const step = decodeHandshake(message)
+      if (step.step === 'hello') step.greeting.$unknown = [...news]
+      return encodeHandshake(step)
+    }
+    const cheated = meet(node('a', 1, both), node('b', 2, both), addOnTheWay).dialer
+    assert.ok(cheated.kind === 'refused' && cheated.code === 'secret')
+  })
+})
+
+describe('nodes that are of one name and have one secret', () => {
+  const versions = { protocolVersion: 3, latestProtocolVersion: 4 }
+  const [x = '', y = '', z = ''] = ['1', '2', '3'].map((digit) => digit.repeat(32))
+  const members = ['a', 'b']
+  const cluster = (ids: readonly string[], sealed: boolean, seesAll = true): OwnCluster => ({
+    identity: { ids, sealed },
+    member: (id) => (members.includes(id) ? { peer: 'elsewhere:9801' } : undefined),
+    seesAllMembers: () => seesAll
+  })
+  const withData = (...ids: readonly string[]) => cluster(ids, true)
+  const withoutData = (...ids: readonly string[]) => cluster(ids, false)
+
+  const looking = (...ids: readonly string[]) => cluster(ids, false, false)
+
+  const cases: readonly [string, OwnCluster, OwnCluster, 'ready' | 'refused'][] = [
+    ['have data and an id in common', withData(x, y), withData(y, z), 'ready'],
+    ['have data and none in common', withData(x), withData(y), 'refused'],
+    ['of which one has no data', withData(x), withoutData(y), 'ready'],
+    ['have no data', withoutData(x), withoutData(y), 'ready'],
+    ['of which one looks for members who may have data', withData(x), looking(y), 'refused'],
+    ['of which one finds such a member', withData(x, y), looking(y), 'ready'],
+    ['of which one has data without an id', withData(x), withData(), 'ready']
+  ]
+  for (const [what, first, second, outcome] of cases) {
+    test(`and ${what} are ${outcome === 'ready' ? 'let in' : 'refused'}`, () => {
+      const [a, b] = [node('a', 1, versions), node('b', 2, versions)]
+      for (const [one, other] of [
+        [first, second],
+        [second, first]
+      ] as const) {
+        const met = meet({ ...a, cluster: one }, { ...b, cluster: other })
+        for (const end of [met.dialer, met.acceptor]) {
+          assert.equal(end.kind, outcome)
+          if (end.kind !== 'refused') continue
+          assert.equal(end.code, 'cluster_id')
+          for (const said of [x, y, 'a:9801', 'b:9801']) assert.ok(end.detail.includes(said))
+        }
+      }
+    })
+  }
+
+  test('are refused where one has data without an id and is no member', () => {
+    const stranger = { ...node('stranger', 3, versions), cluster: withData() }
+    for (const own of [withData(x), withData()]) {
+      const { acceptor } = meet(stranger, { ...node('a', 1, versions), cluster: own })
+      assert.ok(acceptor.kind === 'refused' && acceptor.code === 'cluster_id')
+    }
+  })
+})
+
+/** What a node of release 0.1 has sent to the present one, whose greeting it reads only in part. */
+const release01 = {
+  dialing: [
+    '12500a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033',
+    '12241a220a20cef96f5ae6cd90e29254acdc8e8b56a5b7a22595b2f00ba24babc32a2124b909'
+  ],
+  accepting: [
+    '127412720a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e20331220f24d9d0d7a008139a04eaf8a492ea8b3f11de389ae1a0af3e025fbb5a07c77fb',
+    '120b2209090000000000001c40'
+  ]
+}
+
+describe('a node of release 0.1, which speaks version 3 alone', () => {
+  const present = node('new', 2, { protocolVersion: 3, latestProtocolVersion: 4 })
+
+  test('is let in, and spoken to in that version', () => {
+    const acceptor = new AcceptorHandshake(present)
+    const outcomes = release01.dialing.map((sent) => acceptor.receive(Buffer.from(sent, 'hex')))
+    assert.deepEqual(
+      outcomes.map(({ kind }) => kind),
+      ['continue', 'ready']
+    )
+    const last = outcomes.at(-1)
+    assert.ok(last?.kind === 'ready' && last.version === 3 && last.peer.nodeId === 'old')
+  })
+
+  test('can be dialed', () => {
+    const dialer = new DialerHandshake(present)
+    dialer.start()
+    const outcomes = release01.accepting.map((sent) => dialer.receive(Buffer.from(sent, 'hex')))
+    assert.deepEqual(
+      outcomes.map(({ kind }) => kind),
+      ['continue', 'ready']
+    )
+    const last = outcomes.at(-1)
+    assert.ok(last?.kind === 'ready' && last.version === 3 && last.clockMs === 7)
+  })
+})

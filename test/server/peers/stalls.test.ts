@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { partitionOf } from '../../../ring/token.ts'
+import { keyOf } from '../../../server/requests/coordinator-context.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+
+const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
+
+async function startCluster(nodes: number, settings: readonly string[] = []): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 1, nodes, settings })
+  assert.ok(await cluster.start(60_000))
+  return cluster
+}
+
+describe('a node that goes on after a stall', () => {
+  it('does not take the others for down that it had no time to hear', async () => {
+    const cluster = await startCluster(3)
+    const [first = assert.fail()] = cluster.nodes
+    const { data } = cluster.nodeAt(0)
+    await cluster.settle(data.put('b', 'k', { ...put, w: 'all' }))
+    first.pause()
+    await cluster.time.advance(4500)
+    first.resume()
+    const { answered } = await cluster.settle(data.get('b', 'k', { r: 'all' }))
+    assert.equal(answered, 3)
+  })
+
+  it('says that it is overloaded as long as it cannot know who is down', async () => {
+    const cluster = await startCluster(3, ['hints.enabled=false'])
+    const [first = assert.fail(), ...others] = cluster.nodes
+    const { data } = cluster.nodeAt(0)
+    first.pause()
+    for (const node of others) node.crash()
+    await cluster.time.advance(5000)
+    first.resume()
+    await cluster.time.advance(100)
+    const read = () => cluster.settle(data.get('b', 'k', { r: 2 }))
+    await assert.rejects(read, { code: 'overloaded' })
+    await cluster.time.advance(5000)
+    await assert.rejects(read, { code: 'quorum_unavailable' })
+  })
+
+  for (const isWaiting of [true, false]) {
+    const then = isWaiting ? 'takes it once more from a client that waits' : 'is not asked again'
+    it(`refuses a write that was passed on to it before, and ${then}`, async () => {
+      const cluster = await startCluster(2, ['replication.n=1', 'hints.enabled=false'])
+      const { ring } = cluster.nodeAt(0).cluster
+      const { token } = keyOf(Buffer.from('b'), Buffer.from('k'))
+      const [replica] = ring.replicas(partitionOf(token, ring.partitions))
+      const stalled = cluster.nodes.find(({ id }) => id === replica) ?? assert.fail()
+      const { data, clock } = cluster.nodes.find(({ id }) => id !== replica)?.node ?? assert.fail()
+      let looks = 0
+      const stillWanted = async () => {
+        if (++looks > 1 && !isWaiting) throw new Error('the client has left')
+        return clock.monotonic()
+      }
+      stalled.pause()
+      const writing = data.put('b', 'k', { ...put, stillWanted })
+      const ended = writing.then(({ coordinator }) => coordinator, String)
+      await cluster.time.advance(2500)
+      stalled.resume()
+      assert.equal(await cluster.settle(ended), isWaiting ? replica : 'Error: the client has left')
+      assert.equal(looks, 2)
+    })
+  }
+})

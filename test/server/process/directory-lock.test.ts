@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { lockDirectory } from '../../../server/process/directory-lock.ts'
+
+test('a data directory is locked until it is let go of', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
+  t.after(() => rm(directory, { recursive: true, force: true }))
+  const lock = await lockDirectory(directory)
+  await assert.rejects(lockDirectory(directory), (error: Error) => {
+    assert.ok(error.message.includes(directory))
+    return /in use by another process: stop that one/.test(error.message)
+  })
+  await lock.release()
+  await (await lockDirectory(directory)).release()
+})
+
+test('a directory that takes no lock is for others to complain of', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
+  t.after(() => rm(directory, { recursive: true, force: true }))
+  const file = join(directory, 'file')
+  await writeFile(file, '')
+  await (await lockDirectory(file)).release()
+})

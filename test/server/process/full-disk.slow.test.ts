@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { keyOf } from '../../../server/requests/coordinator-context.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+import type { SimNode } from '../../sim/sim-node.ts'
+
+const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
+const settings = ['repair.intervalMs=2000', 'hints.enabled=false', 'readRepair.mode=off']
+
+/** Three nodes, of which the last one sees its disk being filled to the last byte by somebody else. */
+class FilledCluster extends SimCluster {
+  constructor() {
+    super({ seed: 1, nodes: 3, settings })
+  }
+
+  async begin(): Promise<void> {
+    assert.ok(await this.start())
+    await this.settle(this.nodeAt(0).data.put('b', 'k', { ...request, w: 'all' }))
+  }
+
+  async fill(): Promise<void> {
+    Object.defineProperty(this.full.disk, 'isFull', { value: true, configurable: true })
+    await this.time.advance(3000)
+    this.full.disk.setFull(true)
+  }
+
+  async empty(): Promise<void> {
+    this.full.disk.heal()
+    Object.defineProperty(this.full.disk, 'isFull', { value: false })
+    await this.time.advance(10_000)
+  }
+
+  get full(): SimNode {
+    return this.nodes[2] as SimNode
+  }
+}
+
+describe('a disk that somebody else has filled to the last byte', () => {
+  it('stops no node that is only read, and what waits is written once there is room', async () => {
+    const cluster = new FilledCluster()
+    await cluster.begin()
+    await cluster.fill()
+    await cluster.time.advance(120_000)
+    const node = cluster.nodeAt(2)
+    assert.ok(node.isReady)
+    const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))
+    assert.equal(siblings.length, 1)
+    await cluster.empty()
+    await cluster.settle(node.data.put('b', 'k', { ...request, w: 'all' }))
+    for (const host of cluster.nodes) await cluster.settle(host.stop())
+  })
+
+  it('keeps no operator waiting: repair pauses, and a bucket and the quarantine stay as they are', async () => {
+    const cluster = new FilledCluster()
+    await cluster.begin()
+    const key = keyOf(Buffer.from('b'), Buffer.from('k'))
+    for (const { node } of cluster.nodes) {
+      const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
+      await cluster.settle(node?.arriving.reception.setAside(key, dots) ?? Promise.resolve())
+    }
+    await cluster.fill()
+    const node = cluster.nodeAt(2)
+    await cluster.settle(node.repair.service.pause())
+    assert.equal(node.repair.service.held, 'paused by an operator')
+    const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+    await assert.rejects(cluster.settle(changeBucket(node, 'b', lww)), { code: 'disk_full' })
+    assert.equal(node.cluster.propertiesOf('b').conflict, 'siblings')
+    const [aside] = await cluster.settle(node.quarantine.list(1))
+    assert.ok(aside)
+    await assert.rejects(cluster.settle(node.quarantine.restore(aside.id)), { code: 'disk_full' })
+    await cluster.empty()
+    await cluster.settle(node.quarantine.restore(aside.id))
+    await cluster.settle(cluster.full.stop())
+    void cluster.full.start()
+    assert.ok(await cluster.untilReady(60_000))
+    assert.equal(cluster.nodeAt(2).repair.service.held, 'paused by an operator')
+  })
+
+  it('keeps no two other nodes from being repaired', async () => {
+    const cluster = new FilledCluster()
+    await cluster.begin()
+    await cluster.fill()
+    const [, second, third] = [cluster.full, ...cluster.nodes]
+    assert.ok(second && third)
+    // A restart, as for an update: there is something new to be proven, and to be written down.
+    await cluster.settle(second.stop())
+    void second.start()
+    assert.ok(await cluster.untilReady(60_000))
+    await cluster.time.advance(60_000)
+    third.crash()
+    await cluster.time.advance(5000)
+    for (let i = 0; i < 40; i++) {
+      await cluster.settle(cluster.nodeAt(0).data.put('b', `missed ${i}`, { ...request, w: 1 }))
+    }
+    void third.start()
+    assert.ok(await cluster.untilReady(60_000))
+    const rootsOf = ({ node }: SimNode) =>
+      Array.from({ length: cluster.partitions }, (_, i) => String(node?.repair.trees.root(i)))
+    const isLevel = () => rootsOf(second).join() === rootsOf(third).join()
+    assert.ok(await cluster.time.runUntil(isLevel, 120_000))
+  })
+})

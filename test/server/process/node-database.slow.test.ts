@@ -1,0 +1,259 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, type TestContext, test } from 'node:test'
+import { AnnealError } from '../../../core/errors.ts'
+import { NodeDatabase } from '../../../server/process/node-database.ts'
+
+const options = { cacheBytes: 1024 * 1024, writeBufferBytes: 256 * 1024, maxOpenTables: 64 }
+const damage = new AnnealError('internal', 'a file is damaged')
+const never = new AbortController().signal
+const databaseProgram = new URL('../../../server/process/node-database.ts', import.meta.url).href
+const silent = { debug() {}, info() {}, warn() {}, error() {} }
+const key = Buffer.from('m kept')
+const known = Buffer.from('k known')
+
+/** A data directory whose database holds a row, and one of what was known of the rows. */
+async function condemned(t: TestContext) {
+  const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
+  t.after(() => rm(data, { recursive: true }))
+  const database = new NodeDatabase(data, options, silent)
+  const { database: level } = await database.open()
+  const operations = [key, known].map((k) => ({ type: 'put', key: k, value: k }) as const)
+  await level.batch([...operations], { sync: true })
+  await level.close()
+  await database.condemn(damage)
+  return { data, database }
+}
+
+async function rowsIn(database: NodeDatabase): Promise<string[]> {
+  const { database: level } = await database.open()
+  const rows = await level.slice(Buffer.of(0), Buffer.from('n'), 10)
+  await level.close()
+  return rows.map(([row]) => row.toString())
+}
+
+describe('a condemned database', () => {
+  test('is salvaged once, whoever opens it, and stays beside the new one', async (t) => {
+    const { data, database } = await condemned(t)
+    const next = new NodeDatabase(data, options, silent)
+    assert.equal(await next.settle(never), true)
+    assert.deepEqual(await rowsIn(next), [String(key)])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    assert.equal(await database.settle(never), false)
+  })
+
+  for (const isGone of [false, true]) {
+    test(`is replaced by the copy that is complete already (old one ${isGone ? 'gone' : 'there'})`, async (t) => {
+      const { data, database } = await condemned(t)
+      await cp(join(data, 'db'), join(data, 'db.salvaged'), { recursive: true })
+      if (isGone) await rename(join(data, 'db'), join(data, 'db.before-salvage'))
+      assert.equal(await database.settle(never), true)
+      assert.deepEqual(await rowsIn(database), [String(known), String(key)])
+      assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    })
+  }
+
+  test('that was moved away is none any more', async (t) => {
+    const { data, database } = await condemned(t)
+    await rename(join(data, 'db'), join(data, 'elsewhere'))
+    assert.equal(await database.settle(never), false)
+    assert.deepEqual(await rowsIn(database), [])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere'])
+  })
+
+  test('is salvaged by the next process where this one is to stop', async (t) => {
+    const { data, database } = await condemned(t)
+    const stopping = new AbortController()
+    const settled = database.settle(stopping.signal)
+    stopping.abort()
+    await assert.rejects(settled, (thrown) => thrown === stopping.signal.reason)
+    assert.equal(await new NodeDatabase(data, options, silent).settle(never), true)
+    assert.deepEqual(await rowsIn(database), [String(key)])
+  })
+})
+
+/** A database that holds `key`, and `known`, and has lost a row to a flipped bit in its log. */
+async function withDamagedLog(t: TestContext) {
+  const { data, database } = await condemned(t)
+  await rm(join(data, 'salvaging'))
+  const sound = await database.open()
+  assert.equal(sound.isComplete, true)
+  const late = Buffer.from('m late')
+  await sound.database.batch([{ type: 'put', key: late, value: late }], { sync: true })
+  await sound.database.close()
+  const [name = ''] = (await readdir(join(data, 'db'))).filter((file) => file.endsWith('.log'))
+  const log = join(data, 'db', name)
+  const bytes = await readFile(log)
+  bytes.write('M', bytes.indexOf(late))
+  await writeFile(log, bytes)
+  return { data, database }
+}
+
+/** Opens it in a process that ends as soon as it has something to say. */
+async function openAndDie(data: string): Promise<void> {
+  const program = `
+    const { NodeDatabase } = await import(${JSON.stringify(databaseProgram)})
+    const log = { debug() {}, info() {}, warn() {}, error: () => process.kill(process.pid, 'SIGKILL') }
+    await new NodeDatabase(${JSON.stringify(data)}, ${JSON.stringify(options)}, log).open()`
+  const child = spawn(process.execPath, ['--input-type=module', '-e', program], {
+    stdio: 'inherit'
+  })
+  const [, signal] = await once(child, 'exit')
+  assert.equal(signal, 'SIGKILL')
+}
+
+for (const deaths of [0, 2]) {
+  test(`a database whose log is damaged opens without what was known of its rows, and says so once (after ${deaths} processes that died of it)`, async (t) => {
+    const { data, database } = await withDamagedLog(t)
+    for (let i = 0; i < deaths; i++) await openAndDie(data)
+    const damaged = await database.open()
+    assert.equal(damaged.isComplete, false)
+    await damaged.database.close()
+    assert.deepEqual(await rowsIn(database), [String(key)])
+    const again = await database.open()
+    assert.equal(again.isComplete, true)
+    await again.database.close()
+    assert.deepEqual(await readdir(data), ['db'])
+  })
+}
+
+test('what the log has lost is also known where another process has tried the database out before', async (t) => {
+  const { data, database } = await withDamagedLog(t)
+  await database.tryOut('merge', never)
+  const damaged = await database.open()
+  await damaged.database.close()
+  assert.equal(damaged.isComplete, false)
+  assert.deepEqual(await rowsIn(database), [String(key)])
+  assert.deepEqual(await readdir(data), ['db'])
+})
+
+test('a database of which no file of rows is left cannot be condemned', async (t) => {
+  const { data, database } = await condemned(t)
+  await database.settle(never)
+  for (const name of await readdir(join(data, 'db'))) {
+    if (/\.(ldb|log)$/.test(name)) await rm(join(data, 'db', name))
+  }
+  await assert.rejects(database.condemn(damage), (thrown) => thrown === damage)
+  assert.ok(!(await readdir(data)).includes('salvaging'))
+})
+
+test('a log is enough to salvage a database from', async (t) => {
+  const { data, database } = await condemned(t)
+  for (const name of await readdir(join(data, 'db'))) {
+    if (!name.endsWith('.log')) await rm(join(data, 'db', name))
+  }
+  assert.equal(await database.settle(never), true)
+  assert.deepEqual(await rowsIn(database), [String(key)])
+})
+
+test('where nothing can be read the operator is told what to do, and all stays as it is', async (t) => {
+  const { data, database } = await condemned(t)
+  for (const name of await readdir(join(data, 'db'))) await rm(join(data, 'db', name))
+  await mkdir(join(data, 'db', '000003.log'))
+  await assert.rejects(database.settle(never), {
+    code: 'internal',
+    message: /could not be salvaged: .*; .*Move the directory away/
+  })
+  assert.deepEqual(await readdir(data), ['db'])
+  assert.deepEqual(await readdir(join(data, 'db')), ['000003.log'])
+})
+
+/**
+ * A database whose next opening begins to merge four tables, of which one has its first key out of order: each opening
+ * makes a table of the log of the one before. Values that are random keep blocks from being packed. With a block that
+ * cannot be read as well, LevelDB's repair writes that table anew, in the order in which its keys are, and ends too.
+ */
+async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
+  const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
+  t.after(() => rm(data, { recursive: true }))
+  const database = new NodeDatabase(data, options, silent)
+  for (let table = 0; table < 4; table++) {
+    const { database: level } = await database.open()
+    const names = Array.from({ length: 50 }, (_, i) => `m ${100 + i} ${table}`)
+    await level.batch(
+      names.map((name) => ({ type: 'put', key: Buffer.from(name), value: randomBytes(200) })),
+      { sync: true }
+    )
+    await level.close()
+  }
+  // One has the rows that every database holds.
+  const [, first = ''] = (await readdir(join(data, 'db'))).filter((n) => n.endsWith('.ldb')).sort()
+  const file = join(data, 'db', first)
+  const bytes = await readFile(file)
+  bytes.write('m 999', bytes.indexOf('m 100 0'))
+  // The third block begins with this row. Before its key are the lengths, and before them how the second one is packed.
+  const packing = bytes.indexOf('m 138 0') - 9
+  assert.equal(bytes[packing], 0)
+  if (hasBrokenBlock) bytes[packing] = 99
+  await writeFile(file, bytes)
+  return { data, database }
+}
+
+describe('a database that ends the process which merges its tables', () => {
+  test('is found out by another process, and salvaged', async (t) => {
+    const { data, database } = await outOfOrder(t)
+    await database.tryOut('merge', never)
+    assert.ok((await readdir(data)).includes('salvaging'))
+    assert.equal(await database.settle(never), true)
+    const { database: level } = await database.open()
+    t.after(() => level.close())
+    const rows = await level.slice(Buffer.from('m'), Buffer.from('n'), 1000)
+    assert.ok(rows.length >= 150, `${rows.length} of 200 rows`)
+  })
+
+  test('is found out where it is only reading that ends it', async (t) => {
+    const { data, database } = await condemned(t)
+    assert.equal(await database.settle(never), true)
+    for (const name of ['m 100', 'm 101']) {
+      const { database: level } = await database.open()
+      await level.batch([{ type: 'put', key: Buffer.from(name), value: randomBytes(200) }], {
+        sync: true
+      })
+      await level.close()
+    }
+    await rowsIn(database)
+    const [last = ''] = (await readdir(join(data, 'db')))
+      .filter((n) => n.endsWith('.ldb'))
+      .sort()
+      .reverse()
+    const file = join(data, 'db', last)
+    const bytes = await readFile(file)
+    // Of how many bytes of the key are its own: LevelDB adds eight to each, and does not expect fewer.
+    const length = bytes.indexOf('m 101') - 3
+    assert.equal(bytes[length], 5 + 8)
+    bytes[length] = 3
+    await writeFile(file, bytes)
+    await database.tryOut('merge', never)
+    assert.ok(!(await readdir(data)).includes('salvaging'))
+    await database.tryOut('read', never)
+    assert.ok((await readdir(data)).includes('salvaging'))
+    assert.equal(await database.settle(never), true)
+    assert.deepEqual(await rowsIn(database), ['m 100', String(key)])
+  })
+
+  test('is salvaged but for the table over which every way of reading it ends', async (t) => {
+    const { data, database } = await outOfOrder(t, true)
+    await rm(join(data, 'db', 'CURRENT'))
+    await database.condemn(damage)
+    assert.equal(await database.settle(never), true)
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    const { database: level } = await database.open()
+    t.after(() => level.close())
+    const rows = await level.slice(Buffer.from('m'), Buffer.from('n'), 1000)
+    assert.equal(rows.length, 150, 'the rows of the three others')
+  })
+
+  test('is left alone where it is none', async (t) => {
+    const { data, database } = await condemned(t)
+    assert.equal(await database.settle(never), true)
+    await database.tryOut('merge', never)
+    assert.equal(await database.settle(never), false)
+    assert.deepEqual(await rowsIn(database), [String(key)])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+  })
+})

@@ -1,0 +1,323 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { cp, mkdtemp, readdir, readFile, rename, rm, truncate, writeFile } from 'node:fs/promises'
+import { getPriority, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { freePorts } from '../../support/free-ports.ts'
+import { describe, get, put } from '../../support/kv-client.ts'
+import { RawConnection } from '../../support/raw-connection.ts'
+import { runAnneal } from '../../support/run-anneal.ts'
+import { type Ending, ServerProcess } from '../../support/server-process.ts'
+
+/** One node that runs, one data directory of a node that was stopped, and starts that must fail beside them. */
+const keys = Array.from({ length: 20 }, (_, i) => `/kv/start/${i}`)
+let directory = ''
+let running: ServerProcess
+let stopped: ServerProcess
+let ports: string[] = []
+
+before(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'anneal-start-'))
+  ports = (await freePorts(6)).map((port) => `127.0.0.1:${port}`)
+  running = new ServerProcess({
+    ...settings('running'),
+    http: ports[0] ?? '',
+    peer: ports[1] ?? ''
+  })
+  stopped = new ServerProcess({ ...settings('stopped'), set: ['replication.n=1'] })
+  await Promise.all([running.start(), stopped.start()])
+  for (const key of keys) assert.equal((await put(stopped.url, key, key)).status, 204)
+  assert.equal(await stopped.end('SIGTERM'), 0)
+})
+
+after(async () => {
+  await running?.end('SIGKILL')
+  await stopped?.end('SIGKILL')
+  await rm(directory, { recursive: true, force: true })
+})
+
+function settings(id: string) {
+  const [, , http = '', peer = ''] = ports
+  return { id, data: join(directory, id), http, peer, seeds: [] }
+}
+
+/** Starts a node and waits for it to give up; answers with what it says. */
+async function refusal(
+  other: Partial<ServerProcess['settings']>
+): Promise<{ ending: Ending; said: readonly string[] }> {
+  const node = new ServerProcess({ ...settings('refused'), ...other })
+  node.spawn()
+  const impatience = setTimeout(() => node.signal('SIGKILL'), 10_000)
+  const ending = await node.ended
+  clearTimeout(impatience)
+  const lines = node.log.filter(({ level }) => level === undefined).map(({ msg }) => msg)
+  return { ending, said: lines }
+}
+
+async function assertRefused(
+  other: Partial<ServerProcess['settings']>,
+  ...patterns: readonly (RegExp | string)[]
+): Promise<void> {
+  const { ending, said: lines } = await refusal(other)
+  assert.equal(lines.length, 1, `one line was to be said:\n${lines.join('\n')}`)
+  const [said = ''] = lines
+  assert.equal(ending, 1, said)
+  assertSays(said, patterns)
+}
+
+/** A mistake in the settings, which starting again does not mend: the exit code says so to whoever restarts the node. */
+async function assertMisset(
+  other: Partial<ServerProcess['settings']>,
+  ...patterns: readonly (RegExp | string)[]
+): Promise<void> {
+  const { ending, said } = await refusal(other)
+  assert.equal(ending, 2, said.join('\n'))
+  assertSays(said.join('\n'), patterns)
+}
+
+function assertSays(said: string, patterns: readonly (RegExp | string)[]): void {
+  for (const pattern of patterns) {
+    assert.ok(
+      typeof pattern === 'string' ? said.includes(pattern) : pattern.test(said),
+      `"${said}" was to say ${pattern}`
+    )
+  }
+}
+
+test('a taken HTTP address is named, and nothing is written', async () => {
+  const data = join(directory, 'unwritten')
+  const { http } = running.settings
+  await assertRefused({ http, data }, /HTTP/, http, /in use/)
+  assert.ok(!(await readdir(directory)).includes('unwritten'))
+})
+
+test('a taken peer address is named', () =>
+  assertRefused({ peer: running.settings.peer }, /peers/, running.settings.peer, /in use/))
+
+test('an address of another machine is named', () =>
+  assertRefused(
+    { http: '192.0.2.1:80', set: ['cluster.insecure=true'] },
+    '192.0.2.1:80',
+    /not available|not an address/
+  ))
+
+test('a data directory that a running node has open is refused', () => {
+  const { data } = running.settings
+  return assertRefused({ id: 'running', data }, data, /another process/i)
+})
+
+test('a node that is alone says that reads and writes need more, and how it serves by itself', async () => {
+  assert.equal((await get(running.url, '/kv/start/0')).status, 503)
+  const status = await runAnneal(['status', '--node', running.url])
+  assert.equal(status.exitCode, 3)
+  assert.match(status.stdout.toString(), /a quorum is 2 .* there is 1 member .*`replication\.n` 1/)
+})
+
+test('a process that is refused takes away nothing by which the next one learns of the last', async (t) => {
+  const [, , , , http = '', peer = ''] = ports
+  const node = new ServerProcess({ ...settings('beset'), http, peer })
+  t.after(() => node.end('SIGKILL'))
+  const saysThatItDied = ({ msg }: { readonly msg: string }) => /ended without a word/.test(msg)
+  await node.start()
+  const second = new ServerProcess({ ...settings('beset') })
+  second.spawn()
+  assert.equal(await second.ended, 1)
+  assert.ok(!second.log.some(saysThatItDied), 'the first process lives')
+  await node.end('SIGKILL')
+  await node.start()
+  assert.ok(node.log.some(saysThatItDied), 'now it was killed')
+  assert.equal(await node.end('SIGTERM'), 0)
+})
+
+test('a data directory belongs to one node of one cluster, with its partitions and replicas', async () => {
+  const { data } = stopped.settings
+  const id = 'stopped'
+  await assertMisset({ data }, data, /node\.id/, /stopped/, /refused/)
+  await assertMisset({ id, data, set: ['cluster.name=b'] }, data, /cluster\.name/, /anneal/, /"b"/)
+  await assertMisset({ id, data, set: ['cluster.partitions=64'] }, data, /partitions/, /64/, /256/)
+  await assertMisset({ id, data, set: ['replication.n=2'] }, data, /replication\.n 1/, /\.n 2/)
+})
+
+test('a data directory that cannot be written is refused', async () => {
+  const data = join(directory, 'a-file')
+  await writeFile(data, 'in the way')
+  await assertRefused({ data }, data, /not a directory/i, /writable/)
+  await assertRefused({ data: '/proc/anneal' }, '/proc/anneal', /no such file/, /writable/)
+})
+
+const damages: Record<string, (database: string, manifest: string) => Promise<void>> = {
+  'a truncated MANIFEST': (_, manifest) => truncate(manifest, 20),
+  'a MANIFEST of garbage': (_, manifest) => writeFile(manifest, Buffer.alloc(300, 'garbage')),
+  'a MANIFEST that is gone': (_, manifest) => rm(manifest),
+  'an empty CURRENT': (database) => truncate(join(database, 'CURRENT'), 0),
+  'a CURRENT of garbage': (database) => writeFile(join(database, 'CURRENT'), 'garbage\n'),
+  'a CURRENT that is gone': (database) => rm(join(database, 'CURRENT'))
+}
+
+test('with damaged MANIFEST and CURRENT the node starts with all that it had written, time after time', async (t) => {
+  const data = join(directory, 'damaged')
+  await cp(stopped.settings.data, data, { recursive: true })
+  const database = join(data, 'db')
+  const node = new ServerProcess({ ...stopped.settings, data })
+  t.after(() => node.end('SIGKILL'))
+  for (const [what, damage] of Object.entries(damages)) {
+    const manifest = (await readdir(database)).find((name) => name.startsWith('MANIFEST'))
+    assert.ok(manifest !== undefined)
+    await damage(database, join(database, manifest))
+    const from = node.log.length
+    await node.start()
+    const found = await node.logged(/files of the database are damaged/, from)
+    assert.equal(found.level, 'error', what)
+    assert.doesNotMatch(JSON.stringify(found), /Move the directory away/, 'the node mends it')
+    assert.equal((await node.logged(/the database was salvaged/, from)).level, 'warn', what)
+    for (const key of keys) {
+      const read = await get(node.url, key)
+      assert.ok(read.status === 200 && read.body.toString() === key, `${what}: ${describe(read)}`)
+    }
+    assert.equal(await node.end('SIGTERM'), 0)
+  }
+  const from = node.log.length
+  await node.start()
+  const said = node.log.slice(from).filter(({ msg }) => /the database was salvaged/.test(msg))
+  assert.deepEqual(said, [], 'what was salvaged stays so')
+  assert.equal(await node.end('SIGTERM'), 0)
+})
+
+test('with a damaged database of which nothing is left the start says what to do, and does it once that is moved away', async () => {
+  const data = join(directory, 'nothing-left')
+  const database = join(data, 'db')
+  await cp(stopped.settings.data, data, { recursive: true })
+  for (const name of await readdir(database)) {
+    if (/\.(ldb|log)$/.test(name)) await rm(join(database, name))
+  }
+  await writeFile(join(database, 'CURRENT'), 'garbage\n')
+  await assertRefused({ id: 'stopped', data }, data, /move the directory away/i, /replicas/)
+  await rename(database, `${database}.damaged`)
+  const node = new ServerProcess({ ...stopped.settings, data })
+  await node.start()
+  assert.equal((await get(node.url, keys[0] ?? '')).status, 404)
+  assert.equal(await node.end('SIGTERM'), 0)
+})
+
+test('two processes in a row that ended without a word while the database was opened are warned of', async (t) => {
+  const [, , , , http = '', peer = ''] = ports
+  const node = new ServerProcess({ ...settings('abrupt'), http, peer })
+  t.after(() => node.end('SIGKILL'))
+  const saysWhatToDo = () =>
+    node.log.filter(({ level, msg }) => level === 'warn' && /move the directory away/.test(msg))
+  await node.start()
+  assert.deepEqual(saysWhatToDo(), [], 'a first start')
+  await node.end('SIGKILL')
+  await node.start()
+  assert.deepEqual(saysWhatToDo(), [], 'somebody may have killed it')
+  await node.end('SIGKILL')
+  await node.start()
+  assert.equal(saysWhatToDo().length, 1)
+  assert.equal(await node.end('SIGTERM'), 0)
+  await node.start()
+  assert.equal(saysWhatToDo().length, 1, 'after a clean stop there is nothing to say')
+  assert.equal(await node.end('SIGTERM'), 0)
+})
+
+test('the threads that collect garbage give way to those that serve', {
+  skip: process.platform === 'linux' ? false : 'NOT TESTED: only Linux has priorities for threads'
+}, async () => {
+  const threads = `/proc/${running.pid}/task`
+  const nicenesses = new Map<string, Set<number>>()
+  for (const thread of await readdir(threads)) {
+    const stat = await readFile(join(threads, thread, 'stat'), 'utf8')
+    const name = stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')'))
+    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+    nicenesses.set(name, (nicenesses.get(name) ?? new Set()).add(Number(fields[16])))
+  }
+  const own = new Set([getPriority()])
+  assert.deepEqual(nicenesses.get('V8Worker'), new Set([Math.min(getPriority() + 10, 19)]))
+  nicenesses.delete('V8Worker')
+  for (const [name, niceness] of nicenesses) assert.deepEqual(niceness, own, name)
+})
+
+/** Large buffers come and go, small ones that come between them stay; prints the memory that is left to the process. */
+const comeAndGo = `
+  const kept = []
+  for (let round = 0; round < 4; round++) {
+    let large = []
+    for (let i = 0; i < 200; i++) {
+      large.push(Buffer.alloc(600_000, 1))
+      kept.push(Buffer.allocUnsafeSlow(2000))
+    }
+    large = null
+    gc()
+    await new Promise(setImmediate)
+    gc()
+  }
+  console.log(process.memoryUsage().rss / 2 ** 20)
+`
+
+test('a node begins with what has the C library give back memory, and without Maglev', {
+  skip: process.platform === 'linux' ? false : 'NOT TESTED: only Linux tells the environment'
+}, async () => {
+  const listOf = async (file: string) =>
+    (await readFile(`/proc/${running.pid}/${file}`, 'utf8')).split('\0')
+  assert.ok((await listOf('cmdline')).includes('--no-maglev'))
+  const variables = await listOf('environ')
+  const allocation = variables.filter((line) => /^(MALLOC_|GLIBC_TUNABLES=)/.test(line))
+  assert.ok(allocation.includes('MALLOC_ARENA_MAX=2'), `${allocation}`)
+  assert.ok(allocation.includes('GLIBC_TUNABLES=glibc.malloc.hugetlb=1'), `${allocation}`)
+  const options = ['--expose-gc', '--input-type=module', '--eval', comeAndGo]
+  const residentMib = (env: NodeJS.ProcessEnv) =>
+    Number(execFileSync(process.execPath, options, { env }))
+  const given = residentMib(
+    Object.fromEntries(
+      allocation.map((line) => [
+        line.slice(0, line.indexOf('=')),
+        line.slice(line.indexOf('=') + 1)
+      ])
+    )
+  )
+  const kept = residentMib({})
+  assert.ok(given < kept / 2, `${given} MiB, and ${kept} without it`)
+})
+
+test('where the system chooses the ports, others are told the ones that it chose', async () => {
+  const any = { http: '127.0.0.1:0', peer: '127.0.0.1:0', seeds: [running.settings.peer] }
+  const node = new ServerProcess({ ...settings('any'), ...any })
+  node.spawn()
+  try {
+    await running.until('reaches the new node', async () => {
+      const { cluster } = JSON.parse((await get(running.url, '/admin/status')).body.toString())
+      return cluster.members.some((member: { id: string; up: boolean }) => {
+        return member.id === 'any' && member.up
+      })
+    })
+    const serving = node.log.find(({ msg }) => msg === 'serving')
+    assert.match(`${serving?.['http']} ${serving?.['peer']}`, /:[1-9]\d* .*:[1-9]\d*$/)
+    assert.equal((await get(`http://${serving?.['http']}`, '/livez')).status, 200)
+  } finally {
+    await node.end('SIGKILL')
+  }
+})
+
+test('connections leave the database the files that it needs', async () => {
+  const node = new ServerProcess({
+    ...settings('few-files'),
+    openFilesMax: 512,
+    set: ['replication.n=1']
+  })
+  await node.start()
+  const connections = [await RawConnection.open(node.url)]
+  const [first = assert.fail()] = connections
+  const value = 'x'.repeat(1024 * 1024)
+  const write = (i: number) => {
+    const head = `PUT /kv/a/${i} HTTP/1.1\r\nHost: a\r\nContent-Length: ${value.length}\r\n\r\n`
+    return first.send(head + value).receivedTimes('HTTP/1.1 204', i + 1)
+  }
+  try {
+    await write(0)
+    for (let i = 0; i < 600; i++) connections.push(await RawConnection.open(node.url))
+    for (let i = 1; i < 40; i++) await write(i)
+  } finally {
+    for (const connection of connections) connection.destroy()
+    await node.end('SIGKILL')
+  }
+})

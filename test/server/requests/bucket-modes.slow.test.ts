@@ -1,0 +1,289 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { BucketProperties } from '../../../ring/cluster-metadata.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+import type { SimNode } from '../../sim/sim-node.ts'
+
+const settings = [
+  ...['repair.intervalMs=2000', 'cluster.heartbeatMs=500', 'tombstones.graceMs=1000'],
+  // Which replica is asked is not to matter.
+  'readRepair.mode=off'
+]
+const patienceMs = 120_000
+const hourMs = 3_600_000
+const text = (value: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(value) })
+
+class BucketCluster extends SimCluster {
+  constructor() {
+    super({ seed: 1, nodes: 3, settings })
+  }
+
+  async begin(conflict: BucketProperties['conflict'] = 'siblings'): Promise<void> {
+    assert.ok(await this.start())
+    await this.change(conflict)
+  }
+
+  /** With a value on all replicas that lives for a month. */
+  async beginWithMonth(): Promise<void> {
+    await this.begin()
+    const write = { ...text('for a month'), w: 'all', ttlSeconds: 30 * 86_400 } as const
+    await this.settle(this.nodeAt(2).data.put('b', 'k', write))
+    await this.time.advance(30_000)
+  }
+
+  async loseDisk(node: SimNode): Promise<void> {
+    await this.settle(node.stop())
+    node.replaceDisk(new Map())
+    void node.start()
+    assert.ok(await this.untilReady(60_000))
+    await this.time.advance(60_000)
+  }
+
+  change(conflict: BucketProperties['conflict']): Promise<void> {
+    const properties = { conflict, ttlSeconds: null, r: null, w: null }
+    return this.settle(changeBucket(this.nodeAt(0), 'b', properties))
+  }
+
+  async values(): Promise<string[]> {
+    const { siblings } = await this.settle(this.nodeAt(0).data.get('b', 'k', { r: 'all' }))
+    return siblings.map(({ value }) => String(value)).sort()
+  }
+
+  get collected(): readonly number[] {
+    return this.nodes.map(({ node }) => (node as Node).repair.collection.counts.collected)
+  }
+}
+
+describe('a bucket in which the latest write wins', () => {
+  it('keeps what was replaced and deleted away once it has siblings', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin('lww')
+    const { data } = cluster.nodeAt(0)
+    await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
+    const [, , third] = cluster.nodes
+    third?.crash()
+    await cluster.time.advance(5000)
+    await cluster.settle(data.put('b', 'k', text('second')))
+    const { context } = await cluster.settle(data.get('b', 'k', {}))
+    await cluster.settle(data.delete('b', 'k', { context: context ?? undefined }))
+    await cluster.change('siblings')
+    void third?.start()
+    assert.ok(await cluster.untilReady(60_000))
+    await cluster.time.advance(60_000)
+    assert.deepEqual(await cluster.values(), [])
+  })
+
+  it('loses no write to a delete from when a clock was ahead', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin('lww')
+    const [first] = cluster.nodes
+    const { data } = cluster.nodeAt(0)
+    await cluster.settle(data.put('b', 'k', text('old')))
+    first?.jumpClock(hourMs)
+    await cluster.settle(data.delete('b', 'k', {}))
+    await cluster.time.advance(patienceMs)
+    first?.jumpClock(-hourMs)
+    await cluster.time.advance(10_000)
+    await cluster.settle(data.put('b', 'k', { ...text('new'), w: 'all' }))
+    assert.deepEqual(await cluster.values(), ['new'])
+  })
+
+  it('loses no write to an expired value from when a clock was ahead', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin('lww')
+    const [first, second, third] = cluster.nodes
+    first?.jumpClock(hourMs)
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('old'), w: 'all' }))
+    first?.jumpClock(-hourMs)
+    // It is later than the one from the future, though it expires at once.
+    const brief = { ...text('brief'), w: 'all', ttlSeconds: 1 } as const
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', brief))
+    for (const { node } of [second, third] as SimNode[]) {
+      // These come to it later.
+      if (node !== null) node.repair.collection.collectSome = async () => false
+    }
+    await cluster.time.advance(patienceMs)
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('new'), w: 'all' }))
+    await cluster.time.advance(10_000)
+    assert.deepEqual(await cluster.values(), ['new'])
+  })
+
+  it('is given nothing from the quarantine in place of what was written since', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin('lww')
+    const { data } = cluster.nodeAt(0)
+    await cluster.settle(data.put('b', 'k', { ...text('old'), w: 'all' }))
+    await cluster.time.advance(20_000)
+    const [, , third] = cluster.nodes
+    assert.ok(third)
+    const before = third.disk.copy()
+    await cluster.settle(data.delete('b', 'k', {}))
+    const isCollected = () => cluster.collected.every((count) => count === 1)
+    assert.ok(await cluster.time.runUntil(isCollected, patienceMs))
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.ok(await cluster.untilReady(60_000))
+    await cluster.time.advance(60_000)
+    const { quarantine } = cluster.nodeAt(2)
+    const [entry] = await cluster.settle(quarantine.list(10))
+    for (const ttlSeconds of [undefined, 30 * 86_400]) {
+      await cluster.settle(data.put('b', 'k', { ...text('new'), w: 'all', ttlSeconds }))
+      // Its clock is not to decide alone that the new value has expired.
+      if (ttlSeconds !== undefined) third.jumpClock(1440 * hourMs)
+      const restoring = cluster.settle(quarantine.restore(entry?.id ?? ''))
+      await assert.rejects(restoring, { code: 'precondition_failed' })
+    }
+    third.jumpClock(-1440 * hourMs)
+    assert.deepEqual(await cluster.values(), ['new'])
+    await cluster.settle(data.delete('b', 'k', {}))
+    await cluster.settle(quarantine.restore(entry?.id ?? ''))
+    assert.deepEqual(await cluster.values(), ['old'])
+  })
+
+  it('shows nothing again that had lost to a delete while there were siblings', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin()
+    const { data } = cluster.nodeAt(0)
+    const { context } = await cluster.settle(data.put('b', 'k', text('first')))
+    await cluster.settle(data.put('b', 'k', text('second')))
+    await cluster.settle(data.delete('b', 'k', { context }))
+    await cluster.change('lww')
+    await cluster.time.advance(60_000)
+    assert.deepEqual(await cluster.values(), [])
+  })
+
+  it('shows it neither where the replicas let go of both one after the other, nor keeps it from being read', async () => {
+    const cluster = new BucketCluster()
+    await cluster.begin()
+    const { data } = cluster.nodeAt(0)
+    const { context } = await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
+    await cluster.settle(data.put('b', 'k', { ...text('second'), w: 'all' }))
+    await cluster.settle(data.delete('b', 'k', { context, w: 'all' }))
+    await cluster.change('lww')
+    const sweeps = cluster.nodes.map(({ node }) => {
+      const { collection } = (node as Node).repair
+      const collectAll = collection.collectAll.bind(collection)
+      const collectSome = collection.collectSome.bind(collection)
+      collection.collectSome = async () => false
+      return async () => {
+        collection.collectSome = collectSome
+        await cluster.settle(collectAll())
+        collection.collectSome = async () => false
+      }
+    })
+    await cluster.time.advance(60_000)
+    for (const sweep of sweeps) {
+      await sweep()
+      await cluster.time.advance(20_000)
+      for (const { node } of cluster.nodes) {
+        for (const r of [1, 2]) {
+          const { siblings } = await cluster.settle((node as Node).data.get('b', 'k', { r }))
+          assert.deepEqual(siblings, [])
+        }
+      }
+    }
+    assert.deepEqual(cluster.collected, [1, 1, 1])
+  })
+})
+
+it('a bucket that has changed to the latest write keeps no tombstone beside the value that won', async () => {
+  const cluster = new BucketCluster()
+  await cluster.begin()
+  const { data } = cluster.nodeAt(0)
+  const { context } = await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
+  cluster.nodes[0]?.jumpClock(1000)
+  const atOnce = [
+    data.put('b', 'k', { ...text('second'), w: 'all' }),
+    cluster.nodeAt(1).data.delete('b', 'k', { context, w: 'all' })
+  ]
+  await cluster.settle(Promise.all(atOnce))
+  await cluster.change('lww')
+  await cluster.time.advance(60_000)
+  assert.deepEqual(await cluster.values(), ['second'])
+  for (const { disk } of cluster.nodes) assert.equal(disk.rowsWritten('t').length, 0)
+})
+
+describe('a value with a time to live', () => {
+  it('outlives clocks that are ahead on all replicas that are there', async () => {
+    const cluster = new BucketCluster()
+    await cluster.beginWithMonth()
+    const [first, second, third] = cluster.nodes
+    assert.ok(first && second && third)
+    third.crash()
+    for (const node of [first, second]) {
+      node.jumpClock(1440 * hourMs)
+      await cluster.settle(node.stop())
+      void node.start()
+    }
+    await cluster.time.advance(60_000)
+    for (const node of [first, second]) node.jumpClock(-1440 * hourMs)
+    void third.start()
+    assert.ok(await cluster.untilReady(60_000))
+    await cluster.time.advance(60_000)
+    assert.deepEqual(await cluster.values(), ['for a month'])
+  })
+
+  it('outlives a write that has seen nothing, on a node whose clock is ahead', async () => {
+    const cluster = new BucketCluster()
+    await cluster.beginWithMonth()
+    const [first] = cluster.nodes
+    first?.jumpClock(1440 * hourMs)
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('blind'), w: 'all' }))
+    first?.jumpClock(-1440 * hourMs)
+    await cluster.time.advance(10_000)
+    assert.deepEqual(await cluster.values(), ['blind', 'for a month'])
+  })
+
+  for (const condition of [undefined, () => {}]) {
+    const how = condition === undefined ? 'the context of' : 'a condition that is checked by'
+    it(`outlives a write with ${how} a read that did not show it`, async () => {
+      const cluster = new BucketCluster()
+      await cluster.beginWithMonth()
+      const [first] = cluster.nodes
+      first?.jumpClock(1440 * hourMs)
+      const { data } = cluster.nodeAt(0)
+      const { state, context } = await cluster.settle(data.get('b', 'k', {}))
+      assert.equal(state, 'deleted')
+      const given =
+        condition === undefined
+          ? { context: context ?? undefined }
+          : { precondition: condition, replacesChecked: true }
+      await cluster.settle(data.put('b', 'k', { ...text('next'), ...given, w: 'all' }))
+      first?.jumpClock(-1440 * hourMs)
+      await cluster.time.advance(10_000)
+      assert.deepEqual(await cluster.values(), ['for a month', 'next'])
+    })
+  }
+
+  for (const ahead of [[1], [0, 1]]) {
+    it(`outlives ${ahead.length} of three clocks that are ahead for a while, and a lost disk`, async () => {
+      const cluster = new BucketCluster()
+      await cluster.beginWithMonth()
+      for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)
+      await cluster.time.advance(60_000)
+      const [lost] = cluster.nodes
+      if (ahead.length === 1 && lost !== undefined) {
+        await cluster.loseDisk(lost)
+      }
+      for (const i of ahead) cluster.nodes[i]?.jumpClock(-1440 * hourMs)
+      await cluster.time.advance(60_000)
+      assert.deepEqual(await cluster.values(), ['for a month'])
+    })
+
+    it(`outlives ${ahead.length} of three clocks that are ahead, and two disks replaced one after the other`, async () => {
+      const cluster = new BucketCluster()
+      await cluster.beginWithMonth()
+      for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)
+      for (const node of [cluster.nodes[1], cluster.nodes[0]]) {
+        assert.ok(node)
+        await cluster.loseDisk(node)
+      }
+      for (const i of ahead) cluster.nodes[i]?.jumpClock(-1440 * hourMs)
+      await cluster.time.advance(60_000)
+      assert.deepEqual(await cluster.values(), ['for a month'])
+    })
+  }
+})

@@ -1,0 +1,82 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { linkRequestsInFlightMax } from '../../../core/limits.ts'
+import { partitionOf } from '../../../ring/token.ts'
+import { keyOf } from '../../../server/requests/coordinator-context.ts'
+import { SimCluster } from '../../sim/sim-cluster.ts'
+import type { SimNode } from '../../sim/sim-node.ts'
+
+const settings = ['repair.enabled=false', 'readRepair.mode=off']
+const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
+const key = keyOf(Buffer.from('b'), Buffer.from('k'))
+
+/** Five nodes, of which some hold the key. */
+class BusyCluster extends SimCluster {
+  /** Ids of nodes that write nothing to their disks. */
+  readonly stalled = new Set<string>()
+
+  constructor() {
+    super({ seed: 1, nodes: 5, settings })
+    for (const { disk, id } of this.nodes) {
+      const open = disk.open.bind(disk)
+      disk.open = async (timers) => {
+        const database = await open(timers)
+        return {
+          ...database,
+          batch: async (operations, options) => {
+            while (this.stalled.has(id)) await new Promise<void>((end) => timers.set(end, 100))
+            return database.batch(operations, options)
+          }
+        }
+      }
+    }
+  }
+
+  get replicas(): SimNode[] {
+    const { ring } = this.nodeAt(0).cluster
+    const ids = ring.replicas(partitionOf(key.token, this.partitions))
+    return ids.flatMap((id) => this.nodes.find((node) => node.id === id) ?? [])
+  }
+}
+
+function up(simNode: SimNode | undefined) {
+  assert.ok(simNode?.node)
+  return simNode.node
+}
+
+describe('nobody stands in for a replica that is up and has too much to do', () => {
+  it('at a write, which reads would not find', async () => {
+    const cluster = new BusyCluster()
+    assert.ok(await cluster.start())
+    const [first, second, third] = cluster.replicas
+    for (const busy of [first, third]) {
+      cluster.stalled.add(up(busy).id)
+      void up(busy).store.writeMeta('much', Buffer.alloc(33 * 1024 * 1024))
+    }
+    const writing = cluster.settle(up(second).data.put('b', 'k', put))
+    await assert.rejects(writing, { code: 'overloaded' })
+    cluster.stalled.clear()
+    const isDelivered = () => up(second).handoff.store.backlog().length === 0
+    assert.ok(await cluster.time.runUntil(isDelivered, 60_000))
+    for (const replica of cluster.replicas) assert.ok(up(replica).store.read(key))
+  })
+
+  it('at a read, since it has nothing to show', async () => {
+    const cluster = new BusyCluster()
+    assert.ok(await cluster.start())
+    const [first, second, third] = cluster.replicas
+    await cluster.settle(up(first).data.put('b', 'k', { ...put, w: 'all' }))
+    const { store, peers, data } = up(second)
+    // As if it had missed the write.
+    store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    for (const busy of [first, third]) {
+      for (let i = 0; i < linkRequestsInFlightMax; i++) {
+        peers.request(up(busy).id, 'small', { kind: 'survey' }, 5000, () => {})
+      }
+    }
+    const reading = cluster.settle(data.get('b', 'k', {}))
+    await assert.rejects(reading, { code: 'quorum_unavailable' })
+    await cluster.time.advance(5000)
+    assert.equal((await cluster.settle(data.get('b', 'k', {}))).state, 'found')
+  })
+})

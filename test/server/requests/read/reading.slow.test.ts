@@ -1,0 +1,398 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { partitionOf } from '../../../../ring/token.ts'
+import type { Node } from '../../../../server/node/node.ts'
+import { keyOf } from '../../../../server/requests/coordinator-context.ts'
+import type { ObjectKey } from '../../../../storage/rows/keys.ts'
+import { hashContent, type Version } from '../../../../storage/versions/version.ts'
+import { SimCluster } from '../../../sim/sim-cluster.ts'
+import type { SimNode } from '../../../sim/sim-node.ts'
+
+const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
+const put = { contentType: 'text/plain', meta: [], w: 'all' } as const
+const patienceMs = 120_000
+
+async function startCluster(seed: number, more: readonly string[] = []): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed, nodes: 3, settings: [...settings, ...more] })
+  assert.equal(await cluster.start(), true, 'the cluster gets ready')
+  return cluster
+}
+
+function replicasOf(cluster: SimCluster, name: string): SimNode[] {
+  const { ring } = cluster.nodeAt(0).cluster
+  const { token } = keyOf(Buffer.from('bucket'), Buffer.from(name))
+  const ids = ring.replicas(partitionOf(token, ring.partitions))
+  return ids.flatMap((id) => cluster.nodes.find((node) => node.id === id) ?? [])
+}
+
+function nodesOf(cluster: SimCluster): Node[] {
+  return cluster.nodes.flatMap(({ node }) => (node === null ? [] : [node]))
+}
+
+async function compareAll(cluster: SimCluster, { repair }: Node): Promise<void> {
+  const { runs } = repair.service
+  const { id } = runs.start({ mode: 'incremental', dryRun: false, partitions: null })
+  await cluster.time.runUntil(() => runs.status(id).state !== 'running', patienceMs)
+  assert.equal(runs.status(id).state, 'done')
+}
+
+/** From now on the node holds another value of the same writes, which no checksum shows. */
+function contradict({ store }: Node, key: ObjectKey): void {
+  const forge = (version: Version): Version => {
+    const forged = { ...version, value: Buffer.from('other') }
+    return { ...forged, contentHash: hashContent(version.dot, forged) }
+  }
+  store.mutate(key, (row) => {
+    const next = row && { versions: row.versions.map(forge), mintActor: null }
+    return { next, result: null }
+  })
+}
+
+async function stop(cluster: SimCluster): Promise<void> {
+  for (const node of cluster.nodes) await cluster.settle(node.stop())
+}
+
+describe('reads in a simulated cluster', () => {
+  it('begin with the node itself, whatever place the ring gives it', async () => {
+    const cluster = await startCluster(1, ['readRepair.mode=off'])
+    const [first] = nodesOf(cluster)
+    assert.ok(first)
+    await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+    for (const asked of cluster.nodes) {
+      const others = cluster.nodes.filter((node) => node !== asked)
+      assert.ok(asked.node)
+      // It answers reads once it has heard the others.
+      await cluster.settle(asked.node.data.get('bucket', 'key', { r: 'all' }))
+      for (const other of others) other.pause()
+      const one = await cluster.settle(asked.node.data.get('bucket', 'key', { r: 1 }))
+      assert.deepEqual([one.answered, one.asked], [1, 1])
+      for (const other of others) other.resume()
+    }
+    await stop(cluster)
+  })
+
+  it('wait for the repair of whoever is stale where they are to, also when the last to answer is slow', async () => {
+    const sync = ['readRepair.mode=sync', 'readRepair.probability=1', 'readRepair.waitMs=1000']
+    const cluster = await startCluster(1, ['repair.enabled=false', ...sync])
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    const [reader, other, slow] = nodesOf(cluster)
+    assert.ok(reader && other && slow)
+    for (const { id } of [reader, other]) {
+      cluster.network.setLatency(id, slow.id, { minMs: 200, maxMs: 200 })
+    }
+    const write = (value: string, context?: string) =>
+      cluster.settle(
+        reader.data.put('bucket', 'key', { ...put, context, value: Buffer.from(value) })
+      )
+    const { context } = await write('old')
+    const old = reader.store.read(key)?.versions ?? []
+    await write('new', context)
+    for (const stale of [reader, slow]) {
+      stale.store.mutate(key, () => ({ next: { versions: old, mintActor: null }, result: null }))
+      await cluster.settle(reader.data.get('bucket', 'key', {}))
+      const held = stale.store.read(key)?.versions
+      assert.equal(String(held?.[0]?.value), 'new', `${stale.id} was stale`)
+    }
+    await stop(cluster)
+  })
+
+  it('find what a slow replica holds, though another one is down and somebody stands in for it', async () => {
+    for (let seed = 0; seed < 10; seed++) {
+      const more = ['repair.enabled=false', 'readRepair.mode=off']
+      const cluster = new SimCluster({
+        ...{ seed, nodes: 4, latencyMs: { minMs: 20, maxMs: 40 } },
+        settings: ['tombstones.graceMs=1000', ...more]
+      })
+      assert.equal(await cluster.start(), true)
+      const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+      const [first] = nodesOf(cluster)
+      assert.ok(first)
+      await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+      const { ring } = first.cluster
+      const [reader, , down] = ring
+        .replicas(partitionOf(key.token, ring.partitions))
+        .map((id) => cluster.nodes.find((node) => node.id === id))
+      assert.ok(reader?.node && down)
+      // As if it had been away while two others took the write.
+      reader.node.store.mutate(key, () => ({
+        next: { versions: [], mintActor: null },
+        result: null
+      }))
+      down.crash()
+      const { peers, data } = reader.node
+      await cluster.time.runUntil(() => !peers.isUp(down.id), patienceMs)
+      const { state } = await cluster.settle(data.get('bucket', 'key', {}))
+      assert.equal(state, 'found', `seed ${seed}`)
+    }
+  })
+
+  it('find what another replica holds where one is lost while it is asked', async () => {
+    const latencyMs = { minMs: 20, maxMs: 40 }
+    const off = ['repair.enabled=false', 'readRepair.mode=off']
+    const cluster = new SimCluster({ seed: 1, nodes: 5, latencyMs, settings: off })
+    assert.ok(await cluster.start())
+    const [a, b, c] = replicasOf(cluster, 'key')
+    assert.ok(a?.node && b?.node && c?.node)
+    const { data, peers } = a.node
+    // So that the time after which another replica is asked is that of a cluster at work.
+    for (let i = 0; i < 50; i++) await cluster.settle(data.get('bucket', `other ${i}`, {}))
+    for (const other of [b, c]) cluster.network.cut(a.id, other.id)
+    const isAlone = () => ![b, c].some(({ id, node }) => peers.isUp(id) || node?.peers.isUp(a.id))
+    assert.ok(await cluster.time.runUntil(isAlone, patienceMs))
+    const write = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), sloppy: false }
+    assert.equal((await cluster.settle(b.node.data.put('bucket', 'key', write))).answered, 2)
+    for (const other of [b, c]) cluster.network.heal(a.id, other.id)
+    assert.ok(await cluster.time.runUntil(() => peers.isUp(b.id) && peers.isUp(c.id), patienceMs))
+    const reading = data.get('bucket', 'key', {})
+    b.crash()
+    const { state, hinted } = await cluster.settle(reading)
+    assert.deepEqual([state, hinted], ['found', 0])
+    await stop(cluster)
+  })
+
+  it('fail where two replicas hold two values of one and the same write, and end nothing else', async () => {
+    const cluster = await startCluster(1, ['repair.enabled=false'])
+    const [first, second] = nodesOf(cluster)
+    assert.ok(first && second)
+    await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+    contradict(second, keyOf(Buffer.from('bucket'), Buffer.from('key')))
+    for (const { data } of nodesOf(cluster)) {
+      // What is thrown out of an event would end the process, and ends the waiting here.
+      const read = data.get('bucket', 'key', { r: 'all' }).then(() => '', String)
+      assert.match(await cluster.settle(read), /stands for two different payloads/)
+      await cluster.settle(data.put('bucket', 'other', { ...put, value: Buffer.from('value') }))
+    }
+    await stop(cluster)
+  })
+
+  it('fail, and end nothing else, also where the contradiction comes while others are asked', async () => {
+    for (let seed = 0; seed < 30; seed++) {
+      const more = ['readRepair.probability=1', 'readRepair.mode=off']
+      const cluster = await startCluster(seed, more)
+      const [first, second, third] = nodesOf(cluster)
+      assert.ok(first && second && third)
+      await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+      for (const node of nodesOf(cluster)) await compareAll(cluster, node)
+      const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+      first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+      contradict(third, key)
+      const read = first.data.get('bucket', 'key', { r: 2 }).then(({ state }) => state, String)
+      assert.match(await cluster.settle(read), /^found$|two different payloads/)
+      await stop(cluster)
+    }
+  })
+
+  it('answer with what a quorum holds where the member sets differ while others are asked about it', async () => {
+    const cluster = await startCluster(5, ['readRepair.probability=1', 'readRepair.mode=async'])
+    const [first, , third] = nodesOf(cluster)
+    assert.ok(first && third)
+    await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+    for (const node of nodesOf(cluster)) await compareAll(cluster, node)
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    const { peers } = first
+    const request = peers.request.bind(peers)
+    peers.exchangeDocuments = (_id, _timeoutMs, done) => done()
+    let refuse = () => {}
+    let reads = 0
+    const askedAnew: (() => void)[] = []
+    peers.request = (to, channel, body, timeoutMs, done) => {
+      const send = () => request(to, channel, body, timeoutMs, done)
+      if (body.kind === 'read') {
+        if (++reads > 2) askedAnew.push(send)
+        else if (to === third.id) {
+          refuse = () => done({ kind: 'failure', code: 'epoch', message: '', details: '' })
+        } else send()
+        return
+      }
+      if (body.kind !== 'consult') return send()
+      // Both are asked who of the first two is right, while the third turns the read away.
+      request(to, channel, body, timeoutMs, (outcome) => {
+        refuse()
+        done(outcome)
+      })
+    }
+    const reading = first.data.get('bucket', 'key', { r: 2 })
+    await cluster.time.advance(1000)
+    for (const ask of askedAnew) ask()
+    const { state, answered } = await cluster.settle(reading)
+    assert.deepEqual([state, answered >= 2], ['found', true])
+    await stop(cluster)
+  })
+
+  it('end in time where the member sets differ and nobody says how', async () => {
+    const cluster = await startCluster(8)
+    const [first] = nodesOf(cluster)
+    assert.ok(first)
+    const request = first.peers.request.bind(first.peers)
+    first.peers.request = (_id, _channel, _body, _timeoutMs, done) => {
+      first.peers.request = request
+      for (const other of cluster.nodes) if (other.node !== first) other.pause()
+      done({ kind: 'failure', code: 'epoch', message: '', details: '' })
+    }
+    const askedMs = cluster.time.nowMs
+    const options = { r: 2, timeoutMs: 500 } as const
+    await assert.rejects(cluster.settle(first.data.get('bucket', 'key', options)), {
+      code: 'timeout'
+    })
+    assert.ok(cluster.time.nowMs < askedMs + 600, `${cluster.time.nowMs - askedMs} ms`)
+  })
+
+  it('ask nobody else once their time is over', async () => {
+    const latencyMs = { minMs: 30, maxMs: 40 }
+    const cluster = new SimCluster({ seed: 9, nodes: 4, settings, latencyMs })
+    assert.equal(await cluster.start(), true)
+    const replicas = replicasOf(cluster, 'key')
+    const asked = cluster.nodes.find((node) => !replicas.includes(node))?.node
+    assert.ok(asked)
+    // It has learned that answers take long, and asks no second replica meanwhile.
+    await cluster.settle(asked.data.get('bucket', 'key', { r: 1 }))
+    for (const replica of replicas) replica.pause()
+    const askedMs = cluster.time.nowMs
+    const read = asked.data.get('bucket', 'key', { r: 1, timeoutMs: 5 })
+    await assert.rejects(cluster.settle(read), { code: 'timeout' })
+    // What has no answer in time is looked for every 25 ms.
+    assert.ok(cluster.time.nowMs < askedMs + 40, `${cluster.time.nowMs - askedMs} ms`)
+  })
+
+  it('give a replica back what it alone has lost, once the others have said so', async () => {
+    const cluster = await startCluster(6, ['readRepair.mode=async', 'readRepair.probability=1'])
+    const [first] = nodesOf(cluster)
+    assert.ok(first)
+    await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
+    for (const node of nodesOf(cluster)) await compareAll(cluster, node)
+    for (const { repair } of nodesOf(cluster)) await cluster.settle(repair.service.pause())
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    const { state } = await cluster.settle(first.data.get('bucket', 'key', {}))
+    assert.equal(state, 'found')
+    await cluster.time.advance(1000)
+    assert.equal(first.store.read(key)?.versions.length, 1)
+    await stop(cluster)
+  })
+
+  it('pass nothing on that all other replicas have let go, be the reader answered or not', async () => {
+    const cluster = await startCluster(2)
+    const [first, second, third] = nodesOf(cluster)
+    assert.ok(first && second && third)
+    const { context } = await cluster.settle(
+      first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
+    )
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    const before = third.store.read(key)
+    assert.ok(before)
+    const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
+    const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
+    assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
+    // A row that rotted into what it was before, which no checksum shows.
+    third.store.mutate(key, () => ({
+      next: { versions: before.versions, mintActor: null },
+      result: null
+    }))
+    const read = first.data.get('bucket', 'key', { r: 1, context: seen.context })
+    const answers = await cluster.settle(Promise.allSettled([read]))
+    for (const answer of answers) {
+      if (answer.status === 'fulfilled') assert.equal(answer.value.state, 'none')
+    }
+    await cluster.time.advance(1000)
+    assert.equal(first.store.read(key), null)
+    assert.equal(second.store.read(key), null)
+    await stop(cluster)
+  })
+
+  it('hide what the others have let go also from a reader who has seen it, whoever is asked', async () => {
+    const cluster = await startCluster(2, ['readRepair.probability=0'])
+    const [first, , third] = nodesOf(cluster)
+    assert.ok(first && third)
+    const { context } = await cluster.settle(
+      first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
+    )
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    const before = third.store.read(key)
+    assert.ok(before)
+    await cluster.settle(first.data.delete('bucket', 'key', { context }))
+    const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
+    assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
+    for (const { data } of nodesOf(cluster)) {
+      third.store.mutate(key, () => ({
+        next: { versions: before.versions, mintActor: null },
+        result: null
+      }))
+      const { state } = await cluster.settle(data.get('bucket', 'key', { r: 2, context }))
+      assert.equal(state, 'none')
+    }
+    await stop(cluster)
+  })
+
+  it('say who refuses to answer, having an older disk than all have been proven to have', async () => {
+    const cluster = await startCluster(3)
+    const [, , third] = cluster.nodes
+    assert.ok(third)
+    for (const { repair } of nodesOf(cluster)) await cluster.settle(repair.service.pause())
+    const before = third.disk.copy()
+    const write = { ...put, value: Buffer.from('value') }
+    await cluster.settle(cluster.nodeAt(0).data.put('bucket', 'key', write))
+    for (const node of nodesOf(cluster)) await compareAll(cluster, node)
+    await cluster.settle(third.stop())
+    third.replaceDisk(before)
+    void third.start()
+    assert.equal(await cluster.untilReady(patienceMs), true)
+    await cluster.time.advance(10_000)
+    const read = cluster.nodeAt(0).data.get('bucket', 'key', { r: 3, timeoutMs: 1000 })
+    const [answer] = await cluster.settle(Promise.allSettled([read]))
+    assert.equal(answer?.status, 'rejected')
+    assert.match(
+      String(answer.reason.message),
+      new RegExp(`2 of 3 answered .still fetching what they have missed: ${third.id}.$`)
+    )
+    await compareAll(cluster, cluster.nodeAt(2))
+    const { state } = await cluster.settle(cluster.nodeAt(0).data.get('bucket', 'key', { r: 3 }))
+    assert.equal(state, 'found')
+    await stop(cluster)
+  })
+})
+
+describe('writes in a simulated cluster', () => {
+  it('count nobody in place of a replica that only takes no writes, since reads ask it', async () => {
+    for (const full of [1, 2, 3]) {
+      const cluster = new SimCluster({ seed: full, nodes: 5, settings: ['readRepair.mode=off'] })
+      assert.ok(await cluster.start())
+      const replicas = replicasOf(cluster, 'key')
+      // What statfs says: the little that is written still fits.
+      for (const { disk } of replicas.slice(0, full)) {
+        Object.defineProperty(disk, 'isFull', { value: true })
+      }
+      await cluster.time.advance(10_000)
+      const write = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
+      const writing = cluster.settle(cluster.nodeAt(0).data.put('bucket', 'key', write))
+      if (full === 1) await writing
+      else await assert.rejects(writing, { code: 'disk_full' })
+      for (const { data } of nodesOf(cluster)) {
+        const { state } = await cluster.settle(data.get('bucket', 'key', {}))
+        assert.equal(state, full === 1 ? 'found' : 'none')
+      }
+      await stop(cluster)
+    }
+  })
+
+  it('do not claim what a row that has turned old has forgotten', async () => {
+    const cluster = await startCluster(4, ['readRepair.mode=off', 'repair.enabled=false'])
+    const first = cluster.nodeAt(0)
+    const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
+    const write = (text: string, context?: string) =>
+      cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from(text), context }))
+    const one = await write('one')
+    const before = first.store.read(key)
+    assert.ok(before)
+    await write('two', one.context)
+    // A row that rotted into what it was before, which no checksum shows.
+    first.store.mutate(key, () => ({ next: before, result: null }))
+    const three = await write('three', one.context)
+    await write('four', three.context)
+    const second = cluster.nodeAt(1)
+    const read = await cluster.settle(second.data.get('bucket', 'key', { r: 'all' }))
+    const values = read.siblings.map(({ value }) => Buffer.from(value ?? []).toString())
+    assert.deepEqual(values.sort(), ['four', 'two'])
+    await stop(cluster)
+  })
+})

@@ -1,0 +1,207 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { AnnealError } from '../../../../core/errors.ts'
+import { partitionOf } from '../../../../ring/token.ts'
+import type { Node } from '../../../../server/node/node.ts'
+import { keyOf } from '../../../../server/requests/coordinator-context.ts'
+import type { RequestOptions } from '../../../../server/requests/data-service.ts'
+import { SimCluster } from '../../../sim/sim-cluster.ts'
+import type { SimNode } from '../../../sim/sim-node.ts'
+
+const put = { contentType: 'text/plain', meta: [], value: Buffer.from('new') }
+const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
+
+function up(host: SimNode | undefined): Node {
+  assert.ok(host?.node)
+  return host.node
+}
+
+/**
+ * Two of the three replicas of a key are away, and of the other two nodes one or both keep hints for them. Nothing else brings
+ * the replicas what they have missed.
+ */
+class Outage {
+  readonly cluster: SimCluster
+  readonly stayed: SimNode
+  readonly away: readonly SimNode[]
+  readonly fallbacks: readonly SimNode[]
+
+  constructor(cluster: SimCluster) {
+    const { ring } = cluster.nodeAt(0).cluster
+    const replicas = ring.replicas(partitionOf(objectKey.token, ring.partitions))
+    const [stayed, ...away] = cluster.nodes.filter(({ id }) => replicas.includes(id))
+    assert.ok(stayed)
+    this.cluster = cluster
+    this.stayed = stayed
+    this.away = away
+    this.fallbacks = cluster.nodes.filter(({ id }) => !replicas.includes(id))
+  }
+
+  /** The key has an old value on all replicas, and two of them are down. */
+  static async begin(
+    seed: number,
+    end: (node: SimNode) => void = (node) => node.crash()
+  ): Promise<Outage> {
+    const settings = ['repair.enabled=false', 'readRepair.mode=off']
+    const cluster = new SimCluster({ seed, nodes: 5, settings })
+    assert.equal(await cluster.start(), true)
+    const outage = new Outage(cluster)
+    const old = { ...put, value: Buffer.from('old'), w: 'all' } as const
+    await cluster.settle(up(outage.stayed).data.put('b', 'k', old))
+    for (const node of outage.away) end(node)
+    const left = [outage.stayed, ...outage.fallbacks]
+    const isNoticed = () =>
+      left.every(({ node }) => outage.away.every(({ id }) => node?.peers.isUp(id) === false))
+    assert.equal(await cluster.time.runUntil(isNoticed, 60_000), true)
+    return outage
+  }
+
+  /** The context of the old value. */
+  async seen(): Promise<string | undefined> {
+    const { context } = await this.cluster.settle(up(this.stayed).data.get('b', 'k', {}))
+    return context ?? undefined
+  }
+
+  async overwrite(options: RequestOptions = {}): Promise<void> {
+    const request = { ...put, context: await this.seen(), ...options }
+    const receipt = await this.cluster.settle(up(this.stayed).data.put('b', 'k', request))
+    assert.ok(receipt.hinted > 0, 'the write counts on hints')
+  }
+
+  /** The replica that has everything goes, and those that lack the last write come back. */
+  async exchangeReplicas(): Promise<void> {
+    this.stayed.crash()
+    for (const node of this.away) void node.start()
+    const others = [...this.away, ...this.fallbacks]
+    const isWhole = ({ id, node }: SimNode) =>
+      node?.isReady === true &&
+      this.away.every((other) => other.id === id || node.peers.isUp(other.id))
+    const areBack = () => others.every(isWhole)
+    assert.equal(await this.cluster.time.runUntil(areBack, 60_000), true)
+    const [first] = this.away
+    assert.equal(String(up(first).store.read(objectKey)?.versions[0]?.value), 'old')
+  }
+
+  /** What a read through each node shows, each once. */
+  async shown(options: RequestOptions = {}): Promise<string[]> {
+    const nodes = this.cluster.nodes.flatMap(({ node }) => (node === null ? [] : [node]))
+    const reads = nodes.map((node) => show(node, options))
+    return [...new Set(await this.cluster.settle(Promise.all(reads)))]
+  }
+}
+
+/** The value, or the state of the key, or the code of the error. */
+async function show(node: Node, options: RequestOptions = {}): Promise<string> {
+  try {
+    const { siblings, state } = await node.data.get('b', 'k', options)
+    return state === 'found' ? siblings.map(({ value }) => String(value)).join() : state
+  } catch (thrown) {
+    return AnnealError.from(thrown).code
+  }
+}
+
+describe('replicas that come back', () => {
+  it('do not hide a write that hints were kept of, however it is read', async () => {
+    const outage = await Outage.begin(1)
+    await outage.overwrite({ w: 'all' })
+    await outage.exchangeReplicas()
+    for (const options of [{}, { r: 1 }, { sloppy: false }, { r: 1, sloppy: false }] as const) {
+      assert.deepEqual(await outage.shown(options), ['new'], JSON.stringify(options))
+    }
+  })
+
+  it('do not show what was deleted, nor list it', async () => {
+    const outage = await Outage.begin(2)
+    const { cluster, stayed, fallbacks } = outage
+    const request = { context: await outage.seen() }
+    await cluster.settle(up(stayed).data.delete('b', 'k', request))
+    await outage.exchangeReplicas()
+    assert.deepEqual(await outage.shown(), ['deleted'])
+    assert.deepEqual(await listed(outage, fallbacks[0]), [])
+  })
+
+  it('do not keep a key out of a listing', async () => {
+    const outage = await Outage.begin(3)
+    const { cluster, stayed, fallbacks, away } = outage
+    // Of the same partition, so that its replicas are the same.
+    const { partitions } = up(stayed).cluster.ring
+    const isNear = (name: string) =>
+      partitionOf(keyOf(Buffer.from('b'), Buffer.from(name)).token, partitions) ===
+      partitionOf(objectKey.token, partitions)
+    const name = Array.from({ length: 1000 }, (_, i) => `k${i}`).find(isNear) ?? ''
+    await cluster.settle(up(stayed).data.put('b', name, put))
+    await outage.exchangeReplicas()
+    for (const node of [...fallbacks, ...away]) {
+      assert.deepEqual((await listed(outage, node)).toSorted(), ['k', name].sort(), node.id)
+    }
+  })
+
+  it('are known to all nodes to lack a write before it is confirmed', async () => {
+    const outage = await Outage.begin(4)
+    const { cluster, fallbacks } = outage
+    const [one, two] = fallbacks
+    assert.ok(one && two)
+    // What one of them has to tell the other takes longer than all that the write needs of them.
+    cluster.network.setLatency(one.id, two.id, { minMs: 200, maxMs: 200 })
+    await outage.overwrite()
+    const holders = fallbacks.filter((node) => up(node).handoff.store.targets.length > 0)
+    assert.ok(holders.length > 0)
+    const partition = partitionOf(objectKey.token, cluster.partitions)
+    for (const holder of holders) {
+      const [target = ''] = up(holder).handoff.store.targets
+      for (const { id, node } of cluster.nodes) {
+        if (node === null || id === holder.id) continue
+        const known = node.peers.hintHolders(target, partition)
+        assert.ok(known.includes(holder.id), `${id} knows that ${holder.id} keeps hints`)
+      }
+    }
+  })
+
+  it('do not hide a write from themselves when they have stood still', async () => {
+    const outage = await Outage.begin(5, (node) => node.pause())
+    const { cluster, stayed, away } = outage
+    await outage.overwrite({ w: 'all' })
+    stayed.crash()
+    for (const node of away) node.resume()
+    const shown = new Set<string>()
+    for (const endMs = cluster.time.nowMs + 500; cluster.time.nowMs < endMs; ) {
+      for (const options of [{ r: 1 }, {}]) {
+        for (const value of await outage.shown(options)) shown.add(value)
+      }
+    }
+    // At first they may not have heard of each other.
+    shown.delete('quorum_unavailable')
+    assert.deepEqual([...shown], ['new'])
+  })
+
+  it('do not hide a write whose hints lie at a node that was restarted, and keeps none any more', async () => {
+    const outage = await Outage.begin(6)
+    const { cluster, fallbacks } = outage
+    await outage.overwrite()
+    for (const node of fallbacks) {
+      await cluster.settle(node.stop())
+      node.changeSettings(['hints.enabled=false'])
+      void node.start()
+    }
+    await outage.exchangeReplicas()
+    assert.deepEqual(await outage.shown(), ['new'])
+  })
+
+  it('are not asked before the node that keeps hints for them has answered', async () => {
+    const outage = await Outage.begin(7)
+    const { cluster, fallbacks } = outage
+    await outage.overwrite({ w: 'all' })
+    await outage.exchangeReplicas()
+    const [one, two] = fallbacks
+    assert.ok(one && two)
+    cluster.network.cut(one.id, two.id)
+    assert.equal(await cluster.settle(show(up(one), { timeoutMs: 500 })), 'timeout')
+  })
+})
+
+async function listed({ cluster }: Outage, at: SimNode | undefined): Promise<readonly string[]> {
+  const cursor = { partition: 0, from: Buffer.alloc(0) }
+  const how = { cursor, limit: 100, r: 'quorum', sloppy: true, timeoutMs: 5000 } as const
+  const page = up(at).walk.page({ bucket: Buffer.from('b'), prefix: Buffer.alloc(0), ...how })
+  return (await cluster.settle(page)).keys
+}

@@ -1,0 +1,129 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { partitionOf } from '../../../../ring/token.ts'
+import type { Node } from '../../../../server/node/node.ts'
+import { keyOf } from '../../../../server/requests/coordinator-context.ts'
+import { SimCluster } from '../../../sim/sim-cluster.ts'
+import type { SimNode } from '../../../sim/sim-node.ts'
+
+const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
+const quiet = ['repair.enabled=false', 'hints.enabled=false', 'readRepair.mode=off']
+const put = (text: string, context?: string) => {
+  return { value: Buffer.from(text), contentType: 'text/plain', meta: [], context, timeoutMs: 2000 }
+}
+
+/** A cluster whose clients are handed contexts of heads alone, as of keys that are years old. */
+async function oldCluster(nodes: number, settings: readonly string[], previousReleases = 0) {
+  const options = { contextEntriesMax: 0, previousReleases }
+  const cluster = new SimCluster({ seed: 1, nodes, settings, ...options })
+  assert.ok(await cluster.start())
+  const { ring } = cluster.nodeAt(0).cluster
+  const ids = ring.replicas(partitionOf(objectKey.token, ring.partitions))
+  const replicas = ids.flatMap((id) => cluster.nodes.find((node) => node.id === id) ?? [])
+  const others = cluster.nodes.filter((node) => !replicas.includes(node))
+  return { cluster, replicas, others }
+}
+
+function running({ node }: SimNode): Node {
+  return node ?? assert.fail('the node is up')
+}
+
+function heldBy(node: SimNode): string[] {
+  return (
+    running(node)
+      .store.read(objectKey)
+      ?.versions.map(({ value }) => String(value)) ?? []
+  )
+}
+
+async function valuesOf(cluster: SimCluster, { node }: SimNode, r: 'all') {
+  assert.ok(node)
+  const view = await cluster.settle(node.data.get('b', 'k', { r, timeoutMs: 2000 }))
+  return view.siblings.map(({ value }) => String(value))
+}
+
+/** The replica that is late has the first write of the key and misses the second, which is answered with. */
+async function writtenWithout(late: SimNode, first: SimNode, cluster: SimCluster) {
+  const old = await cluster.settle(running(first).data.put('b', 'k', { ...put('old'), w: 'all' }))
+  late.crash()
+  await cluster.time.advance(20_000)
+  const next = await cluster.settle(running(first).data.put('b', 'k', put('next', old.context)))
+  void late.start()
+  assert.ok(await cluster.untilReady(60_000))
+  return next
+}
+
+describe('a write whose context has the heads alone', () => {
+  it('is coordinated by a replica that has missed them, once it has fetched them', async () => {
+    const { cluster, replicas } = await oldCluster(3, quiet)
+    const [first, , late] = replicas
+    assert.ok(first && late)
+    const next = await writtenWithout(late, first, cluster)
+    assert.deepEqual(heldBy(late), ['old'])
+    await cluster.settle(running(late).data.put('b', 'k', put('last', next.context)))
+    assert.deepEqual(await valuesOf(cluster, first, 'all'), ['last'])
+  })
+
+  it('is refused where nobody that can be reached knows them, and nothing is written', async () => {
+    const { cluster, replicas } = await oldCluster(3, quiet)
+    const [first, second, late] = replicas
+    assert.ok(first && second && late)
+    const next = await writtenWithout(late, first, cluster)
+    first.crash()
+    second.crash()
+    await cluster.time.advance(20_000)
+    const { data } = running(late)
+    const refused = cluster.settle(data.put('b', 'k', { ...put('last', next.context), w: 1 }))
+    await assert.rejects(refused, { code: 'stale' })
+    assert.deepEqual(heldBy(late), ['old'])
+    const read = await cluster.settle(data.get('b', 'k', { r: 1 }))
+    const again = { ...put('last', read.context ?? assert.fail()), w: 1 }
+    await cluster.settle(data.put('b', 'k', again))
+    assert.deepEqual(heldBy(late), ['last'])
+  })
+
+  it('is coordinated by a node that stands in, of what it keeps itself', async () => {
+    const { cluster, replicas, others } = await oldCluster(5, ['repair.enabled=false'])
+    for (const replica of replicas) replica.crash()
+    await cluster.time.advance(20_000)
+    const [standIn] = others
+    assert.ok(standIn)
+    let context: string | undefined
+    for (const text of ['one', 'two', 'three']) {
+      const writing = running(standIn).data.put('b', 'k', put(text, context))
+      context = (await cluster.settle(writing)).context
+    }
+    for (const replica of replicas) void replica.start()
+    assert.ok(await cluster.untilReady(60_000))
+    await cluster.time.advance(60_000)
+    assert.deepEqual(await valuesOf(cluster, standIn, 'all'), ['three'])
+  })
+
+  it('is not asked of clients while there are nodes of release 0.1, which do not understand it', async () => {
+    const { cluster, replicas } = await oldCluster(3, quiet, 1)
+    const [first, second, late] = replicas
+    assert.ok(first && second && late)
+    const next = await writtenWithout(late, first, cluster)
+    first.crash()
+    second.crash()
+    await cluster.time.advance(20_000)
+    const writing = running(late).data.put('b', 'k', { ...put('last', next.context), w: 1 })
+    await cluster.settle(writing)
+    assert.deepEqual(heldBy(late), ['last'], 'the context says all that its writer has seen')
+  })
+
+  it('is taken where all replicas have let the heads go', async () => {
+    const settings = ['tombstones.graceMs=0', 'repair.intervalMs=2000']
+    const { cluster, replicas } = await oldCluster(3, settings)
+    const [first] = replicas
+    assert.ok(first)
+    const { data } = running(first)
+    await cluster.settle(data.put('b', 'k', { ...put('old'), w: 'all' }))
+    const { context } = await cluster.settle(data.delete('b', 'k', {}))
+    const isGone = () => replicas.every(({ node }) => node?.store.read(objectKey) === null)
+    assert.ok(await cluster.time.runUntil(isGone, 600_000))
+    await cluster.time.advance(60_000)
+    await cluster.settle(data.put('b', 'k', put('again', context)))
+    assert.deepEqual(await valuesOf(cluster, first, 'all'), ['again'])
+  })
+})

@@ -1,0 +1,29 @@
+import { AnnealError } from '../../core/errors.ts'
+import type { Node } from '../../server/node/node.ts'
+import type { SimCluster } from './sim-cluster.ts'
+
+export const patienceMs = 15_000
+
+/**
+ * A node that dies never answers: whoever has asked gives up, and the outcome is unknown. One that lives answers in time;
+ * `onLate` is told where it does not.
+ */
+export function answerInTime<T>(
+  { time, nodes }: SimCluster,
+  node: Node,
+  answer: Promise<T>,
+  { onLate, withinMs = patienceMs }: { readonly onLate: () => void; readonly withinMs?: number }
+): Promise<T> {
+  const host = nodes.find(({ id }) => id === node.id)
+  const life = host?.lives
+  const invokedMs = time.nowMs
+  return new Promise((resolve, reject) => {
+    const giveUp = () => {
+      reject(new AnnealError('timeout', 'the client has given up'))
+      if (host === undefined || host.lives !== life || node.isStopping) return
+      if (!host.isPaused && host.pausedMs < invokedMs) onLate()
+    }
+    const timer = time.schedule(giveUp, withinMs)
+    answer.then(resolve, reject).finally(() => time.cancel(timer))
+  })
+}

@@ -1,0 +1,368 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { AnnealError } from '../../../core/errors.ts'
+import { contextEntriesMax } from '../../../core/limits.ts'
+import type { Store } from '../../../storage/rows/store.ts'
+import { coordinate } from '../../../storage/versions/apply-write.ts'
+import { contextOfShown } from '../../../storage/versions/causal-context.ts'
+import {
+  decodeForeignObject,
+  decodeObject,
+  encodeObject
+} from '../../../storage/versions/object-codec.ts'
+import {
+  contextOf,
+  hashContent,
+  isLive,
+  merge,
+  type Version,
+  type Versions
+} from '../../../storage/versions/version.ts'
+import {
+  condensed,
+  covers,
+  emptyVector,
+  makeActor,
+  type VersionVector
+} from '../../../storage/versions/version-vector.ts'
+import {
+  keyOf,
+  memoryDatabase,
+  objectBytesMax,
+  openStore,
+  put,
+  take,
+  valuesOf,
+  writeOf
+} from '../open-store.ts'
+
+const key = keyOf('key')
+const laterMs = 1_002_000
+const contextIn = (store: Store) => contextOf(store.read(key)?.versions ?? [])
+const open = async () => (await openStore(await memoryDatabase())).store
+
+describe('too many siblings', () => {
+  test('are refused by name, and nothing has changed', async () => {
+    const store = await open()
+    for (let i = 0; i < 3; i++) put(store, key, writeOf(`${i}`), 3)
+    const before = store.read(key)
+    assert.throws(
+      () => put(store, key, writeOf('one too many'), 3),
+      (error) =>
+        error instanceof AnnealError &&
+        error.code === 'too_many_siblings' &&
+        error.details['siblings'] === 3
+    )
+    assert.equal(store.read(key), before)
+    put(store, key, writeOf('merged', { context: contextOf(before?.versions ?? []) }), 3)
+    assert.deepEqual(valuesOf(store, key), ['merged'])
+  })
+
+  test('that came from elsewhere may still be made fewer, one by one', async () => {
+    const store = await open()
+    const contexts = Array.from(
+      { length: 5 },
+      (_, i) => put(store, key, writeOf(`${i}`)).result.context
+    )
+    const [context] = contexts
+    assert.ok(context !== undefined)
+    put(store, key, writeOf('instead of 0', { context }), 3)
+    assert.deepEqual(valuesOf(store, key), ['1', '2', '3', '4', 'instead of 0'])
+  })
+})
+
+describe('what is dead', () => {
+  test('counts as no sibling, however often a key is written blindly and deleted', async () => {
+    const store = await open()
+    for (let round = 0; round < 9; round++) {
+      const { context } = put(store, key, writeOf(`${round}`), 3).result
+      put(store, key, writeOf(null, { context }), 3)
+    }
+    assert.deepEqual(valuesOf(store, key), [null])
+    put(store, key, writeOf('blind'), 3)
+    assert.deepEqual(valuesOf(store, key), ['blind'])
+  })
+
+  test('counts as no sibling where it has expired', async () => {
+    const store = await open()
+    for (let i = 0; i < 3; i++) put(store, key, writeOf(`${i}`, { ttlMs: 1000 }), 3)
+    assert.throws(() => put(store, key, writeOf('too early'), 3), { code: 'too_many_siblings' })
+    put(store, key, writeOf('blind'), 3, laterMs)
+    assert.deepEqual(valuesOf(store, key), ['blind'])
+  })
+
+  test('is what has expired by the clocks of others too, unless the key has no room left', async () => {
+    const store = await open()
+    put(store, key, writeOf('for a second', { ttlMs: 1000 }), 3)
+    put(store, key, writeOf('one'), 3, laterMs, 0)
+    put(store, key, writeOf('two'), 3, laterMs, 0)
+    assert.deepEqual(valuesOf(store, key), ['for a second', 'one', 'two'])
+    put(store, key, writeOf('three'), 3, laterMs, 0)
+    assert.deepEqual(valuesOf(store, key), ['one', 'three', 'two'])
+  })
+
+  test('gives way with all that it has overwritten, and live siblings stay', async () => {
+    const store = await open()
+    const { version, context } = put(store, key, writeOf('deleted')).result
+    put(store, key, writeOf('unseen'))
+    const tombstone = put(store, key, writeOf(null, { context })).result.version
+    const blind = put(store, key, writeOf('blind')).result
+    assert.deepEqual(valuesOf(store, key), ['blind', 'unseen'])
+    take(store, key, [version])
+    take(store, key, [tombstone])
+    assert.deepEqual(valuesOf(store, key), ['blind', 'unseen'], 'neither of them comes back')
+    put(store, key, writeOf('next', { context: blind.context }))
+    assert.deepEqual(valuesOf(store, key), ['next', 'unseen'], 'the writer has not seen it')
+  })
+})
+
+describe('siblings with too many bytes together', () => {
+  const quarter = Buffer.alloc(objectBytesMax / 4)
+  const openFull = async () => {
+    const store = await open()
+    const putQuarter = () => put(store, key, writeOf(quarter)).result.context
+    const [first, second] = [putQuarter(), putQuarter(), putQuarter(), putQuarter()] as const
+    return { store, first, second }
+  }
+  const refusal = {
+    code: 'too_many_siblings',
+    details: { siblings: 4, objectBytes: objectBytesMax + 1, objectBytesMax }
+  }
+
+  test('are refused by name, and nothing has changed', async () => {
+    const { store, first } = await openFull()
+    const before = store.read(key)
+    assert.throws(() => put(store, key, writeOf('1')), refusal)
+    const larger = Buffer.alloc(quarter.length + 1)
+    assert.throws(() => put(store, key, writeOf(larger, { context: first })), refusal)
+    assert.equal(store.read(key), before)
+  })
+
+  test('are settled, deleted, and replaced by what is no larger', async () => {
+    const { store, first, second } = await openFull()
+    put(store, key, writeOf(quarter, { context: first }))
+    put(store, key, writeOf(null, { context: second }))
+    assert.equal(store.read(key)?.versions.length, 4)
+    const context = contextOf(store.read(key)?.versions ?? [])
+    put(store, key, writeOf(Buffer.alloc(objectBytesMax), { context }))
+    assert.equal(store.read(key)?.versions.length, 1)
+  })
+
+  test('are taken from another replica, and may be made fewer', async () => {
+    const [{ store }, { store: other }] = [await openFull(), await openFull()]
+    const object = encodeObject(other.withValues(key, other.read(key)?.versions ?? []), 'whole')
+    take(store, key, decodeForeignObject(object))
+    assert.equal(store.read(key)?.versions.length, 8)
+    const [version] = store.read(key)?.versions ?? []
+    const context = contextOf(version === undefined ? [] : [version])
+    put(store, key, writeOf('in place of one', { context }))
+    assert.equal(store.read(key)?.versions.length, 8)
+    assert.throws(() => put(store, key, writeOf('one more')), { code: 'too_many_siblings' })
+    put(store, key, writeOf(null, { coversAllHeld: true }))
+    assert.deepEqual(valuesOf(store, key), [null])
+  })
+
+  test('are no matter where one value alone is larger', async () => {
+    const store = await open()
+    put(store, key, writeOf(Buffer.alloc(objectBytesMax + 1)))
+    assert.equal(store.read(key)?.versions.length, 1)
+  })
+})
+
+describe('the past of a key', () => {
+  test('stays short however often writers overtake each other', async () => {
+    const store = await open()
+    for (let i = 0; i < 200; i++) {
+      const context = contextIn(store)
+      put(store, key, writeOf('one', { context }))
+      put(store, key, writeOf('two', { context }))
+      assert.ok(condensed(contextIn(store)).size <= 1)
+    }
+    assert.deepEqual(valuesOf(store, key), ['one', 'two'])
+  })
+
+  test('stays short where the latest write wins, whoever it is', async () => {
+    const stores = [await open(), await open()]
+    const putLatest = (store: Store, context: VersionVector, nowMs: number) =>
+      store.mutate(key, (row) => {
+        const rules = {
+          mode: 'lww',
+          siblingsMax: 1,
+          contextEntriesMax,
+          objectBytesMax,
+          nowMs,
+          expiryMs: () => nowMs
+        } as const
+        const made = coordinate(key, row, writeOf('value', { context }), store.minter, rules)
+        return { next: made, result: made.versions }
+      }).result
+    let latest: Versions = []
+    for (let i = 1; i <= 200; i++) {
+      const context = contextOf(latest)
+      const written = stores.map((store, at) => putLatest(store, context, 2 * i + ((i + at) % 2)))
+      latest = written.reduce((a, b) => merge(a, b, 'lww'))
+      for (const store of stores) {
+        store.mutate(key, (row) => {
+          const versions = merge(row?.versions ?? [], latest, 'lww')
+          return { next: { versions, mintActor: row?.mintActor ?? null }, result: null }
+        })
+      }
+      assert.ok(contextOf(latest).size <= 2)
+    }
+  })
+
+  test('has what siblings have replaced, and not the siblings', async () => {
+    const store = await open()
+    const first = put(store, key, writeOf('first')).result
+    const second = put(store, key, writeOf('second', { context: first.context })).result
+    const blind = put(store, key, writeOf('blind')).result
+    assert.ok(covers(blind.version.past, first.version.dot))
+    assert.ok(!covers(blind.version.past, second.version.dot))
+    assert.ok(!covers(blind.context, first.version.dot), 'the writer has not seen what did that')
+  })
+
+  test('is covered by no dot alone that has a live sibling among it', async () => {
+    const store = await open()
+    const { version: sibling } = put(store, key, writeOf('sibling')).result
+    const { version } = put(store, key, writeOf(null)).result
+    assert.ok(!covers(contextOf([version]), sibling.dot))
+  })
+})
+
+describe('a context that would be too long', () => {
+  const dotOf = (node: number) => ({
+    actor: makeActor(String(node).padStart(8, 'n'), 1),
+    counter: 1
+  })
+
+  /** As a key that was written through so many incarnations. */
+  const openLong = async (incarnations: number) => {
+    const store = await open()
+    const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
+    const past = new Map(
+      Array.from({ length: incarnations }, (_, node) => [dotOf(node).actor, 1] as const)
+    )
+    const dot = dotOf(incarnations)
+    take(store, key, [{ ...version, dot, past, contentHash: hashContent(dot, version) }])
+    return store
+  }
+  const shownBy = (store: Store) =>
+    contextOfShown(store.read(key)?.versions ?? [], contextEntriesMax)
+
+  test('names the latest writes alone, and replaces all that these had seen', async () => {
+    const store = await openLong(contextEntriesMax)
+    const shown = shownBy(store)
+    assert.deepEqual([shown.headsOnly, shown.context.size], [true, 1])
+    const { context, headsOnly, version } = put(store, key, writeOf('next', shown)).result
+    assert.deepEqual([headsOnly, context.size], [true, 1])
+    assert.equal(version.past.size, contextEntriesMax + 1)
+    put(store, key, writeOf('and next', { context, headsOnly }))
+    assert.deepEqual(valuesOf(store, key), ['and next'])
+  })
+
+  test('is of no use on a row that does not know those writes', async () => {
+    const shown = shownBy(await openLong(contextEntriesMax))
+    const store = await open()
+    put(store, key, writeOf('older'))
+    assert.throws(() => put(store, key, writeOf('next', shown)), { code: 'stale' })
+    assert.deepEqual(valuesOf(store, key), ['older'])
+  })
+
+  test('is one entry for however many siblings of one node', async () => {
+    const store = await openLong(contextEntriesMax)
+    for (let i = 0; i < 60; i++) put(store, key, writeOf(`${i}`))
+    const shown = shownBy(store)
+    assert.equal(shown.context.size, 2)
+    put(store, key, writeOf('settled', shown))
+    assert.deepEqual(valuesOf(store, key), ['settled'])
+  })
+
+  test('deletes like any other, and the key can be written again', async () => {
+    const store = await openLong(70_000)
+    put(store, key, writeOf(null, shownBy(store)))
+    assert.deepEqual(valuesOf(store, key), [null])
+    put(store, key, writeOf('again', shownBy(store)))
+    const { objectBytes = Buffer.alloc(0) } = store.read(key) ?? {}
+    assert.equal(decodeObject(objectBytes)[0]?.past.size, 70_002)
+  })
+
+  test('leaves out of more nodes than it has room for, and claims nothing of them', async () => {
+    const store = await open()
+    const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
+    const siblings = Array.from({ length: contextEntriesMax + 5 }, (_, node) => {
+      const dot = dotOf(node)
+      return { ...version, dot, past: emptyVector, contentHash: hashContent(dot, version) }
+    })
+    take(store, key, siblings)
+    put(store, key, writeOf('settled in part', shownBy(store)))
+    assert.equal(store.read(key)?.versions.length, 6)
+    put(store, key, writeOf('settled', shownBy(store)))
+    assert.deepEqual(valuesOf(store, key), ['settled'])
+  })
+})
+
+describe('a delete', () => {
+  test('with a context takes away what the context covers', async () => {
+    const store = await open()
+    const { context } = put(store, key, writeOf('seen')).result
+    put(store, key, writeOf('unseen'))
+    put(store, key, writeOf(null, { context }))
+    assert.deepEqual(valuesOf(store, key), [null, 'unseen'].sort())
+  })
+
+  test('without one takes away all that is held, and says so to its writer', async () => {
+    const store = await open()
+    const values = ['one', 'two'].map((value) => put(store, key, writeOf(value)).result.version)
+    const { context } = put(store, key, writeOf(null, { coversAllHeld: true })).result
+    assert.deepEqual(valuesOf(store, key), [null])
+    for (const { dot } of values) assert.ok(covers(context, dot))
+    take(store, key, values)
+    assert.deepEqual(valuesOf(store, key), [null], 'nothing deleted comes back')
+  })
+
+  test('where there was nothing leaves a tombstone', async () => {
+    const store = await open()
+    put(store, key, writeOf(null, { coversAllHeld: true }))
+    assert.deepEqual(valuesOf(store, key), [null])
+  })
+
+  test('can be read back whatever else came with the request', async () => {
+    const store = await open()
+    const extras = { contentType: 'text/plain', meta: [['a', 'b']], ttlMs: 1000 } as const
+    const { versions } = put(store, key, writeOf(null, extras)).result
+    assert.equal(decodeForeignObject(encodeObject(versions, 'whole')).length, 1)
+  })
+})
+
+describe('the time of a version', () => {
+  const timeOf = (version: Version) => version.timeMs
+
+  test('is later than all that is held and all that its writer had seen', async () => {
+    const store = await open()
+    const first = timeOf(put(store, key, writeOf('one')).result.version)
+    const second = timeOf(put(store, key, writeOf('two')).result.version)
+    assert.ok(second > first, 'within one millisecond')
+    const third = put(store, key, writeOf('three', { contextTimeMs: first + 99_000 })).result
+    assert.equal(timeOf(third.version), first + 99_001, 'although the clock here is behind')
+    assert.equal(third.contextTimeMs, timeOf(third.version))
+  })
+
+  test('starts the ttl: live before, and not at its end', async () => {
+    const store = await open()
+    const { version } = put(store, key, writeOf('one', { ttlMs: 5000 })).result
+    assert.equal(version.expiresAtMs, version.timeMs + 5000)
+    assert.ok(isLive(version, version.expiresAtMs - 1))
+    assert.ok(!isLive(version, version.expiresAtMs))
+    const { version: lasting } = put(store, key, writeOf('two')).result
+    assert.ok(isLive(lasting, Number.MAX_SAFE_INTEGER))
+    const { version: tombstone } = put(store, key, writeOf(null)).result
+    assert.ok(!isLive(tombstone, 0))
+  })
+
+  test('does not stretch the ttl where some clock was ahead', async () => {
+    const store = await open()
+    const ahead = writeOf('one', { contextTimeMs: Date.now() + 365 * 86_400_000, ttlMs: 60_000 })
+    const { version } = put(store, key, ahead).result
+    assert.ok(version.expiresAtMs < Date.now() + 120_000)
+  })
+})

@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import fc from 'fast-check'
+import { merge, type Versions } from '../../../storage/versions/version.ts'
+import { kindOfArrival } from '../../../storage/versions/write-kind.ts'
+import { lawRuns } from '../../core/law-runs.ts'
+import { causalHistories, statesOf } from './causal-history.ts'
+
+const valuesIn = (versions: Versions) =>
+  versions.flatMap(({ value }) => (value === null ? [] : [Buffer.from(value).toString('hex')]))
+
+describe('an object that arrives on a full disk', () => {
+  for (const mode of ['siblings', 'lww'] as const) {
+    it(`counts as a delete exactly where it brings no value, ${mode}`, () => {
+      const kinds = new Set<string>()
+      const picks = fc.tuple(fc.nat({ max: 100 }), fc.nat({ max: 100 }))
+      const law = fc.property(causalHistories(mode), picks, (history, picked) => {
+        const [held = [], arriving = []] = statesOf(history, picked)
+        const kind = kindOfArrival(held, arriving, mode)
+        const before = valuesIn(held)
+        const isNew = valuesIn(merge(held, arriving, mode)).some((one) => !before.includes(one))
+        assert.equal(kind, isNew ? 'value' : 'delete')
+        kinds.add(kind)
+      })
+      fc.assert(law, lawRuns(500))
+      assert.equal(kinds.size, 2)
+    })
+  }
+})
