@@ -7,7 +7,7 @@ import type { Situation } from './situations.ts'
 export interface Edit {
   /** From the root of the project. */
   readonly file: string
-  /** The exact text; found exactly once. */
+  /** Must occur exactly once. Line breaks and indentation inside it may differ. */
   readonly find: string
   readonly replace: string
 }
@@ -49,7 +49,8 @@ export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
   const files = new Map<string, string>()
   for (const { file, find, replace } of edits) {
     const text = files.get(file) ?? readFileSync(join(root, file), 'utf8')
-    const found = text.split(find).length - 1
+    const pattern = anyLayoutOf(find)
+    const found = text.match(pattern)?.length ?? 0
     if (found !== 1) {
       throw new Error(
         `mutant "${name}": its text is found ${found} times in ${file} and must be found once; change the mutant along with the program:\n${find}`
@@ -57,10 +58,16 @@ export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
     }
     files.set(
       file,
-      text.replace(find, () => replace)
+      text.replace(pattern, () => replace)
     )
   }
   return files
+}
+
+/** Matches the code however the formatter has wrapped it. */
+function anyLayoutOf(code: string): RegExp {
+  const tokens = code.match(/^\s+\S|\S\s+$|\S/g) ?? []
+  return new RegExp(tokens.map((token) => token.replace(/[^\w\s]/, '\\$&')).join('\\s*'), 'g')
 }
 
 /** A copy of the program, with the mutant's changes in it, until `remove` is called. */
