@@ -19,7 +19,7 @@ export interface Timers {
   /** Cancels; a timer that has fired or was cancelled is ignored. */
   clear(timer: TimerHandle): void
   /** Calls `callback` when the current turn of the event loop has done its work: where batches are closed. */
-  atEndOfTurn(callback: () => void): void
+  atEndOfTick(callback: () => void): void
 }
 
 export interface RandomSource {

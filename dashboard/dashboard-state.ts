@@ -130,7 +130,7 @@ export class DashboardState {
 
   #members(): StateEvent['members'] {
     const { cluster, peers, id: self } = this.#node
-    return [...cluster.document.members.values()]
+    return [...cluster.metadata.members.values()]
       .filter(({ state }) => state !== 'removed')
       .sort((a, b) => (a.id < b.id ? -1 : 1))
       .map(({ id, http, zone, region, state }) => {

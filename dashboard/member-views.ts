@@ -26,7 +26,7 @@ export class MemberViews {
   /** Asks everybody who is not being asked already. */
   refresh(): void {
     const { cluster, peers, id: self } = this.#node
-    for (const { id, state } of cluster.document.members.values()) {
+    for (const { id, state } of cluster.metadata.members.values()) {
       if (id === self || this.#asked.has(id)) continue
       if (state === 'removed' || !peers.isUp(id)) {
         this.#views.delete(id)

@@ -15,7 +15,7 @@ export type { Member, MemberState } from './member.ts'
  * What every node holds, persists and gossips about the cluster: a state-based CRDT (Shapiro et al. 2011), in which
  * every record is a maximum over what was ever said, so that nodes that heard the same things in any order agree.
  */
-export interface ClusterDocument {
+export interface ClusterMetadata {
   /** By member id. Removed members stay: the ring is worked out from them too, and their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
   /** Buckets with the default properties have no record unless they had others before. In a message there may be some of the records only. */
@@ -26,7 +26,7 @@ export interface ClusterDocument {
   readonly ids: readonly string[]
 }
 
-export const emptyDocument: ClusterDocument = {
+export const emptyMetadata: ClusterMetadata = {
   members: new Map(),
   buckets: BucketTable.empty,
   sealed: false,
@@ -38,7 +38,7 @@ export const emptyDocument: ClusterDocument = {
  * The union can exceed the limits that whoever adds a record keeps to; what is read may be larger by far. New records
  * beyond even that are left out: nobody could read the document any more, its own node at the next start included.
  */
-export function mergeDocuments(a: ClusterDocument, b: ClusterDocument): ClusterDocument {
+export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
   let room = documentMembersMax - a.members.size
   const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
   const buckets = a.buckets.merge(b.buckets)
@@ -49,16 +49,16 @@ export function mergeDocuments(a: ClusterDocument, b: ClusterDocument): ClusterD
 }
 
 /** Equal for equal documents and only for those, whatever the order of the maps: 32 hexadecimal digits. */
-export function documentDigest(document: ClusterDocument): string {
+export function metadataDigest(metadata: ClusterMetadata): string {
   const writer = new ByteWriter(4096)
-  writer.uint8(document.sealed ? 1 : 0).varint(document.members.size)
-  for (const [, member] of sortedByName(document.members)) writeMember(writer, member)
-  writer.varint(document.buckets.size)
-  for (const [name, record] of sortedByName(document.buckets)) {
+  writer.uint8(metadata.sealed ? 1 : 0).varint(metadata.members.size)
+  for (const [, member] of sortedByName(metadata.members)) writeMember(writer, member)
+  writer.varint(metadata.buckets.size)
+  for (const [name, record] of sortedByName(metadata.buckets)) {
     writeBucketRecord(writer.string(name), record)
   }
   // Nothing at all where there are none, so that release 0.1 comes to the same digest.
-  for (const id of document.ids) writer.string(id)
+  for (const id of metadata.ids) writer.string(id)
   return toHex(hash128(writer.finish()))
 }
 
@@ -73,8 +73,8 @@ function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [stri
  *
  * Errors: DecodeError that names the record and what is wrong with it.
  */
-export function validateDocument(document: ClusterDocument): void {
-  const { members, buckets, sealed, ids } = document
+export function validateMetadata(metadata: ClusterMetadata): void {
+  const { members, buckets, sealed, ids } = metadata
   validateClusterIds(ids)
   if (typeof sealed !== 'boolean') throw new DecodeError('the document lacks its seal flag')
   checkSize('members', members.size, documentMembersMax)

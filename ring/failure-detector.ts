@@ -1,10 +1,10 @@
 /** This node's own view of another: up, or down, and since when. Times are monotonic milliseconds. */
-export interface Opinion {
+export interface Vote {
   readonly up: boolean
   readonly sinceMs: number
 }
 
-/** What was observed of one node; `opinionOf` draws the conclusions. */
+/** What was observed of one node; `voteOf` draws the conclusions. */
 interface Observation {
   /** A connection is open. */
   readonly connected: boolean
@@ -44,8 +44,8 @@ export class FailureDetector {
   disconnected(id: string, nowMs: number): void {
     const before = this.#observations.get(id)
     if (before?.connected !== true) return
-    const opinion = this.#conclude(before, nowMs)
-    const downSinceMs = opinion.up ? nowMs : opinion.sinceMs
+    const vote = this.#conclude(before, nowMs)
+    const downSinceMs = vote.up ? nowMs : vote.sinceMs
     this.#observations.set(id, { connected: false, heardMs: null, upSinceMs: nowMs, downSinceMs })
   }
 
@@ -76,12 +76,12 @@ export class FailureDetector {
   }
 
   /** What is thought of every node that was ever seen. */
-  opinions(nowMs: number): ReadonlyMap<string, Opinion> {
-    const opinions = new Map<string, Opinion>()
+  votes(nowMs: number): ReadonlyMap<string, Vote> {
+    const votes = new Map<string, Vote>()
     for (const [id, observation] of this.#observations) {
-      opinions.set(id, this.#conclude(observation, nowMs))
+      votes.set(id, this.#conclude(observation, nowMs))
     }
-    return opinions
+    return votes
   }
 
   /** The time at which an opinion changes if nothing is observed until then; null where none would. */
@@ -95,7 +95,7 @@ export class FailureDetector {
     return next
   }
 
-  #conclude(observation: Observation, nowMs: number): Opinion {
+  #conclude(observation: Observation, nowMs: number): Vote {
     const silentMs = this.#silentMs(observation)
     if (nowMs < silentMs) return { up: true, sinceMs: observation.upSinceMs }
     const fellSilent = observation.heardMs !== null

@@ -1,5 +1,5 @@
 import { areStrangers, shareClusterId } from './cluster-identity.ts'
-import { type ClusterDocument, type Member, mergeDocuments } from './cluster-metadata.ts'
+import { type ClusterMetadata, type Member, mergeMetadata } from './cluster-metadata.ts'
 
 const noMembers: ReadonlyMap<string, Member> = new Map()
 
@@ -12,12 +12,12 @@ const noMembers: ReadonlyMap<string, Member> = new Map()
  * of a cluster that it meets.
  */
 export function learnFromPeer(
-  ours: ClusterDocument,
-  theirs: ClusterDocument
-): ClusterDocument | null {
+  ours: ClusterMetadata,
+  theirs: ClusterMetadata
+): ClusterMetadata | null {
   if (areStrangers(ours, theirs)) return null
-  if (ours.sealed === theirs.sealed) return mergeDocuments(ours, theirs)
+  if (ours.sealed === theirs.sealed) return mergeMetadata(ours, theirs)
   const [cluster, founder] = ours.sealed ? [ours, theirs] : [theirs, ours]
   if (!shareClusterId(cluster.ids, founder.ids)) return cluster
-  return mergeDocuments(cluster, { ...founder, members: noMembers, ids: [] })
+  return mergeMetadata(cluster, { ...founder, members: noMembers, ids: [] })
 }

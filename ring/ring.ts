@@ -131,8 +131,8 @@ function preferencesOf(
     const replicas = walks.flatMap(({ walk, copies }) => walk.slice(0, copies))
     const owner = replicas[0]
     if (owner !== undefined) held.set(owner, (held.get(owner) ?? 0) + 1)
-    const standIns = walks.flatMap(({ walk, copies }) => walk.slice(copies))
-    return { replicas, walk: [...new Set([...replicas, ...standIns, ...memberIds])] }
+    const fallbacks = walks.flatMap(({ walk, copies }) => walk.slice(copies))
+    return { replicas, walk: [...new Set([...replicas, ...fallbacks, ...memberIds])] }
   })
 }
 

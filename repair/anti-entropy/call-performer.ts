@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import { turnMsMax, type WorkShare } from '../pacing/work-share.ts'
+import { tickMsMax, type WorkShare } from '../pacing/work-share.ts'
 import type { Call, LeavesOf, Result, Results, RowSetAside } from './calls.ts'
 import { Gate } from './gate.ts'
 import type { LeafListing, RangeSide, RowOutcome, ShippedRow, WantedRow } from './range-side.ts'
@@ -104,7 +104,7 @@ export class CallPerformer {
     const beganMs = clock.monotonic()
     for (let work = this.#queue.shift(); work !== undefined; work = this.#queue.shift()) {
       work()
-      if (clock.monotonic() >= beganMs + turnMsMax) break
+      if (clock.monotonic() >= beganMs + tickMsMax) break
     }
     share.worked(beganMs)
     if (this.#queue.length > 0) this.#schedule()

@@ -18,7 +18,7 @@ const passesMax = 5
  * effects in, effects out. One message of roots; then descent into what differs, all partitions at once and two levels a
  * round trip; then the leaves' entries, the headers of what differs, and exactly the versions that either side lacks.
  */
-export class ReconcileSession {
+export class InitiatorSession {
   readonly #context: SessionContext
   readonly #machine: ScriptMachine<void>
   #cancelled = false

@@ -6,7 +6,7 @@ import type { ReconcileRequest, Response } from '../../server/peers/wire/frames.
 import type { WorkShare } from '../pacing/work-share.ts'
 import { CallPerformer } from './call-performer.ts'
 import type { Call } from './calls.ts'
-import { ReconcileSession } from './initiator-session.ts'
+import { InitiatorSession } from './initiator-session.ts'
 import type { Question } from './messages.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import { encodeQuestion } from './question-codec.ts'
@@ -28,7 +28,7 @@ export type RequestOutcome =
       readonly reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded'
     }
 
-export interface ReconcileRunnerOptions {
+export interface InitiatorOptions {
   readonly side: RangeSide
   readonly locks: PartitionLocks
   readonly clock: Clock
@@ -88,11 +88,11 @@ const retryPauseMs = 250
 /** The peer gives up a session that it has not heard of for 10 s. */
 const keepAliveMs = 3000
 
-/** Begins exchanges with other nodes: the thin shell around `ReconcileSession`. */
-export class ReconcileRunner {
-  readonly #options: ReconcileRunnerOptions
+/** Begins exchanges with other nodes: the thin shell around `InitiatorSession`. */
+export class Initiator {
+  readonly #options: InitiatorOptions
 
-  constructor(options: ReconcileRunnerOptions) {
+  constructor(options: InitiatorOptions) {
     this.#options = options
   }
 
@@ -104,10 +104,10 @@ export class ReconcileRunner {
 type AskCall = Extract<Call, { kind: 'ask' }>
 
 class SessionRun implements RunningSession {
-  readonly #options: ReconcileRunnerOptions
+  readonly #options: InitiatorOptions
   readonly #order: ReconcileOrder
   readonly #id: Uint8Array
-  readonly #session: ReconcileSession
+  readonly #session: InitiatorSession
   readonly #performer: CallPerformer
   readonly #settle: (outcome: SessionOutcome) => void
   readonly ended: Promise<SessionOutcome>
@@ -116,7 +116,7 @@ class SessionRun implements RunningSession {
   #keepAlive: TimerHandle | null = null
   #over = false
 
-  constructor(options: ReconcileRunnerOptions, order: ReconcileOrder) {
+  constructor(options: InitiatorOptions, order: ReconcileOrder) {
     this.#options = options
     this.#order = order
     const { side, locks, clock, timers, random, share, budget } = options
@@ -126,7 +126,7 @@ class SessionRun implements RunningSession {
     this.partitions = locks.take(order.partitions, this)
     const id = this.#id
     const partitions = this.partitions
-    this.#session = new ReconcileSession({
+    this.#session = new InitiatorSession({
       id,
       peer,
       side,

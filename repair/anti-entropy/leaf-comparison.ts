@@ -90,9 +90,9 @@ function headerRow(row: ComparedRow, keyDigest: number, rules: ComparisonRules):
   const latestOnly = rules.side.modeOf(row.key) === 'lww'
   const youngMs = Math.ceil(youngMsOf(row.versions, rules.nowMs, rules.youngMs))
   const versions = row.versions.map(
-    ({ dot, past, timeMs }): Header => ({
+    ({ dot, causalContext, timeMs }): Header => ({
       dot,
-      past,
+      causalContext,
       timeMs: latestOnly ? timeMs : null
     })
   )

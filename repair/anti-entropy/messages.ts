@@ -154,7 +154,7 @@ export interface NodeAnswer {
 /** A version without its value. */
 export interface Header {
   readonly dot: Dot
-  readonly past: VersionVector
+  readonly causalContext: VersionVector
   /** Only where the bucket keeps the latest; null otherwise. */
   readonly timeMs: number | null
 }

@@ -165,7 +165,7 @@ function writeHeaderRow(writer: ByteWriter, row: HeaderRow, actors: ActorWriter)
   if (young) writer.varint(row.youngMs)
   for (const version of row.versions) {
     actors.dot(version.dot)
-    actors.vector(version.past)
+    actors.vector(version.causalContext)
     if (timed) writer.varint(version.timeMs ?? 0)
   }
 }
@@ -339,8 +339,8 @@ function readHeaderRow(reader: ByteReader, actors: ActorReader): HeaderRow {
   const versions: Header[] = []
   for (let i = 0; i < count; i++) {
     const dot = actors.dot()
-    const past = actors.vector()
-    versions.push({ dot, past, timeMs: coded & 1 ? reader.varint() : null })
+    const causalContext = actors.vector()
+    versions.push({ dot, causalContext, timeMs: coded & 1 ? reader.varint() : null })
   }
   return { keyDigest, youngMs, versions }
 }

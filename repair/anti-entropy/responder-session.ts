@@ -60,7 +60,7 @@ const wantsBytesMax = 256 * 1024
 
 /**
  * The side that was asked to compare, as far as one session goes: each question has one answer, and whatever must be
- * done for it is a script. It knows nothing of requests, repetitions and time: see ReconcileResponder.
+ * done for it is a script. It knows nothing of requests, repetitions and time: see Responder.
  */
 export class ResponderSession {
   readonly options: ResponderOptions

@@ -25,7 +25,7 @@ export interface ResponderReport {
   readonly bytesReceived: number
 }
 
-export interface ReconcileResponderOptions {
+export interface ResponderOptions {
   readonly side: RangeSide
   readonly locks: PartitionLocks
   readonly clock: Clock
@@ -64,12 +64,12 @@ interface PeerSession {
  * Answers the exchanges that other nodes begin, one of each peer at a time: the thin shell around ResponderSession.
  * A request that comes again is answered with the same answer; a session that falls silent gives its partitions back.
  */
-export class ReconcileResponder {
-  readonly #options: ReconcileResponderOptions
+export class Responder {
+  readonly #options: ResponderOptions
   readonly #sessions = new Map<string, PeerSession>()
   readonly #ended = new Map<string, string[]>()
 
-  constructor(options: ReconcileResponderOptions) {
+  constructor(options: ResponderOptions) {
     this.#options = options
   }
 

@@ -25,13 +25,15 @@ export function differenceOf(
 
 interface Known {
   readonly dot: Dot
-  readonly past: ReadonlyMap<string, number>
+  readonly causalContext: ReadonlyMap<string, number>
 }
 
 function lackedBy(side: readonly Known[], others: readonly Known[]): Dot[] {
   const lacked: Dot[] = []
   for (const { dot } of others) {
-    const known = side.some((held) => compareDots(held.dot, dot) === 0 || covers(held.past, dot))
+    const known = side.some(
+      (held) => compareDots(held.dot, dot) === 0 || covers(held.causalContext, dot)
+    )
     if (!known) lacked.push(dot)
   }
   return lacked
@@ -49,7 +51,7 @@ export function buriersOf(
   const buries = (version: Version) =>
     shown.some(({ dot, timeMs }) => {
       if (compareDots(version.dot, dot) === 0) return false
-      return covers(version.past, dot) || (latestOnly && isLater(version, { dot, timeMs }))
+      return covers(version.causalContext, dot) || (latestOnly && isLater(version, { dot, timeMs }))
     })
   return hidden.filter(buries).map(({ dot }) => dot)
 }

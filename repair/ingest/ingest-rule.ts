@@ -15,11 +15,11 @@ import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/
  * damage there. `unsure`: it lacks it, but may have lost it in a crash without knowing, or has overwritten it with what others
  * may not have yet.
  */
-export type Opinion = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unknown'
+export type Vote = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unknown'
 
 /** What one replica says of some versions, in their order. */
-export interface Opinions {
-  readonly opinions: readonly Opinion[]
+export interface Votes {
+  readonly votes: readonly Vote[]
   /** All that it can answer for. */
   readonly floor: WatermarkVector
 }
@@ -32,7 +32,7 @@ export type Conclusions = ReadonlyMap<string, Conclusion>
 
 export const noConclusions: Conclusions = new Map()
 
-export interface ArrivalRules {
+export interface IngestRules {
   readonly mode: ConflictMode
   readonly watermark: WatermarkVector
   /** Tells tombstones and expired versions from live ones. */
@@ -59,10 +59,10 @@ const nothing: Versions = []
  * which: the other replicas are consulted, and `conclusions` is what came of it. An object is taken whole or not at all,
  * because its pasts would claim the part that was left out.
  */
-export function judgeArrival(
+export function decideIngest(
   held: Versions,
   arriving: Versions,
-  rules: ArrivalRules,
+  rules: IngestRules,
   conclusions: Conclusions = noConclusions
 ): Arrival {
   const { watermark } = rules
@@ -93,7 +93,8 @@ export function judgeArrival(
 /** Held, or overwritten by what is held. Where the latest write wins, a later one has overwritten all earlier ones. */
 export function isKnown(held: Versions, version: Version, mode: ConflictMode): boolean {
   return held.some((other) => {
-    if (compareDots(other.dot, version.dot) === 0 || covers(other.past, version.dot)) return true
+    if (compareDots(other.dot, version.dot) === 0 || covers(other.causalContext, version.dot))
+      return true
     return mode === 'lww' && isLater(other, version)
   })
 }
@@ -107,11 +108,11 @@ export function isKnown(held: Versions, version: Version, mode: ConflictMode): b
 function spentOf(
   held: Versions,
   version: Version,
-  { mode, watermark, nowMs, graceMs }: ArrivalRules
+  { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
   if (isLive(version, nowMs) || !coversVersion(watermark, version)) return null
   const buries =
-    mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.past, dot))
+    mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (buries) return null
   if (deadForMs(version, nowMs) >= graceMs) return 'gone'
   return version.tombstone ? 'kept' : null
@@ -122,17 +123,17 @@ function spentOf(
  * lacks proves nothing; what it holds it says, and the other side sees that it cannot answer for it. What was overwritten
  * here is not gone before all have what took its place: this may be the only replica that does.
  */
-export function opinionOn(
+export function voteOn(
   dot: Dot,
   held: Versions,
   watermark: WatermarkVector,
   behind: boolean,
   mode: ConflictMode
-): Opinion {
+): Vote {
   if (held.some((version) => compareDots(version.dot, dot) === 0)) return 'has'
   if (behind || !isAtOrBelow(watermark, dot)) return 'unknown'
   // Where the latest write wins it need not have seen what it replaced.
-  const hasReplaced = ({ past }: Version) => mode === 'lww' || covers(past, dot)
+  const hasReplaced = ({ causalContext }: Version) => mode === 'lww' || covers(causalContext, dot)
   const isReplaced = held.some(
     (version) => hasReplaced(version) && !isAtOrBelow(watermark, version.dot)
   )
@@ -145,26 +146,23 @@ export function opinionOn(
  * others claim is taken though none can answer for it: two old disks would have to have come back at once. Who is unsure does
  * not speak against anybody: two nodes that lost a row in one crash would take the third copy with them.
  */
-export function conclude(opinions: readonly Opinion[], sender: Opinion | null = null): Conclusion {
-  if (opinions.includes('has')) return 'take'
-  const sure = opinions.filter((opinion) => opinion !== 'unsure')
-  if (sure.length === 0) return concludeAlone(sender, opinions.length > 0)
-  if (sure.every((opinion) => opinion === 'lacks')) return 'quarantine'
+export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
+  if (votes.includes('has')) return 'take'
+  const sure = votes.filter((vote) => vote !== 'unsure')
+  if (sure.length === 0) return concludeAlone(sender, votes.length > 0)
+  if (sure.every((vote) => vote === 'lacks')) return 'quarantine'
   const isHeldBySender = sender === null || sender === 'has' || isClaim(sender)
   return sure.every(isClaim) && isHeldBySender ? 'take' : 'refuse'
 }
 
-function isClaim(opinion: Opinion): boolean {
-  return opinion === 'claims' || opinion === 'damaged'
+function isClaim(vote: Vote): boolean {
+  return vote === 'claims' || vote === 'damaged'
 }
 
 /** As `conclude`, where nobody is known to hold the version, so that nobody can lose it. */
-export function concludeUnheld(
-  opinions: readonly Opinion[],
-  sender: Opinion | null = null
-): Conclusion {
+export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   return conclude(
-    opinions.map((opinion) => (opinion === 'unsure' ? 'lacks' : opinion)),
+    votes.map((vote) => (vote === 'unsure' ? 'lacks' : vote)),
     sender
   )
 }
@@ -173,12 +171,9 @@ export function concludeUnheld(
  * As `conclude`, for a node that has found rows of the partition damaged: most of what arrives was lost there. It takes
  * everything but what all others have let go and its sender cannot answer for, as from an old disk.
  */
-export function concludeInDoubt(
-  opinions: readonly Opinion[],
-  sender: Opinion | null = null
-): Conclusion {
-  const sure = opinions.filter((opinion) => opinion !== 'unsure')
-  const isGone = sure.length > 0 && sure.every((opinion) => opinion === 'lacks')
+export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
+  const sure = votes.filter((vote) => vote !== 'unsure')
+  const isGone = sure.length > 0 && sure.every((vote) => vote === 'lacks')
   return isGone && sender !== 'has' ? 'quarantine' : 'take'
 }
 
@@ -186,7 +181,7 @@ export function concludeInDoubt(
  * There is only the sender besides: either it can answer for what it holds, or it has come back with an old disk. What its
  * row lacks it has as an old hint. Where it has merely found damage, and others may have lost the version, it holds the last copy.
  */
-function concludeAlone(sender: Opinion | null, isAnybodyUnsure: boolean): Conclusion {
+function concludeAlone(sender: Vote | null, isAnybodyUnsure: boolean): Conclusion {
   if (sender === 'has' || (sender === 'damaged' && isAnybodyUnsure)) return 'take'
   return sender !== null && (isClaim(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
 }

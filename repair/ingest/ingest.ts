@@ -11,7 +11,7 @@ import {
   type NewRow,
   type Store
 } from '../../storage/rows/store.ts'
-import type { AsideChange } from '../../storage/rows/system-rows.ts'
+import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { isKeptApart } from '../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
@@ -28,12 +28,12 @@ import {
   type Conclusions,
   conclude,
   concludeInDoubt,
-  judgeArrival,
+  decideIngest,
   noConclusions,
-  type Opinions,
-  opinionOn
+  type Votes,
+  voteOn
 } from './ingest-rule.ts'
-import type { Consultation } from './peer-check.ts'
+import type { PeerCheck } from './peer-check.ts'
 
 /** What became of an object that arrived. It is taken whole, but for what was set aside, or not at all. */
 export type ReceiveOutcome =
@@ -41,16 +41,16 @@ export type ReceiveOutcome =
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
   | { readonly kind: 'refused'; readonly reason: string }
 
-export interface ReceptionCounters {
+export interface IngestCounters {
   /** Versions that came up again and were set aside, here or at the sender: the resurrection alarm. */
   resurrections: number
-  consultations: number
+  peerChecks: number
   /** Versions that had been lost here and were taken again. */
   regained: number
   refused: number
 }
 
-export interface ReceptionOptions {
+export interface IngestOptions {
   readonly selfId: string
   readonly store: Store
   readonly clock: Clock
@@ -63,7 +63,7 @@ export interface ReceptionOptions {
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
   readonly quarantine: QuarantineStore
-  readonly consultation: Consultation
+  readonly peerCheck: PeerCheck
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /**
    * Holds the rows around the key against what the hash tree says; damage makes the watermark forget the partition. Resolves
@@ -73,7 +73,7 @@ export interface ReceptionOptions {
 }
 
 const taken: ReceiveOutcome = { kind: 'taken' }
-const consultationsMax = 3
+const peerChecksMax = 3
 const reason = 'all other replicas knew it, and none of them holds it any more'
 const undecided =
   'a version in it was once known to all replicas and is not held here, and not all of them can be asked now whether it was deleted; try again later'
@@ -83,17 +83,17 @@ const full =
 const unwanted = 'the exchange that brought it was ended'
 const always = () => true
 
-/** Takes in what arrives from elsewhere, unless it may be a ghost: see `judgeArrival`. */
-export class Reception {
-  readonly #options: ReceptionOptions
-  readonly counters: ReceptionCounters = {
+/** Takes in what arrives from elsewhere, unless it may be a ghost: see `decideIngest`. */
+export class Ingest {
+  readonly #options: IngestOptions
+  readonly counters: IngestCounters = {
     resurrections: 0,
-    consultations: 0,
+    peerChecks: 0,
     regained: 0,
     refused: 0
   }
 
-  constructor(options: ReceptionOptions) {
+  constructor(options: IngestOptions) {
     this.#options = options
   }
 
@@ -174,23 +174,23 @@ export class Reception {
    * What this replica says of versions that another one asks about, and what it can answer for. Before it speaks against
    * the other copies it makes sure that it has not lost its own behind its back.
    */
-  async opinions(key: ObjectKey, dots: readonly Dot[]): Promise<Opinions> {
-    const said = this.#opinionsNow(key, dots)
+  async votes(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
+    const said = this.#votesNow(key, dots)
     const { checkRows } = this.#options
-    if (checkRows === undefined || !said.opinions.includes('lacks')) return said
+    if (checkRows === undefined || !said.votes.includes('lacks')) return said
     let isSure: boolean
     try {
       isSure = await checkRows(key)
     } catch {
-      return { ...said, opinions: dots.map(() => 'unknown') }
+      return { ...said, votes: dots.map(() => 'unknown') }
     }
-    const checked = this.#opinionsNow(key, dots)
+    const checked = this.#votesNow(key, dots)
     if (isSure) return checked
-    const opinions = checked.opinions.map((one) => (one === 'lacks' ? 'unsure' : one))
-    return { ...checked, opinions }
+    const votes = checked.votes.map((one) => (one === 'lacks' ? 'unsure' : one))
+    return { ...checked, votes }
   }
 
-  #opinionsNow(key: ObjectKey, dots: readonly Dot[]): Opinions {
+  #votesNow(key: ObjectKey, dots: readonly Dot[]): Votes {
     const { store, watermarks, partitions, modeOf } = this.#options
     const partition = partitionOf(key.token, partitions)
     const floor = watermarks.floor(partition)
@@ -199,11 +199,11 @@ export class Reception {
       const held = store.read(key)?.versions ?? []
       const behind = this.#isBehind(partition, null)
       const mode = modeOf(key)
-      return { floor, opinions: dots.map((dot) => opinionOn(dot, held, watermark, behind, mode)) }
+      return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode)) }
     } catch (thrown) {
       // Whoever cannot read its row knows neither what it has nor what it lacks.
       if (!(thrown instanceof DamagedRowError)) throw thrown
-      return { floor, opinions: dots.map(() => 'unknown') }
+      return { floor, votes: dots.map(() => 'unknown') }
     }
   }
 
@@ -219,7 +219,7 @@ export class Reception {
       }
       const whole = store.withValues(key, gone)
       const versions = current.versions.filter((version) => !isNamed(version))
-      return { next: { versions, mintActor: null }, result: whole }
+      return { next: { versions, localActor: null }, result: whole }
     }
     return store.mutate(key, remove, ({ result }) => this.#quarantine(key, result, selfId)).durable
   }
@@ -232,17 +232,17 @@ export class Reception {
     askedAt: WatermarkVector,
     isWanted: () => boolean = always
   ): Promise<ReceiveOutcome> {
-    const { consultation } = this.#options
+    const { peerCheck } = this.#options
     let suspects = doubtful
     let watermark = askedAt
     let isUnsure = false
-    for (let round = 0; round < consultationsMax && !consultation.isBusy; round++) {
-      this.counters.consultations++
+    for (let round = 0; round < peerChecksMax && !peerCheck.isBusy; round++) {
+      this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
       const decide = inDoubt ? concludeInDoubt : conclude
       const own = isUnsure ? dots.map(() => 'unsure' as const) : null
-      const answers = await consultation.ask(key, dots, sender, watermark, own, decide)
+      const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide)
       const isAgainst = [...answers.values()].some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
         const isSure = await this.#checkRows(key)
@@ -309,7 +309,7 @@ export class Reception {
     const rules = { mode, watermark, nowMs, graceMs, inDoubt: this.#isInDoubt(key) }
     const change = (current: Row | null): Change<Judged> => {
       const held = current?.versions ?? []
-      const judged = judgeArrival(held, arriving.versions, rules, conclusions)
+      const judged = decideIngest(held, arriving.versions, rules, conclusions)
       if (judged.kind !== 'take') return { next: null, result: judged }
       if (!this.#fits(key, judged.quarantined)) {
         return {
@@ -320,8 +320,8 @@ export class Reception {
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
       const objectBytes = bytesOf(versions, arriving)
-      const mintActor = current?.mintActor ?? null
-      return { next: { versions, mintActor, objectBytes }, result: judged }
+      const localActor = current?.localActor ?? null
+      return { next: { versions, localActor, objectBytes }, result: judged }
     }
     if (conclusions.size === 0) return store.mutate(key, change)
     return store.mutate(key, change, ({ result }) =>
@@ -334,7 +334,7 @@ export class Reception {
   }
 
   /** What is there already came up once more, as where its sender has no room to set it aside: that is no new alarm. */
-  #quarantine(key: ObjectKey, versions: Versions, from: string): AsideChange[] {
+  #quarantine(key: ObjectKey, versions: Versions, from: string): SystemRowChange[] {
     if (versions.length === 0) return []
     const { clock, log, quarantine } = this.#options
     const sinceMs = clock.now()

@@ -1,7 +1,7 @@
 import { DecodeError } from '../../core/errors.ts'
 import type { Outcome } from '../../server/peers/peer-link.ts'
 import type { PeerRequests } from '../../server/peers/peer-requests.ts'
-import type { ConsultRequest } from '../../server/peers/wire/frames.ts'
+import type { PeerCheckRequest } from '../../server/peers/wire/frames.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { encodeDots } from '../../storage/versions/dots-codec.ts'
 import { type Dot, formatDot } from '../../storage/versions/version-vector.ts'
@@ -14,11 +14,11 @@ import {
   type Conclusion,
   type Conclusions,
   conclude,
-  type Opinion,
-  type Opinions
+  type Vote,
+  type Votes
 } from './ingest-rule.ts'
 
-export interface ConsultationOptions {
+export interface PeerCheckOptions {
   readonly selfId: string
   readonly peers: Pick<PeerRequests, 'isUp' | 'request'>
   readonly replicasOf: (key: ObjectKey) => readonly string[]
@@ -27,14 +27,14 @@ export interface ConsultationOptions {
 }
 
 /** Wire form of an opinion. */
-export const opinionCodes: readonly Opinion[] = ['unknown', 'has', 'lacks', 'unsure', 'damaged']
+export const voteCodes: readonly Vote[] = ['unknown', 'has', 'lacks', 'unsure', 'damaged']
 
 /** Asks other replicas about versions that came up although all were known to have had them. */
-export class Consultation {
-  readonly #options: ConsultationOptions
+export class PeerCheck {
+  readonly #options: PeerCheckOptions
   #inFlight = 0
 
-  constructor(options: ConsultationOptions) {
+  constructor(options: PeerCheckOptions) {
     this.#options = options
   }
 
@@ -54,7 +54,7 @@ export class Consultation {
     dots: readonly Dot[],
     sender: string | null,
     watermark: WatermarkVector,
-    own: readonly Opinion[] | null = null,
+    own: readonly Vote[] | null = null,
     decide: typeof conclude = conclude
   ): Promise<Conclusions> {
     const { selfId, replicasOf } = this.#options
@@ -77,9 +77,9 @@ export class Consultation {
       const otherwise = replicas.length === 0 ? 'lacks' : null
       const conclusions = new Map<string, Conclusion>()
       for (const [i, dot] of dots.entries()) {
-        const opinions = answers.map((all) => all[i] ?? 'unknown')
+        const votes = answers.map((all) => all[i] ?? 'unknown')
         const senders = ofSender === null ? otherwise : (ofSender[i] ?? 'unknown')
-        conclusions.set(formatDot(dot), decide(opinions, senders))
+        conclusions.set(formatDot(dot), decide(votes, senders))
       }
       return conclusions
     } finally {
@@ -88,10 +88,10 @@ export class Consultation {
   }
 
   /** What one replica says of each dot, as it says it; null where it does not answer. */
-  askOne(id: string, key: ObjectKey, dots: readonly Dot[]): Promise<Opinions | null> {
+  askOne(id: string, key: ObjectKey, dots: readonly Dot[]): Promise<Votes | null> {
     const { peers, timeoutMs } = this.#options
     const { bucket } = key
-    const body: ConsultRequest = { kind: 'consult', bucket, key: key.key, dots: encodeDots(dots) }
+    const body: PeerCheckRequest = { kind: 'consult', bucket, key: key.key, dots: encodeDots(dots) }
     if (!peers.isUp(id)) return Promise.resolve(null)
     return new Promise((resolve) => {
       peers.request(id, 'small', body, timeoutMs, (outcome) => resolve(heardOf(outcome)))
@@ -99,11 +99,11 @@ export class Consultation {
   }
 }
 
-function heardOf(outcome: Outcome): Opinions | null {
+function heardOf(outcome: Outcome): Votes | null {
   if (outcome.kind !== 'consulted') return null
   try {
-    const opinions = Array.from(outcome.opinions, (code) => opinionCodes[code] ?? 'unknown')
-    return { opinions, floor: decodeWatermark(outcome.watermark) }
+    const votes = Array.from(outcome.votes, (code) => voteCodes[code] ?? 'unknown')
+    return { votes, floor: decodeWatermark(outcome.watermark) }
   } catch (thrown) {
     if (thrown instanceof DecodeError) return null
     throw thrown
@@ -111,10 +111,10 @@ function heardOf(outcome: Outcome): Opinions | null {
 }
 
 /** Whoever cannot answer for all that the watermark says merely claims to have what it has. */
-function weighed({ opinions, floor }: Opinions, watermark: WatermarkVector): readonly Opinion[] {
+function weighed({ votes, floor }: Votes, watermark: WatermarkVector): readonly Vote[] {
   const answersForIt = descendsWatermark(floor, watermark)
   const [from, to] = answersForIt ? (['damaged', 'has'] as const) : (['has', 'claims'] as const)
-  return opinions.map((opinion) => (opinion === from ? to : opinion))
+  return votes.map((vote) => (vote === from ? to : vote))
 }
 
 function refuseAll(dots: readonly Dot[]): Conclusions {

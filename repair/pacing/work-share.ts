@@ -8,7 +8,7 @@ export interface WorkShareOptions {
 }
 
 /** Work of one turn of the event loop, after which everybody else has one. */
-export const turnMsMax = 2
+export const tickMsMax = 2
 /** For each millisecond of work so many of rest, where users are hard at work: a fifth of the time is left to repair. */
 const restPerWorkMax = 4
 /** With so many requests there is as much rest as work, with twice as many twice as much. */
@@ -54,7 +54,7 @@ export class WorkShare {
   /** As `worked`, and leaves the node to others, where work has lasted for a turn. Answers since when it is worked now. */
   async giveWay(sinceMs: number, restPerWorkAtMost = restPerWorkMax): Promise<number> {
     const { clock } = this.#options
-    if (clock.monotonic() < sinceMs + turnMsMax) return sinceMs
+    if (clock.monotonic() < sinceMs + tickMsMax) return sinceMs
     this.worked(sinceMs, restPerWorkAtMost)
     await new Promise<void>((resolve) => this.next(resolve))
     return clock.monotonic()
@@ -65,7 +65,7 @@ export class WorkShare {
     const { clock, timers } = this.#options
     const restMs = this.#restUntilMs - clock.monotonic()
     if (restMs >= restMsMin) return timers.set(callback, restMs)
-    timers.atEndOfTurn(callback)
+    timers.atEndOfTick(callback)
     return null
   }
 }

@@ -1,6 +1,6 @@
 import type { Log, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 
-export interface UpkeepTask {
+export interface BackgroundTask {
   /** For the log. */
   readonly name: string
   /** Between the end of one time and the beginning of the next. */
@@ -8,24 +8,24 @@ export interface UpkeepTask {
   readonly run: () => Promise<unknown>
 }
 
-export interface UpkeepOptions {
+export interface BackgroundTasksOptions {
   readonly timers: Timers
   readonly random: RandomSource
   readonly log: Log
-  readonly tasks: readonly UpkeepTask[]
+  readonly tasks: readonly BackgroundTask[]
 }
 
 /**
  * What is done over and over in the background: each task by itself, never twice at the same time, and with a jitter, so
  * that nodes that were started together do not work in step.
  */
-export class Upkeep {
-  readonly #options: UpkeepOptions
-  readonly #timers = new Map<UpkeepTask, TimerHandle>()
+export class BackgroundTasks {
+  readonly #options: BackgroundTasksOptions
+  readonly #timers = new Map<BackgroundTask, TimerHandle>()
   readonly #running = new Set<Promise<void>>()
   #stopped = true
 
-  constructor(options: UpkeepOptions) {
+  constructor(options: BackgroundTasksOptions) {
     this.#options = options
   }
 
@@ -42,14 +42,14 @@ export class Upkeep {
     await Promise.all(this.#running)
   }
 
-  #schedule(task: UpkeepTask): void {
+  #schedule(task: BackgroundTask): void {
     if (this.#stopped) return
     const delayMs = task.everyMs * (0.9 + this.#options.random.fraction() / 5)
     const timer = this.#options.timers.set(() => this.#begin(task), delayMs)
     this.#timers.set(task, timer)
   }
 
-  #begin(task: UpkeepTask): void {
+  #begin(task: BackgroundTask): void {
     this.#timers.delete(task)
     const running: Promise<void> = this.#run(task).then(() => {
       this.#running.delete(running)
@@ -59,7 +59,7 @@ export class Upkeep {
   }
 
   // The next time may succeed; a storage that has failed stops the node by itself.
-  async #run({ name, run }: UpkeepTask): Promise<void> {
+  async #run({ name, run }: BackgroundTask): Promise<void> {
     try {
       await run()
     } catch (thrown) {

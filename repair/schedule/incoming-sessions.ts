@@ -1,13 +1,13 @@
 import type { Failure, Reconciled, ReconcileRequest } from '../../server/peers/wire/frames.ts'
 import {
   type Asker,
-  ReconcileResponder,
-  type ReconcileResponderOptions,
+  Responder,
+  type ResponderOptions,
   type ResponderReport
 } from '../anti-entropy/responder.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
 
-export interface AnsweredExchangesOptions extends Omit<ReconcileResponderOptions, 'onEnd'> {
+export interface IncomingSessionsOptions extends Omit<ResponderOptions, 'onEnd'> {
   readonly selfId: string
   /** Peers that may compare themselves with this node at the same time. */
   readonly concurrency: number
@@ -24,15 +24,15 @@ export interface AnsweredExchangesOptions extends Omit<ReconcileResponderOptions
 type Respond = (response: Reconciled | Failure) => void
 
 /** The exchanges that other nodes began with this one: bounded in number, and accounted for. */
-export class AnsweredExchanges {
-  readonly #options: AnsweredExchangesOptions
-  readonly #responder: ReconcileResponder
+export class IncomingSessions {
+  readonly #options: IncomingSessionsOptions
+  readonly #responder: Responder
   /** By peer, where the ledger stood when its exchange began. */
   readonly #since = new Map<string, number>()
 
-  constructor(options: AnsweredExchangesOptions) {
+  constructor(options: IncomingSessionsOptions) {
     this.#options = options
-    this.#responder = new ReconcileResponder({ ...options, onEnd: (report) => this.#end(report) })
+    this.#responder = new Responder({ ...options, onEnd: (report) => this.#end(report) })
   }
 
   /** What those that are not over have done so far. */

@@ -7,12 +7,12 @@ export interface LedgerRecord {
   /** Wall clock; null: never found equal. */
   readonly lastEqualMs: number | null
   /** Why it is to be compared before its time; null where it is not. */
-  readonly early: EarlyReason | null
+  readonly early: PriorityReason | null
 }
 
 /** Why a partition is compared before its time. Stored by position: only ever append. */
-export const earlyReasons = ['hints were lost', 'damage was found', 'marked'] as const
-export type EarlyReason = (typeof earlyReasons)[number]
+export const priorityReasons = ['hints were lost', 'damage was found', 'marked'] as const
+export type PriorityReason = (typeof priorityReasons)[number]
 
 const format = 1
 
@@ -22,7 +22,7 @@ export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
   for (const { partition, lastEqualMs, early } of records) {
     writer.varint(partition)
     writer.varint(lastEqualMs === null ? 0 : Math.max(0, Math.floor(lastEqualMs)) + 1)
-    writer.uint8(early === null ? 0 : earlyReasons.indexOf(early) + 1)
+    writer.uint8(early === null ? 0 : priorityReasons.indexOf(early) + 1)
   }
   return writer.finish()
 }
@@ -38,7 +38,7 @@ export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
     const partition = reader.varint()
     const equal = reader.varint()
     const reason = reader.uint8()
-    const early = reason === 0 ? null : earlyReasons[reason - 1]
+    const early = reason === 0 ? null : priorityReasons[reason - 1]
     if (early === undefined) throw new DecodeError(`unknown reason ${reason} in the ledger`)
     records.push({ partition, lastEqualMs: equal === 0 ? null : equal - 1, early })
   }

@@ -1,7 +1,7 @@
 import { DecodeError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
-import { decodeLedger, type EarlyReason, encodeLedger } from './ledger-codec.ts'
+import { decodeLedger, encodeLedger, type PriorityReason } from './ledger-codec.ts'
 
 /** Where the ledger is kept: one record for each peer. */
 export interface LedgerStorage {
@@ -19,7 +19,7 @@ export interface LedgerEntry {
   readonly last: 'equal' | 'differs' | 'unknown'
   /** Why it is not equal; empty where it is. */
   readonly reason: string
-  readonly early: EarlyReason | null
+  readonly early: PriorityReason | null
   readonly exchanges: number
   readonly differences: number
   readonly rowsSent: number
@@ -76,7 +76,7 @@ export class Ledger {
   }
 
   /** Resolves once the mark is durable. A mark that is set already is set anew: what it says happened again. */
-  async mark(partition: number, peers: readonly string[], early: EarlyReason): Promise<void> {
+  async mark(partition: number, peers: readonly string[], early: PriorityReason): Promise<void> {
     const number = ++this.#lastMark
     const changed = peers.filter((peer) => {
       const { entries, marks } = this.#of(peer)

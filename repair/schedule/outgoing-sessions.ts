@@ -5,7 +5,7 @@ import {
   type SessionCounters,
   type SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
-import type { BeginExchange, RunningExchange } from './session.ts'
+import type { OutgoingSession, StartSession } from './session.ts'
 
 /** One exchange in progress that this node began. */
 export interface ExchangeInFlight {
@@ -33,7 +33,7 @@ export interface ExchangeSpec {
 
 interface Entry {
   readonly spec: ExchangeSpec
-  readonly running: RunningExchange
+  readonly running: OutgoingSession
   readonly startedAtMs: number
   readonly progress: { counters: SessionCounters }
   readonly settled: ReadonlySet<number>
@@ -43,13 +43,13 @@ interface Entry {
  * The exchanges that this node has begun: bounded in number, and one with a peer at the most, since two would only
  * wait for each other's partitions.
  */
-export class Exchanges {
-  readonly #begin: BeginExchange
+export class OutgoingSessions {
+  readonly #begin: StartSession
   readonly #clock: Clock
   readonly #concurrency: number
   readonly #entries = new Set<Entry>()
 
-  constructor(begin: BeginExchange, clock: Clock, concurrency: number) {
+  constructor(begin: StartSession, clock: Clock, concurrency: number) {
     this.#begin = begin
     this.#clock = clock
     this.#concurrency = concurrency

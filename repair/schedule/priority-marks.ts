@@ -3,7 +3,7 @@ import type { RepairService } from './repair-service.ts'
 
 /** Those who have to know. */
 interface Listeners {
-  readonly service: Pick<RepairService, 'markEarly'>
+  readonly service: Pick<RepairService, 'markPriority'>
   readonly watermarks: Pick<Watermarks, 'forget'>
 }
 
@@ -13,7 +13,7 @@ type Mark = (listeners: Listeners) => void
  * Brings news of ranges to look at to the repair of the node, and of damage to what it has proven, also what happens
  * before these are there.
  */
-export class EarlyMarks {
+export class PriorityMarks {
   #listeners: Listeners | null = null
   #waiting: Mark[] = []
 
@@ -27,18 +27,18 @@ export class EarlyMarks {
   damaged(partition: number): void {
     this.#tell(({ service, watermarks }) => {
       watermarks.forget(partition)
-      service.markEarly(partition, 'damage was found')
+      service.markPriority(partition, 'damage was found')
     })
   }
 
   /** Rows of the partition may be missing, or old, and nothing is known of it any more. */
   salvaged(partition: number): void {
-    this.#tell(({ service }) => service.markEarly(partition, 'damage was found'))
+    this.#tell(({ service }) => service.markPriority(partition, 'damage was found'))
   }
 
   /** The target may have missed writes that nobody keeps for it any more. */
   missed(partition: number, target: string): void {
-    this.#tell(({ service }) => service.markEarly(partition, 'hints were lost', target))
+    this.#tell(({ service }) => service.markPriority(partition, 'hints were lost', target))
   }
 
   #tell(mark: Mark): void {

@@ -46,7 +46,7 @@ interface PeerWork {
   readonly peer: string
   readonly remaining: Set<number>
   /** What its exchanges that are over have done. */
-  past: SessionCounters
+  causalContext: SessionCounters
   /** What the exchange in progress has done so far; null while there is none. */
   live: SessionCounters | null
   /** How many partitions that one is about, and how many were left when it began. */
@@ -82,7 +82,7 @@ export class RepairRun {
     this.#work = options.pairs.map(({ peer, partitions }) => ({
       peer,
       remaining: new Set(partitions),
-      past: noCounters,
+      causalContext: noCounters,
       live: null,
       underWay: 0,
       remainingBefore: 0,
@@ -154,7 +154,11 @@ export class RepairRun {
     const work = this.#of(peer)
     if (work === undefined) return
     work.live = null
-    work.past = addCounters(work.past, { ...outcome.counters, rowsToShip: 0, leavesToCompare: 0 })
+    work.causalContext = addCounters(work.causalContext, {
+      ...outcome.counters,
+      rowsToShip: 0,
+      leavesToCompare: 0
+    })
     const why = this.#noteCompared(work, outcome.partitions)
     const reason = outcome.reason || why
     work.fruitless = work.remaining.size < work.remainingBefore ? 0 : work.fruitless + 1
@@ -221,7 +225,8 @@ export class RepairRun {
 
   get #counters(): SessionCounters {
     return this.#work.reduce(
-      (sum, { past, live }) => addCounters(sum, live === null ? past : addCounters(past, live)),
+      (sum, { causalContext, live }) =>
+        addCounters(sum, live === null ? causalContext : addCounters(causalContext, live)),
       noCounters
     )
   }

@@ -2,7 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { PartitionOutcome, SessionOutcome } from '../anti-entropy/session-outcome.ts'
-import type { Exchanges } from './outgoing-sessions.ts'
+import type { OutgoingSessions } from './outgoing-sessions.ts'
 import type { PeerWatch } from './peer-watch.ts'
 import { RepairRun, type RunStatus } from './repair-run.ts'
 
@@ -10,7 +10,7 @@ export interface RepairRunsOptions {
   readonly clock: Clock
   readonly random: RandomSource
   readonly watch: PeerWatch
-  readonly exchanges: Exchanges
+  readonly exchanges: OutgoingSessions
   /** How partitions of a run have ended, for the ledger. */
   readonly onSettled: (
     peer: string,

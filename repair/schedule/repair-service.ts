@@ -3,12 +3,12 @@ import type { Ring } from '../../ring/ring.ts'
 import type { PartitionOutcome, SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Pace } from '../pacing/governor.ts'
 import { Ledger, type LedgerStorage } from './ledger.ts'
-import type { EarlyReason } from './ledger-codec.ts'
-import { Exchanges } from './outgoing-sessions.ts'
+import type { PriorityReason } from './ledger-codec.ts'
+import { OutgoingSessions } from './outgoing-sessions.ts'
 import { PeerWatch } from './peer-watch.ts'
 import { RepairRuns } from './repair-runs.ts'
 import { type PeerFacts, Scheduler } from './scheduler.ts'
-import type { BeginExchange } from './session.ts'
+import type { StartSession } from './session.ts'
 
 export interface RepairServiceOptions {
   readonly selfId: string
@@ -34,7 +34,7 @@ export interface RepairServiceOptions {
     readonly read: () => boolean
     readonly write: (paused: boolean) => Promise<void>
   }
-  readonly begin: BeginExchange
+  readonly begin: StartSession
   readonly onSession: (peer: string, outcome: SessionOutcome) => void
   readonly onMemberGone: (peer: string) => void
   /** Also ends the exchanges that peers began. */
@@ -51,7 +51,7 @@ const heldMsMax = 10_000
  */
 export class RepairService {
   readonly ledger: Ledger
-  readonly exchanges: Exchanges
+  readonly exchanges: OutgoingSessions
   readonly runs: RepairRuns
   readonly watch: PeerWatch
   readonly #options: RepairServiceOptions
@@ -71,7 +71,7 @@ export class RepairService {
     this.#isPaused = options.paused.read()
     this.ledger = new Ledger(options.storage, options.log)
     this.watch = new PeerWatch({ selfId, clock, ring, isUp, isFar })
-    this.exchanges = new Exchanges(begin, clock, concurrency)
+    this.exchanges = new OutgoingSessions(begin, clock, concurrency)
     this.#scheduler = new Scheduler({ selfId, intervalMs, random })
     this.runs = new RepairRuns({
       clock,
@@ -136,7 +136,7 @@ export class RepairService {
    * The partition is to be compared before its time: with the target, or with all its other replicas. Where this node
    * holds nothing of it there is nothing that it could compare.
    */
-  markEarly(partition: number, why: EarlyReason, target?: string): void {
+  markPriority(partition: number, why: PriorityReason, target?: string): void {
     const { ring, selfId } = this.#options
     const replicas = ring().replicas(partition)
     if (!replicas.includes(selfId)) return

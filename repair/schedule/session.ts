@@ -4,7 +4,7 @@ import type {
   SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
 
-export interface ExchangeRequest {
+export interface SessionRequest {
   readonly peer: string
   readonly partitions: readonly number[]
   /** Of the partitions those whose trees both sides recompute from the rows first. */
@@ -16,7 +16,7 @@ export interface ExchangeRequest {
   readonly onSettled: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
 }
 
-export interface RunningExchange {
+export interface OutgoingSession {
   /** Never rejects. */
   readonly done: Promise<SessionOutcome>
   /** From now on this side writes nothing on its behalf. */
@@ -24,4 +24,4 @@ export interface RunningExchange {
 }
 
 /** Begins an exchange with a peer. */
-export type BeginExchange = (request: ExchangeRequest) => RunningExchange
+export type StartSession = (request: SessionRequest) => OutgoingSession

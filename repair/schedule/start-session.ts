@@ -1,12 +1,12 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
-import type { ReconcileRunner, RunningSession } from '../anti-entropy/initiator.ts'
+import type { Initiator, RunningSession } from '../anti-entropy/initiator.ts'
 import type { FactName } from '../anti-entropy/range-side.ts'
 import { noCounters, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
-import type { BeginExchange, ExchangeRequest, RunningExchange } from './session.ts'
+import type { OutgoingSession, SessionRequest, StartSession } from './session.ts'
 
-export interface BeginExchangeOptions {
-  readonly runner: ReconcileRunner
+export interface StartSessionOptions {
+  readonly runner: Initiator
   readonly timers: Timers
   /** Wall-clock time since when this node and the peer have been connected. */
   readonly connectedSinceMs: (peer: string) => number
@@ -19,19 +19,19 @@ export interface BeginExchangeOptions {
 const progressEveryMs = 200
 
 /** Exchanges over the peer links, each after the reports that it is to prove. */
-export function createBeginExchange(options: BeginExchangeOptions): BeginExchange {
+export function createStartSession(options: StartSessionOptions): StartSession {
   return (request) => new Exchange(options, request)
 }
 
-class Exchange implements RunningExchange {
+class Exchange implements OutgoingSession {
   readonly done: Promise<SessionOutcome>
-  readonly #options: BeginExchangeOptions
-  readonly #request: ExchangeRequest
+  readonly #options: StartSessionOptions
+  readonly #request: SessionRequest
   #session: RunningSession | null = null
   #cancelled: string | null = null
   #timer: TimerHandle | null = null
 
-  constructor(options: BeginExchangeOptions, request: ExchangeRequest) {
+  constructor(options: StartSessionOptions, request: SessionRequest) {
     this.#options = options
     this.#request = request
     this.done = this.#run()

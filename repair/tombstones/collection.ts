@@ -121,7 +121,7 @@ export class Collection {
     const from = this.#from ?? range.from
     const slice = { from, to: range.to }
     // A scrub puts back what is missing in the index.
-    const { rows, next } = await store.walkReadableAside(slice, Math.min(limit, rowsAtOnce))
+    const { rows, next } = await store.scanReadableSystemRows(slice, Math.min(limit, rowsAtOnce))
     const nowMs = nowMsOf(this.#partition)
     for (const { key } of rows) {
       this.#collectRow(key, nowMs)
@@ -149,7 +149,7 @@ export class Collection {
         const mayGo = (version: Version) => verdicts[row.versions.indexOf(version)] === 'collect'
         const versions = withoutThose(row.versions, modeOf(objectKey), mayGo)
         // Once what was minted in between is gone, a run across it would claim what nobody had seen.
-        return { next: { versions, mintActor: null }, result: verdicts }
+        return { next: { versions, localActor: null }, result: verdicts }
       },
       // The object's row has vanished, and may never have a tombstone again. A scrub puts back what is missed here.
       (outcome) => (outcome.result.length > 0 ? [] : [{ type: 'del', key: indexKey }])

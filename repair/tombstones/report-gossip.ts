@@ -32,7 +32,7 @@ import {
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
-export interface ReportExchangeOptions {
+export interface ReportGossipOptions {
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
   readonly partitions: number
@@ -80,14 +80,14 @@ const noName = Buffer.alloc(nameBytes)
  * Keeps the table of reports up to date by asking the other members, and tells and hears what has been proven: a node
  * learns at its first contact that it is behind.
  */
-export class ReportExchange {
-  readonly #options: ReportExchangeOptions
+export class ReportGossip {
+  readonly #options: ReportGossipOptions
   #heard = new Set<string>()
   #looks = 0
   #timer: TimerHandle | null = null
   #closed = false
 
-  constructor(options: ReportExchangeOptions) {
+  constructor(options: ReportGossipOptions) {
     this.#options = options
   }
 

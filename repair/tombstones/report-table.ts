@@ -63,12 +63,12 @@ export function reportOnSelf(
   known: ReportTable
 ): ReportTable {
   const { member, present, counter } = own
-  const minted = new Map([[present, counter]])
-  for (const incarnation of own.ended) minted.set(incarnation, ended)
+  const generated = new Map([[present, counter]])
+  for (const incarnation of own.ended) generated.set(incarnation, ended)
   for (const [incarnation, report] of known) {
-    if (report.member === member && incarnation !== present) minted.set(incarnation, ended)
+    if (report.member === member && incarnation !== present) generated.set(incarnation, ended)
   }
-  return reportOn(member, minted, unsettled, known)
+  return reportOn(member, generated, unsettled, known)
 }
 
 /** A removed member mints no more, and its own hints are gone with it. */
@@ -77,10 +77,10 @@ export function reportOnRemoved(
   unsettled: Unsettled,
   known: ReportTable
 ): ReportTable {
-  const minted = new Map<Incarnation, number>()
+  const generated = new Map<Incarnation, number>()
   for (const [incarnation, report] of known)
-    if (report.member === member) minted.set(incarnation, ended)
-  return reportOn(member, minted, unsettled, known)
+    if (report.member === member) generated.set(incarnation, ended)
+  return reportOn(member, generated, unsettled, known)
 }
 
 /** Whether nothing more can be said of an incarnation. */
@@ -91,18 +91,18 @@ export function isSettled({ upTo, lower }: IncarnationReport): boolean {
 /** `minted`: the counter up to which each incarnation has minted. */
 function reportOn(
   member: string,
-  minted: Map<Incarnation, number>,
+  generated: Map<Incarnation, number>,
   unsettled: Unsettled,
   known: ReportTable
 ): ReportTable {
-  for (const incarnation of minted.keys()) {
+  for (const incarnation of generated.keys()) {
     const report = known.get(incarnation)
-    if (report !== undefined && isSettled(report)) minted.delete(incarnation)
+    if (report !== undefined && isSettled(report)) generated.delete(incarnation)
   }
   const table = new Map<Incarnation, IncarnationReport>()
-  if (minted.size === 0) return table
-  const hinted = unsettled.hinted(new Set(minted.keys()))
-  for (const [incarnation, counter] of minted) {
+  if (generated.size === 0) return table
+  const hinted = unsettled.hinted(new Set(generated.keys()))
+  for (const [incarnation, counter] of generated) {
     const upTo = hinted === null ? 0 : unsettled.settledUpTo(incarnation, counter)
     table.set(incarnation, { member, upTo, lower: lowerOf(incarnation, upTo, hinted) })
   }

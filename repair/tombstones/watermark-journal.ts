@@ -48,7 +48,7 @@ export async function openWatermarks(options: WatermarkJournalOptions): Promise<
   const watermarks = new Watermarks({
     ...options,
     onChange: (change) => {
-      if (waiting.length === 0) timers.atEndOfTurn(write)
+      if (waiting.length === 0) timers.atEndOfTick(write)
       waiting.push(change)
       if (change.kind === 'watermarks') onWatermarks?.(change.partitions)
       if (change.kind === 'table') onReports?.(watermarks.table)

@@ -25,9 +25,12 @@ export function isAtOrBelow(watermark: WatermarkVector, dot: Dot): boolean {
 }
 
 /** Whether the version and everything that its writer had seen are known to have reached all replicas. */
-export function coversVersion(watermark: WatermarkVector, { dot, past }: Version): boolean {
+export function coversVersion(
+  watermark: WatermarkVector,
+  { dot, causalContext }: Version
+): boolean {
   if (!isAtOrBelow(watermark, dot)) return false
-  for (const [actor, counter] of past) {
+  for (const [actor, counter] of causalContext) {
     if (!isAtOrBelow(watermark, { actor, counter })) return false
   }
   return true

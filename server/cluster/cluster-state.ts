@@ -7,9 +7,9 @@ import { type ClusterIdentity, mergeClusterIds } from '../../ring/cluster-identi
 import {
   type BucketProperties,
   type BucketRecord,
-  type ClusterDocument,
-  documentDigest,
-  type Member
+  type ClusterMetadata,
+  type Member,
+  metadataDigest
 } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
 import { nextVersion } from '../../ring/member.ts'
@@ -42,7 +42,7 @@ export const defaultProperties: BucketProperties = {
  */
 export class ClusterState {
   readonly #options: ClusterStateOptions
-  #document: ClusterDocument
+  #metadata: ClusterMetadata
   #digest: string
   /** Null until it is asked for after a change of the document. */
   #wholeDigest: string | null = null
@@ -54,16 +54,16 @@ export class ClusterState {
   #persisted: Promise<void> = Promise.resolve()
 
   /** `stored`: what the changes given to `persist` add up to. */
-  constructor(options: ClusterStateOptions, stored: ClusterDocument) {
+  constructor(options: ClusterStateOptions, stored: ClusterMetadata) {
     this.#options = options
     const isNew = !stored.sealed && stored.ids.length === 0
-    this.#document = isNew ? { ...stored, ids: [options.newId] } : stored
-    this.#digest = digestWithoutBuckets(this.#document)
-    this.#ring = buildRing(this.#document.members.values(), options.ring)
+    this.#metadata = isNew ? { ...stored, ids: [options.newId] } : stored
+    this.#digest = digestWithoutBuckets(this.#metadata)
+    this.#ring = buildRing(this.#metadata.members.values(), options.ring)
   }
 
-  get document(): ClusterDocument {
-    return this.#document
+  get metadata(): ClusterMetadata {
+    return this.#metadata
   }
 
   /** Of the document without its buckets, which have a digest of their own. */
@@ -73,7 +73,7 @@ export class ClusterState {
 
   /** Of the document with its buckets, as release 0.1 computes it: it knows no ids, and drops them. */
   get wholeDigest(): string {
-    this.#wholeDigest ??= documentDigest({ ...this.#document, ids: [] })
+    this.#wholeDigest ??= metadataDigest({ ...this.#metadata, ids: [] })
     return this.#wholeDigest
   }
 
@@ -82,17 +82,17 @@ export class ClusterState {
   }
 
   get identity(): ClusterIdentity {
-    return this.#document
+    return this.#metadata
   }
 
   get self(): Member | undefined {
-    return this.#document.members.get(this.#options.self.id)
+    return this.#metadata.members.get(this.#options.self.id)
   }
 
   /** The members but this node, without those that were removed. */
   get others(): readonly Member[] {
     const { id: ownId } = this.#options.self
-    const members = [...this.#document.members.values()]
+    const members = [...this.#metadata.members.values()]
     return members.filter(({ id, state }) => id !== ownId && state !== 'removed')
   }
 
@@ -102,7 +102,7 @@ export class ClusterState {
   }
 
   member(id: string): Member | undefined {
-    return this.#document.members.get(id)
+    return this.#metadata.members.get(id)
   }
 
   /** Whether the node is in another region than this one. */
@@ -111,7 +111,7 @@ export class ClusterState {
   }
 
   propertiesOf(bucket: string): BucketProperties {
-    return this.#document.buckets.get(bucket)?.properties ?? defaultProperties
+    return this.#metadata.buckets.get(bucket)?.properties ?? defaultProperties
   }
 
   /** How the bucket settles conflicts. Asked for at every write, and mostly of the same bucket as the last time. */
@@ -128,16 +128,16 @@ export class ClusterState {
    * between fixes what they are.
    */
   meet({ ids, sealed }: ClusterIdentity): void {
-    if (this.#document.sealed || sealed) return
-    this.#replace({ ...this.#document, ids: mergeClusterIds(this.#document.ids, ids) })
+    if (this.#metadata.sealed || sealed) return
+    this.#replace({ ...this.#metadata, ids: mergeClusterIds(this.#metadata.ids, ids) })
   }
 
   /** Takes in a peer's document. Answers whether the peer is of this cluster: see `learnFromPeer`. */
-  merge(other: ClusterDocument): boolean {
-    const learned = learnFromPeer(this.#document, other)
+  merge(other: ClusterMetadata): boolean {
+    const learned = learnFromPeer(this.#metadata, other)
     if (learned === null) return false
     const hadAnnounced = this.self !== undefined
-    const isTakenOver = learned.sealed && !this.#document.sealed
+    const isTakenOver = learned.sealed && !this.#metadata.sealed
     this.#replace(learned)
     if (hadAnnounced && isTakenOver) this.announceSelf()
     return true
@@ -159,7 +159,7 @@ export class ClusterState {
       return
     }
     if (known !== undefined && sameDescription(known, this.#selfAsAllowed(known))) return
-    const members = this.#document.members
+    const members = this.#metadata.members
     if (known === undefined && members.size >= membersMax) {
       log.error(
         { member: self.id, members: members.size },
@@ -167,7 +167,7 @@ export class ClusterState {
       )
       return
     }
-    const { sealed } = this.#document
+    const { sealed } = this.#metadata
     const state = known?.state ?? (sealed ? 'joining' : 'normal')
     if (known === undefined && sealed && !this.#hasRoomFor(self)) {
       log.warn(
@@ -183,7 +183,7 @@ export class ClusterState {
       joinedAt: known?.joinedAt ?? 0,
       removedAt: known?.removedAt ?? 0
     }
-    this.#replace({ ...this.#document, members: new Map(members).set(self.id, record) })
+    this.#replace({ ...this.#metadata, members: new Map(members).set(self.id, record) })
   }
 
   /**
@@ -192,7 +192,7 @@ export class ClusterState {
    * went in by themselves they could be more than there is room for, and keys would be left to those that hold nothing yet.
    */
   takeNextIn(isUp: (id: string) => boolean): void {
-    const { members } = this.#document
+    const { members } = this.#metadata
     const [lowest] = this.#ring.memberIds.toSorted()
     if (lowest !== this.#options.self.id) return
     const waiting = [...members.values()].filter(({ state }) => state === 'joining')
@@ -200,7 +200,7 @@ export class ClusterState {
     if (next === undefined) return
     const record: Member = { ...next, state: 'normal', version: nextVersion(next.version) }
     this.#options.log.info({ member: next.id }, 'a node that waited is a member now')
-    this.#replace({ ...this.#document, members: new Map(members).set(next.id, record) })
+    this.#replace({ ...this.#metadata, members: new Map(members).set(next.id, record) })
   }
 
   /** Whether every member holds every key, or each of the region those of the region, with one more of them as well. */
@@ -218,7 +218,7 @@ export class ClusterState {
   get isClosed(): boolean {
     const { replication } = this.#options.ring
     const regions = 'n' in replication ? [''] : [...replication.regions.keys()]
-    return this.#document.sealed && !regions.some((region) => this.#hasRoomFor({ region }))
+    return this.#metadata.sealed && !regions.some((region) => this.#hasRoomFor({ region }))
   }
 
   /**
@@ -226,20 +226,20 @@ export class ClusterState {
    * every other one knows of ids and holds the same document: so there is no other id, and there will be none.
    */
   giveId(isEqual: (id: string) => boolean): void {
-    const { sealed, ids } = this.#document
+    const { sealed, ids } = this.#metadata
     const [lowest, ...others] = this.#ring.memberIds.toSorted()
     if (!sealed || ids.length > 0 || lowest !== this.#options.self.id) return
-    if (others.every(isEqual)) this.#replace({ ...this.#document, ids: [this.#options.newId] })
+    if (others.every(isEqual)) this.#replace({ ...this.#metadata, ids: [this.#options.newId] })
   }
 
   /** Notes that the cluster has taken writes. Durable before any write staged after this call is. */
   seal(): void {
-    if (!this.#document.sealed) this.#replace({ ...this.#document, sealed: true })
+    if (!this.#metadata.sealed) this.#replace({ ...this.#metadata, sealed: true })
   }
 
   /** Null takes the properties back to their defaults. Errors: `bad_parameter` where there are too many buckets. */
   setBucket(bucket: string, properties: BucketProperties | null): void {
-    const known = this.#document.buckets.get(bucket)
+    const known = this.#metadata.buckets.get(bucket)
     if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
     const version = nextVersion(known?.version ?? 0)
     const record: BucketRecord = { version, writer: this.#options.self.id, properties }
@@ -248,12 +248,12 @@ export class ClusterState {
 
   /** Takes in records of a node that is known to be of this cluster. */
   mergeBuckets(buckets: BucketTable): void {
-    this.#replace({ ...this.#document, buckets: this.#document.buckets.merge(buckets) })
+    this.#replace({ ...this.#metadata, buckets: this.#metadata.buckets.merge(buckets) })
   }
 
   // Only where a record is added: what others have added meanwhile is taken in whatever it comes to.
   #checkRoom(known: BucketRecord | undefined): void {
-    const { configured, size } = this.#document.buckets
+    const { configured, size } = this.#metadata.buckets
     if (configured >= bucketsMax) {
       const problem = `${configured} buckets have properties of their own, and no more may: take some back to the defaults first`
       throw new AnnealError('bad_parameter', problem)
@@ -267,7 +267,7 @@ export class ClusterState {
   // Zone, region and weight decide what a node holds: with data in the cluster they only change as a topology change.
   #selfAsAllowed(known: Member): ClusterStateOptions['self'] {
     const { self, log } = this.#options
-    if (!this.#document.sealed) return self
+    if (!this.#metadata.sealed) return self
     const { zone, region, weight } = known
     const kept = { ...self, zone, region, weight }
     if (!this.#warned && !sameDescription({ ...known, http: self.http, peer: self.peer }, self)) {
@@ -280,21 +280,21 @@ export class ClusterState {
     return kept
   }
 
-  #replace(document: ClusterDocument): boolean {
-    const digest = digestWithoutBuckets(document)
+  #replace(metadata: ClusterMetadata): boolean {
+    const digest = digestWithoutBuckets(metadata)
     const isOtherwiseNew = digest !== this.#digest
-    const buckets = document.buckets.changesSince(this.#document.buckets)
+    const buckets = metadata.buckets.changesSince(this.#metadata.buckets)
     if (!isOtherwiseNew && buckets.size === 0) return false
-    this.#document = document
+    this.#metadata = metadata
     this.#lastMode = null
     this.#wholeDigest = null
     this.#digest = digest
-    const change = { document: isOtherwiseNew ? document : null, buckets }
+    const change = { metadata: isOtherwiseNew ? metadata : null, buckets }
     this.#persisted = this.#options.persist(change)
     // A failed write stops the node; whoever waits for this promise learns of it too.
     this.#persisted.catch(() => {})
     if (!isOtherwiseNew) return true
-    this.#ring = buildRing(document.members.values(), this.#options.ring, this.#ring)
+    this.#ring = buildRing(metadata.members.values(), this.#options.ring, this.#ring)
     this.#options.onChange()
     return true
   }
@@ -310,6 +310,6 @@ function sameDescription(member: Member, self: ClusterStateOptions['self']): boo
   )
 }
 
-function digestWithoutBuckets(document: ClusterDocument): string {
-  return documentDigest({ ...document, buckets: BucketTable.empty })
+function digestWithoutBuckets(metadata: ClusterMetadata): string {
+  return metadataDigest({ ...metadata, buckets: BucketTable.empty })
 }

@@ -1,6 +1,6 @@
 import type { Log } from '../../core/ports.ts'
 import { copiedClusterIds } from '../../ring/cluster-identity.ts'
-import type { ClusterDocument } from '../../ring/cluster-metadata.ts'
+import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { documentKey, documentRow, readDocumentRow } from './cluster-rows.ts'
@@ -26,28 +26,28 @@ const originalKey = metaRowKey('cluster-document-of-original')
  */
 export async function recognizeCopy(
   store: Store,
-  document: ClusterDocument,
+  metadata: ClusterMetadata,
   place: DataPlace,
   log: Log
-): Promise<ClusterDocument> {
+): Promise<ClusterMetadata> {
   const { nodeId, mark, peerAddress, movedFrom, copiedFrom } = place
   const knownMark = store.readMeta(markRow)?.toString()
-  const addressIn = ({ members }: ClusterDocument) => members.get(nodeId)?.peer
-  const before = addressIn(document)
+  const addressIn = ({ members }: ClusterMetadata) => members.get(nodeId)?.peer
+  const before = addressIn(metadata)
   const original = readDocumentRow(store, originalKey)
   if (original !== null && movedFrom !== null && addressIn(original) === movedFrom) {
     await write(store, mark, original, null)
-    return { ...original, buckets: document.buckets }
+    return { ...original, buckets: metadata.buckets }
   }
   const hasMoved = before !== undefined && before !== peerAddress && before !== movedFrom
   const isOtherDirectory = knownMark !== undefined && mark !== '' && knownMark !== mark
   const isCopy = hasMoved && (isOtherDirectory || before === copiedFrom)
-  if (!isCopy || document.ids.length === 0) {
+  if (!isCopy || metadata.ids.length === 0) {
     if (knownMark !== mark) await store.writeMeta(markRow, Buffer.from(mark))
-    return document
+    return metadata
   }
-  const copy = { ...document, sealed: true, ids: copiedClusterIds(document.ids) }
-  await write(store, mark, copy, document)
+  const copy = { ...metadata, sealed: true, ids: copiedClusterIds(metadata.ids) }
+  await write(store, mark, copy, metadata)
   log.warn(
     { original: before, cluster: copy.ids[0] },
     `the data directory is a copy of that of node ${nodeId} at ${before}: this node is in a cluster of its own, which the original cluster refuses. If the node was moved here, make sure that the original does not start again, and start this one with node.movedFrom=${before}`
@@ -59,12 +59,12 @@ export async function recognizeCopy(
 function write(
   store: Store,
   mark: string,
-  document: ClusterDocument,
-  original: ClusterDocument | null
+  metadata: ClusterMetadata,
+  original: ClusterMetadata | null
 ): Promise<void> {
-  return store.changeAside([
+  return store.changeSystemRows([
     { type: 'put', key: metaRowKey(markRow), content: Buffer.from(mark) },
-    documentRow(documentKey, document),
+    documentRow(documentKey, metadata),
     original === null ? { type: 'del', key: originalKey } : documentRow(originalKey, original)
   ])
 }

@@ -61,7 +61,7 @@ export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
 
 export function describeStatus(node: Node) {
   const { cluster, peers, config, release, repair, clock } = node
-  const members = [...cluster.document.members.values()]
+  const members = [...cluster.metadata.members.values()]
     .sort((a, b) => (a.id < b.id ? -1 : 1))
     .map(({ id, http, peer, zone, region, weight, state: memberState }) => ({
       id,

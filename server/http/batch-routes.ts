@@ -14,7 +14,7 @@ import { problemOf } from './problem.ts'
 import { checkStillWanted, whenReady } from './readiness.ts'
 import { batchAnswers } from './response-schemas.ts'
 import { batchBody, plainQuery } from './schemas.ts'
-import { arrived, begunPerTurn } from './tick-batching.ts'
+import { arrived, startedPerTick } from './tick-batching.ts'
 
 const body = batchBody(batchOperationsMax)
 type Operation = Static<typeof body>['ops'][number]
@@ -147,8 +147,8 @@ async function runAll<T>(
   run: (operation: Operation) => Promise<T>
 ): Promise<T[]> {
   const results: Promise<T>[] = []
-  for (let from = 0; from < operations.length; from += begunPerTurn) {
-    const some = operations.slice(from, from + begunPerTurn)
+  for (let from = 0; from < operations.length; from += startedPerTick) {
+    const some = operations.slice(from, from + startedPerTick)
     const begun = some.map(run)
     results.push(...begun)
     await Promise.all([arrived.end(), ...begun.filter((_, i) => some[i]?.op === 'get')])

@@ -27,7 +27,7 @@ export function registerBucketRoutes(app: FastifyInstance, node: Node): void {
     response: bucketListAnswers
   }
   routes.get('/buckets', { schema: listSchema }, () => ({
-    buckets: [...cluster.document.buckets]
+    buckets: [...cluster.metadata.buckets]
       .filter(([, { properties }]) => properties !== null)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([bucket, { properties }]) => describe(bucket, properties))
@@ -79,7 +79,7 @@ export function registerBucketRoutes(app: FastifyInstance, node: Node): void {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     await checkStillWanted(node, request.raw)
-    if (cluster.document.buckets.get(bucket) !== undefined) await changeBucket(node, bucket, null)
+    if (cluster.metadata.buckets.get(bucket) !== undefined) await changeBucket(node, bucket, null)
     return reply.code(204).send()
   })
 }

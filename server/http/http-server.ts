@@ -1,6 +1,6 @@
 import { Server } from 'node:net'
 import { Readable } from 'node:stream'
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
 import fastifySwagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
@@ -348,7 +348,7 @@ async function close(
     const lastRequestMs = Math.min(performance.now() + lastRequestsMs, deadlineMs)
     while (connections.size > 0 && performance.now() < lastRequestMs) await sleep(drainPollMs)
     // Where this process had too much to do, what has been asked in that time is still unread.
-    await nextTurn()
+    await nextTick()
     // Node.js takes a connection for idle when its answer is complete, though the client has yet to take most of it.
     while (admission.bytesInFlight > 0 && performance.now() < deadlineMs) await sleep(drainPollMs)
     const closed = app.close()

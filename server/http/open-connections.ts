@@ -1,7 +1,7 @@
 import type { Server, Socket } from 'node:net'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 
-const shortTurnMs = 0.2
+const shortTickMs = 0.2
 
 /** The connections of clients, as far as this process has accepted them. */
 export class OpenConnections {
@@ -28,8 +28,8 @@ export class OpenConnections {
     for (let isLast = false; !isLast && performance.now() < deadlineMs; ) {
       const known = this.#accepted
       const sinceMs = performance.now()
-      await nextTurn()
-      isLast = this.#accepted === known && performance.now() < sinceMs + shortTurnMs
+      await nextTick()
+      isLast = this.#accepted === known && performance.now() < sinceMs + shortTickMs
     }
   }
 

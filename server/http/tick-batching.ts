@@ -1,10 +1,10 @@
-import { endTurn } from '../process/system-ports.ts'
+import { endTick } from '../process/system-ports.ts'
 
 /** What these send is on its way to the other nodes while those behind them are carried out. */
-export const begunPerTurn = 32
+export const startedPerTick = 32
 
 /** A value of 1 MiB takes as long as dozens of small ones, and is begun alone. */
-const bytesPerTurn = 256 * 1024
+const bytesPerTick = 256 * 1024
 
 interface Batch {
   /** The share of a turn that its members take; from 1 on it is full. */
@@ -23,7 +23,7 @@ class Gathering {
 
   /** Resolves when it is time, for the members of a batch one after the other. `bytes`: of the value that is written. */
   end(bytes = 0): Promise<void> {
-    const share = Math.max(1 / begunPerTurn, bytes / bytesPerTurn)
+    const share = Math.max(1 / startedPerTick, bytes / bytesPerTick)
     const last = this.#batches.at(-1)
     if (last !== undefined && last.share + share <= 1) {
       last.share += share
@@ -40,7 +40,7 @@ class Gathering {
       if (this.#batches.length > 0) this.#beginSoon()
     })
     // Behind all that follows from the first one.
-    setImmediate(endTurn)
+    setImmediate(endTick)
   }
 }
 

@@ -3,7 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { type ClusterKeys, deriveKeys } from '../../core/secrets.ts'
 import { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import { WorkShare } from '../../repair/pacing/work-share.ts'
-import { EarlyMarks } from '../../repair/schedule/priority-marks.ts'
+import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import type { Member } from '../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -17,18 +17,18 @@ import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import type { NodeCondition } from '../peers/wire/frames.ts'
-import { ArrivalService } from '../replica/ingest-service.ts'
+import { IngestService } from '../replica/ingest-service.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
 import { contextEntriesFor } from '../requests/context-token.ts'
 import { type CoordinatorContext, replicasOf } from '../requests/coordinator-context.ts'
 import { DataService } from '../requests/data-service.ts'
 import { KeyInspection } from '../requests/key-inspection.ts'
 import { KeyRepair } from '../requests/key-repair.ts'
-import { KeyWalk } from '../requests/list/key-scan.ts'
+import { KeyScan } from '../requests/list/key-scan.ts'
 import { memberShortage } from '../requests/member-shortage.ts'
 import { ReadCoordinator } from '../requests/read/read-coordinator.ts'
 import { createReadRepair } from '../requests/read/repair-by-push.ts'
-import { GhostCheck } from '../requests/read/resurrection-check.ts'
+import { ResurrectionCheck } from '../requests/read/resurrection-check.ts'
 import { WriteCoordinator } from '../requests/write/write-coordinator.ts'
 import { describeHealingMetrics } from './metrics/healing-metrics.ts'
 import { describeGauges } from './metrics/node-gauges.ts'
@@ -37,12 +37,12 @@ import { describeRepairMetrics } from './metrics/repair-metrics.ts'
 import { Node, type NodePorts } from './node.ts'
 import { createNodePacer } from './node-pacer.ts'
 import { createHintedHandoff, type HintedHandoff } from './open-hints.ts'
-import { openReception } from './open-ingest.ts'
+import { openIngest } from './open-ingest.ts'
 import { NodeRepair } from './open-repair.ts'
 import { type NodeStorage, openNodeStorage } from './open-storage.ts'
 import { PeerService } from './peer-service.ts'
 import { QuarantineDesk } from './quarantine-admin.ts'
-import { createReportExchange } from './report-requests.ts'
+import { createReportGossip } from './report-requests.ts'
 import { surveyOf } from './survey.ts'
 
 const processBytes = 16
@@ -59,7 +59,7 @@ const fromAll = { r: 'all', sloppy: false, atLeast: null } as const
  */
 export async function createNode(ports: NodePorts): Promise<Node> {
   const { config } = ports
-  const early = new EarlyMarks()
+  const early = new PriorityMarks()
   const metrics = new NodeMetrics()
   const keys = deriveKeys(config.cluster.name, config.cluster.secret ?? '')
   const storage = await openNodeStorage(ports, { metrics, keys, early })
@@ -72,7 +72,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
 }
 
 interface OpenedParts {
-  readonly early: EarlyMarks
+  readonly early: PriorityMarks
   readonly metrics: NodeMetrics
   readonly keys: ClusterKeys
   readonly storage: NodeStorage
@@ -124,7 +124,7 @@ async function assemble(
   )
   const modeOf = ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket)
   const watermarkAges = new WatermarkAges(clock)
-  const arriving = await openReception({
+  const arriving = await openIngest({
     selfId: own.id,
     store,
     clock,
@@ -159,13 +159,13 @@ async function assemble(
     accepts: (kind) => writesRefused(kind) === null,
     onRangeMissed: (partition, target) => early.missed(partition, target),
     onUnreadable: (thrown) => storage.fail(AnnealError.from(thrown)),
-    followDamage: storage.onAsideDamage,
+    followDamage: storage.onSystemRowDamage,
     budget,
     share,
     rateLeft: () => pacer.rateLeft,
     parts: () => ({ cluster, peers, local })
   })
-  const { reception, watermarks } = arriving
+  const { ingest, watermarks } = arriving
   const condition = (): NodeCondition => ({
     acceptsWrites: writesRefused('value') === null,
     fullDisk: disk?.full ?? null,
@@ -179,7 +179,7 @@ async function assemble(
   })
   const local = new LocalReplica({
     store,
-    reception,
+    ingest,
     modeOf,
     beforeWrite: () => cluster.seal()
   })
@@ -229,7 +229,7 @@ async function assemble(
     accepts: (kind) => writesRefused(kind) === null,
     fullDisk: () => disk?.full ?? null
   }
-  const ghosts = new GhostCheck({
+  const resurrections = new ResurrectionCheck({
     ...arriving,
     selfId: own.id,
     partitions,
@@ -237,7 +237,7 @@ async function assemble(
   })
   const reads = new ReadCoordinator({
     context,
-    ghosts,
+    resurrections,
     repair: createReadRepair(context, metrics),
     policy: config.readRepair,
     onSpeculation: () => metrics.speculations.inc(),
@@ -265,8 +265,8 @@ async function assemble(
     timeoutMs: config.http.defaultTimeoutMs,
     disk
   })
-  const walk = new KeyWalk(context, store, reads)
-  const reports = createReportExchange({
+  const walk = new KeyScan(context, store, reads)
+  const reports = createReportGossip({
     selfId: own.id,
     cluster,
     store,
@@ -278,7 +278,7 @@ async function assemble(
     random,
     lookEveryMs
   })
-  const arrivals = new ArrivalService({ local, reception, reports })
+  const arrivals = new IngestService({ local, ingest, reports })
   const repair = new NodeRepair({
     config,
     clock,
@@ -335,7 +335,7 @@ async function assemble(
     defaults: { ...config.replication, timeoutMs: config.http.defaultTimeoutMs }
   })
   const inspection = new KeyInspection(context)
-  const keyRepair = new KeyRepair({ context, ghosts, metrics })
+  const keyRepair = new KeyRepair({ context, resurrections, metrics })
   describeGauges(metrics, { store, peers, cluster, disk })
   describeRepairMetrics(metrics, { ...repair, nowMs: () => clock.now() })
   describeHealingMetrics(metrics, { repair, handoff, arriving, watermarkAges, cluster })

@@ -1,12 +1,12 @@
 import type { Clock } from '../../core/ports.ts'
 import { type DamageHealingOptions, healDamage } from '../../repair/damage-healing.ts'
 import type { Pacer } from '../../repair/pacing/pacer.ts'
-import type { UpkeepTask } from '../../repair/schedule/background-tasks.ts'
+import type { BackgroundTask } from '../../repair/schedule/background-tasks.ts'
 import type { Collection } from '../../repair/tombstones/collection.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Config } from '../config/schema.ts'
 
-export interface UpkeepSubjects {
+export interface MaintenanceParts {
   readonly keeper: TreeKeeper
   readonly collection: Collection
   readonly pacer: Pacer
@@ -33,11 +33,11 @@ const collectedRowsPerSecond = 1000
 const newPartitionsEveryMs = 60_000
 
 /** What a node does over and over for its own rows: writes trees down, scrubs, collects tombstones. */
-export function upkeepTasks(
-  { keeper, collection, pacer, acceptsWrites, damage, lookEveryMs }: UpkeepSubjects,
+export function maintenanceTasks(
+  { keeper, collection, pacer, acceptsWrites, damage, lookEveryMs }: MaintenanceParts,
   { repair }: Config,
   clock: Clock
-): { readonly tasks: readonly UpkeepTask[]; readonly scrubbed: Scrubbed } {
+): { readonly tasks: readonly BackgroundTask[]; readonly scrubbed: Scrubbed } {
   const scrubbed: Scrubbed = { rows: 0, leaves: 0, rounds: 0 }
   const seconds = lookEveryMs / 1000
   const readOn = resting(clock, repair.intervalMs, async () => {

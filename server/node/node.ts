@@ -1,7 +1,7 @@
 import type { AnnealError } from '../../core/errors.ts'
 import type { Clock, Log, RandomSource, TimerHandle, Timers, Transport } from '../../core/ports.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
-import type { ReportExchange } from '../../repair/tombstones/report-gossip.ts'
+import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -12,10 +12,10 @@ import type { DiskSpace, DiskWatch } from '../process/full-disk.ts'
 import type { DataService } from '../requests/data-service.ts'
 import type { KeyInspection } from '../requests/key-inspection.ts'
 import type { KeyRepair } from '../requests/key-repair.ts'
-import type { KeyWalk } from '../requests/list/key-scan.ts'
+import type { KeyScan } from '../requests/list/key-scan.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { HintedHandoff } from './open-hints.ts'
-import type { OpenedReception } from './open-ingest.ts'
+import type { OpenedIngest } from './open-ingest.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { QuarantineDesk } from './quarantine-admin.ts'
 
@@ -61,7 +61,7 @@ export class Node {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly data: DataService
-  readonly walk: KeyWalk
+  readonly walk: KeyScan
   readonly inspection: KeyInspection
   readonly clock: Clock
   readonly log: Log
@@ -69,11 +69,11 @@ export class Node {
   /** As in `NodePorts`. */
   readonly isSalvaged: boolean
   /** What arrives, and what has been proven about it. */
-  readonly arriving: OpenedReception
+  readonly arriving: OpenedIngest
   readonly quarantine: QuarantineDesk
   readonly keyRepair: KeyRepair
   readonly watermarkAges: WatermarkAges
-  readonly reports: ReportExchange
+  readonly reports: ReportGossip
   /** What replicas missed that could not be reached. */
   readonly handoff: HintedHandoff
   readonly repair: NodeRepair
@@ -131,7 +131,7 @@ export class Node {
   /** Dials, and becomes a member: at once where nobody else is known of, otherwise after hearing what there is. */
   async start(): Promise<void> {
     await this.#disk?.start()
-    const others = this.config.seeds.length > 0 || this.cluster.document.members.size > 1
+    const others = this.config.seeds.length > 0 || this.cluster.metadata.members.size > 1
     if (!others || this.cluster.self !== undefined) this.cluster.announceSelf()
     else this.#announceTimer = this.#timers.set(() => this.cluster.announceSelf(), aloneAfterMs)
     this.peers.start()
@@ -258,15 +258,15 @@ export interface NodeParts {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly data: DataService
-  readonly walk: KeyWalk
+  readonly walk: KeyScan
   readonly inspection: KeyInspection
   readonly keyRepair: KeyRepair
   readonly watermarkAges: WatermarkAges
   readonly disk: DiskWatch | null
   readonly metrics: NodeMetrics
-  readonly arriving: OpenedReception
+  readonly arriving: OpenedIngest
   readonly quarantine: QuarantineDesk
-  readonly reports: ReportExchange
+  readonly reports: ReportGossip
   readonly handoff: HintedHandoff
   readonly repair: NodeRepair
   readonly foreground: ForegroundLatency

@@ -1,6 +1,6 @@
 import type { Clock, Log, Timers } from '../../core/ports.ts'
-import { Reception } from '../../repair/ingest/ingest.ts'
-import { Consultation } from '../../repair/ingest/peer-check.ts'
+import { Ingest } from '../../repair/ingest/ingest.ts'
+import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FirstHearing } from '../../repair/tombstones/first-hearing.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
@@ -15,13 +15,13 @@ import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import type { PeerRequests } from '../peers/peer-requests.ts'
 
-export interface ReceptionParts {
+export interface IngestParts {
   readonly selfId: string
   readonly store: Store
   readonly clock: Clock
   readonly timers: Timers
   readonly log: Log
-  /** See `ReceptionOptions`. */
+  /** See `IngestOptions`. */
   readonly graceMs: number
   readonly ring: () => Ring
   readonly peers: Pick<PeerRequests, 'isUp' | 'request'>
@@ -36,14 +36,14 @@ export interface ReceptionParts {
 }
 
 /** What decides about everything that arrives, with what it knows brought back from disk. */
-export interface OpenedReception {
+export interface OpenedIngest {
   readonly clocks: PeerClocks
   /** By the earliest clock of the partition's replicas; 0 before all of them have told. */
   readonly nowMsOf: (partition: number) => number
   /** By which clock what a key holds has expired for writers: as `nowMsOf`, by the replicas that have told. */
   readonly expiryMsOf: (key: ObjectKey) => number
-  readonly reception: Reception
-  readonly consultation: Consultation
+  readonly ingest: Ingest
+  readonly peerCheck: PeerCheck
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
   readonly facts: WatermarkFacts
@@ -52,10 +52,10 @@ export interface OpenedReception {
 
 const mebi = 1024 * 1024
 const quarantineBytesMax = 256 * mebi
-const consultTimeoutMs = 2000
-const consultationsInFlightMax = 256
+const peerCheckTimeoutMs = 2000
+const peerChecksInFlightMax = 256
 
-export async function openReception(parts: ReceptionParts): Promise<OpenedReception> {
+export async function openIngest(parts: IngestParts): Promise<OpenedIngest> {
   const {
     selfId,
     store,
@@ -84,26 +84,26 @@ export async function openReception(parts: ReceptionParts): Promise<OpenedRecept
     onLevel,
     // What it mints from then on would be taken for written and deleted long ago.
     onReports: (reports) => {
-      const { incarnation, counter } = store.minter
+      const { incarnation, counter } = store.dotGenerator
       if ((reports.get(incarnation)?.upTo ?? 0) <= counter) return
       store.renewIncarnation('a peer reports writes of this node that it does not remember')
     }
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
-  const consultation = new Consultation({
+  const peerCheck = new PeerCheck({
     selfId,
     peers,
     replicasOf: (key) => replicasOf(partitionOf(key.token, partitions)),
-    timeoutMs: consultTimeoutMs,
-    inFlightMax: consultationsInFlightMax
+    timeoutMs: peerCheckTimeoutMs,
+    inFlightMax: peerChecksInFlightMax
   })
   const clocks = new PeerClocks(clock)
   const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
   const expiryMsOf = ({ token }: ObjectKey) =>
     clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const reception = new Reception({
+  const ingest = new Ingest({
     selfId,
     store,
     clock,
@@ -114,11 +114,11 @@ export async function openReception(parts: ReceptionParts): Promise<OpenedRecept
     watermarks,
     hearing,
     quarantine,
-    consultation,
+    peerCheck,
     modeOf,
     checkRows
   })
   const facts = new WatermarkFacts(watermarks)
   const told = { clocks, nowMsOf, expiryMsOf }
-  return { reception, consultation, watermarks, hearing, facts, quarantine, ...told }
+  return { ingest, peerCheck, watermarks, hearing, facts, quarantine, ...told }
 }

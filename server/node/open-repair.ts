@@ -1,20 +1,17 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
-import {
-  ReconcileRunner,
-  type ReconcileRunnerOptions
-} from '../../repair/anti-entropy/initiator.ts'
+import { Initiator, type InitiatorOptions } from '../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import type { HintsSource } from '../../repair/hints/hints-report.ts'
 import type { Pacer } from '../../repair/pacing/pacer.ts'
 import type { WorkShare } from '../../repair/pacing/work-share.ts'
-import { Upkeep } from '../../repair/schedule/background-tasks.ts'
-import { AnsweredExchanges } from '../../repair/schedule/incoming-sessions.ts'
+import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
+import { IncomingSessions } from '../../repair/schedule/incoming-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { SessionTotals } from '../../repair/schedule/session-totals.ts'
-import { createBeginExchange } from '../../repair/schedule/start-session.ts'
+import { createStartSession } from '../../repair/schedule/start-session.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
-import type { ReportExchange } from '../../repair/tombstones/report-gossip.ts'
+import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
@@ -29,9 +26,9 @@ import type { PeerRequests } from '../peers/peer-requests.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import { NodeRangeSide } from '../replica/node-range-side.ts'
-import { upkeepTasks } from './maintenance-tasks.ts'
+import { maintenanceTasks } from './maintenance-tasks.ts'
 import type { HintedHandoff } from './open-hints.ts'
-import type { OpenedReception } from './open-ingest.ts'
+import type { OpenedIngest } from './open-ingest.ts'
 
 export interface NodeRepairParts {
   readonly config: Config
@@ -47,12 +44,12 @@ export interface NodeRepairParts {
   readonly cluster: ClusterState
   readonly peers: PeerRequests
   readonly local: LocalReplica
-  readonly arriving: OpenedReception
-  readonly reports: ReportExchange
+  readonly arriving: OpenedIngest
+  readonly reports: ReportGossip
   readonly handoff: HintedHandoff
   readonly pacer: Pacer
-  /** See `ReconcileRunnerOptions`. */
-  readonly budget: ReconcileRunnerOptions['budget']
+  /** See `InitiatorOptions`. */
+  readonly budget: InitiatorOptions['budget']
   readonly share: WorkShare
   readonly modeOf: (key: ObjectKey) => ConflictMode
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
@@ -71,14 +68,14 @@ function unlessDiskFull(thrown: unknown): void {
 /** Everything on one node that brings replicas together again, but for reads and writes. */
 export class NodeRepair {
   readonly service: RepairService
-  readonly answered: AnsweredExchanges
+  readonly answered: IncomingSessions
   readonly pacer: Pacer
   readonly totals: SessionTotals
   readonly collection: Collection
   readonly keeper: TreeKeeper
   readonly trees: TreesSource
   readonly hints: HintsSource
-  readonly upkeep: Upkeep
+  readonly backgroundTasks: BackgroundTasks
   readonly requestFailures = new Map<string, number>()
   readonly scrubbed: { rows: number; leaves: number; rounds: number }
 
@@ -144,8 +141,8 @@ export class NodeRepair {
           await (parts.disk?.unlessFull(written).catch(unlessDiskFull) ?? written)
         }
       },
-      begin: createBeginExchange({
-        runner: new ReconcileRunner({
+      begin: createStartSession({
+        runner: new Initiator({
           ...shared,
           random,
           request: (peer, channel, body, timeoutMs, callback) =>
@@ -163,7 +160,7 @@ export class NodeRepair {
       onMemberGone: (peer) => this.totals.forget(peer),
       onRingChange: () => this.answered.close()
     })
-    this.answered = new AnsweredExchanges({
+    this.answered = new IncomingSessions({
       ...shared,
       selfId,
       concurrency: config.repair.concurrency,
@@ -201,19 +198,19 @@ export class NodeRepair {
       damagedKeys: (countMax: number) => store.damagedKeys(countMax),
       readFromAll: parts.readFromAll
     }
-    const { tasks, scrubbed } = upkeepTasks(
+    const { tasks, scrubbed } = maintenanceTasks(
       { keeper, pacer, collection: this.collection, acceptsWrites, damage, lookEveryMs },
       config,
       clock
     )
     this.scrubbed = scrubbed
-    this.upkeep = new Upkeep({ timers, random, log, tasks })
+    this.backgroundTasks = new BackgroundTasks({ timers, random, log, tasks })
   }
 
   start(): void {
     this.pacer.start()
     this.service.start()
-    this.upkeep.start()
+    this.backgroundTasks.start()
   }
 
   /** Ends what is in progress, and writes the trees down, so that a start counts nothing. */
@@ -222,7 +219,7 @@ export class NodeRepair {
     this.answered.close()
     this.pacer.close()
     // A scrub may wait for what cannot be counted while no file can be opened.
-    await Promise.all([this.upkeep.stop(), this.keeper.stopCounting()])
+    await Promise.all([this.backgroundTasks.stop(), this.keeper.stopCounting()])
     // A storage that has failed takes nothing any more: the next start counts what was not written down.
     await this.keeper.close().catch((error: unknown) => {
       this.#log.warn({ error: String(error) }, 'the hash trees could not be written down')

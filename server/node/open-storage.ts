@@ -1,7 +1,7 @@
 import type { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import type { EarlyMarks } from '../../repair/schedule/priority-marks.ts'
+import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { withRowCache } from '../../storage/leveldb/cached-database.ts'
 import { withKeyFilter } from '../../storage/leveldb/key-filter.ts'
@@ -41,7 +41,7 @@ export interface NodeStorage {
   /** Why this node takes no writes of this kind at the moment; null where it does. */
   writesRefused(kind: WriteKind): AnnealError | null
   /** From now on, who is told of damaged rows that are no objects. */
-  onAsideDamage(callback: (row: Buffer, reason: string) => void): void
+  onSystemRowDamage(callback: (row: Buffer, reason: string) => void): void
   /** For a node that does not come to be. Whatever fails meanwhile is of no interest any more. */
   close(): Promise<void>
 }
@@ -75,7 +75,7 @@ export async function openNodeStorage(
     metrics,
     keys,
     early
-  }: { readonly metrics: NodeMetrics; readonly keys: ClusterKeys; readonly early: EarlyMarks }
+  }: { readonly metrics: NodeMetrics; readonly keys: ClusterKeys; readonly early: PriorityMarks }
 ): Promise<NodeStorage> {
   const { timers, log, config } = ports
   const { partitions } = config.cluster
@@ -99,7 +99,7 @@ export async function openNodeStorage(
     onUnreadable: (range) => {
       for (const partition of partitionsIn(range, partitions)) early.damaged(partition)
     },
-    onAsideDamage: () => {},
+    onSystemRowDamage: () => {},
     onFailure: (error) => {
       failure = error
       ports.onFailure(error)
@@ -137,8 +137,8 @@ export async function openNodeStorage(
     fail: watch.onFailure,
     failure: () => failure,
     writesRefused: (kind) => failure ?? disk?.refusal(kind) ?? null,
-    onAsideDamage: (callback) => {
-      watch.onAsideDamage = callback
+    onSystemRowDamage: (callback) => {
+      watch.onSystemRowDamage = callback
     },
     async close() {
       await keeper.close().catch(() => {})
@@ -166,7 +166,7 @@ interface StoreWatch {
   readonly onDamage: (key: ObjectKey) => void
   readonly onUnreadable: (range: RowRange) => void
   /** Set once somebody is there who knows what the row was. */
-  onAsideDamage: (row: Buffer, reason: string) => void
+  onSystemRowDamage: (row: Buffer, reason: string) => void
   readonly onFailure: (error: AnnealError) => void
 }
 
@@ -175,7 +175,7 @@ function behindSending(timers: Timers): Timers {
   return {
     set: (callback, delayMs) => timers.set(callback, delayMs),
     clear: (timer) => timers.clear(timer),
-    atEndOfTurn: (callback) => timers.atEndOfTurn(() => timers.atEndOfTurn(callback))
+    atEndOfTick: (callback) => timers.atEndOfTick(() => timers.atEndOfTick(callback))
   }
 }
 
@@ -219,9 +219,9 @@ async function openStore(
         metrics.unreadableSlices.inc()
         watch.onUnreadable(range)
       },
-      onAsideDamage: (row, reason) => {
+      onSystemRowDamage: (row, reason) => {
         metrics.damagedRows.inc()
-        watch.onAsideDamage(row, reason)
+        watch.onSystemRowDamage(row, reason)
       },
       onIncarnation: () => metrics.incarnations.inc(),
       onFailure: watch.onFailure

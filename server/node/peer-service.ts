@@ -3,7 +3,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
-import type { AnsweredExchanges } from '../../repair/schedule/incoming-sessions.ts'
+import type { IncomingSessions } from '../../repair/schedule/incoming-sessions.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { DamagedRowError } from '../../storage/rows/store.ts'
@@ -12,16 +12,16 @@ import { hashObject } from '../../storage/versions/version.ts'
 import { encodeVector } from '../../storage/versions/version-vector.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { digestsFor, documentFor } from '../peers/metadata-for-peer.ts'
+import { digestsFor, metadataFor } from '../peers/metadata-for-peer.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import { encodeDetails } from '../peers/wire/failure-details.ts'
 import type {
-  ConsultRequest,
   CoordinateRequest,
   GossipRequest,
   InspectRequest,
   ListKeysRequest,
   NodeCondition,
+  PeerCheckRequest,
   ReadRequest,
   ReplicateRequest,
   Request,
@@ -29,24 +29,24 @@ import type {
   StoreHintRequest,
   Surveyed
 } from '../peers/wire/frames.ts'
-import type { ArrivalService } from '../replica/ingest-service.ts'
+import type { IngestService } from '../replica/ingest-service.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import { keyOf } from '../requests/coordinator-context.ts'
-import type { KeyWalk } from '../requests/list/key-scan.ts'
+import type { KeyScan } from '../requests/list/key-scan.ts'
 import type { WriteCoordinator } from '../requests/write/write-coordinator.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 
 export interface PeerServiceOptions {
   readonly cluster: ClusterState
   readonly local: LocalReplica
-  readonly arrivals: ArrivalService
-  readonly exchanges: Pick<AnsweredExchanges, 'handle'>
+  readonly arrivals: IngestService
+  readonly exchanges: Pick<IncomingSessions, 'handle'>
   /** Null where hinted handoff is turned off. */
   readonly hints: LocalHints | null
   readonly hintStore: Pick<HintStore, 'heldFor' | 'targets'>
   readonly writes: WriteCoordinator
-  readonly walk: KeyWalk
+  readonly walk: KeyScan
   readonly metrics: NodeMetrics
   readonly foreground: Pick<ForegroundLatency, 'served'>
   readonly log: Log
@@ -95,7 +95,7 @@ export class PeerService {
     }
     if (request.kind === 'fetchBuckets') {
       const { groupDigests, from } = request
-      const { buckets } = cluster.document
+      const { buckets } = cluster.metadata
       const found = buckets.differing(groupDigests, from, smallMessageBytesMax)
       return respond({ kind: 'bucketsFetched', ...found })
     }
@@ -111,7 +111,7 @@ export class PeerService {
     switch (request.kind) {
       case 'read':
         foreground.served()
-        if (request.standIn) return respond(this.#standIn(request, origin))
+        if (request.fallback) return respond(this.#fallback(request, origin))
         return this.#readWhenHeard(request, origin, respond)
       case 'replicate':
         foreground.served()
@@ -133,7 +133,7 @@ export class PeerService {
     }
   }
 
-  #consult(request: ConsultRequest, origin: RequestOrigin, respond: Respond): void {
+  #consult(request: PeerCheckRequest, origin: RequestOrigin, respond: Respond): void {
     const { arrivals } = this.#options
     arrivals
       .consult(request)
@@ -143,12 +143,12 @@ export class PeerService {
   /** Answers once what was learned is on disk. */
   #gossip(request: GossipRequest, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#options
-    const names = [...(request.document?.buckets ?? [])].map(([name]) => name)
+    const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
     const answer = () =>
-      respond({ kind: 'gossiped', document: documentFor(origin.version, cluster, names) })
-    if (request.document === null) return answer()
+      respond({ kind: 'gossiped', metadata: metadataFor(origin.version, cluster, names) })
+    if (request.metadata === null) return answer()
     // Also where it is no news: it may have come another way, and still be on its way to the disk.
-    cluster.merge(request.document)
+    cluster.merge(request.metadata)
     cluster.persisted.then(answer, (error: unknown) =>
       respond(this.#failure(request, origin, error))
     )
@@ -193,7 +193,7 @@ export class PeerService {
   }
 
   /** What is kept here of the key for its replicas; nothing is an answer too. */
-  #standIn({ bucket, key, objectHash }: ReadRequest, { channel }: RequestOrigin): Response {
+  #fallback({ bucket, key, objectHash }: ReadRequest, { channel }: RequestOrigin): Response {
     const { hints, hintStore } = this.#options
     if (hints === null && hintStore.targets.length === 0) throw this.#standsInForNobody()
     const versions = hintStore.heldFor(keyOf(bucket, key))
@@ -234,7 +234,7 @@ export class PeerService {
   #replicate(request: ReplicateRequest, origin: RequestOrigin, respond: Respond): void {
     const { arrivals, local } = this.#options
     const { bucket, key, object } = request
-    this.#checkWritable(() => local.kindOfArrival(keyOf(bucket, key), object))
+    this.#checkWritable(() => local.kindOfIngest(keyOf(bucket, key), object))
     arrivals
       .replicate(request, origin.nodeId)
       .then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))

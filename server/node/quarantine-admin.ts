@@ -24,7 +24,7 @@ export interface QuarantineDeskOptions {
   readonly writes: WriteCoordinator
   readonly modeOf: (key: ObjectKey) => ConflictMode
   readonly clock: Clock
-  /** See `OpenedReception`. */
+  /** See `OpenedIngest`. */
   readonly expiryMsOf: (key: ObjectKey) => number
   readonly w: QuorumSpec
   readonly timeoutMs: number

@@ -1,7 +1,7 @@
 import type { RandomSource, Timers } from '../../core/ports.ts'
 import type { FirstHearing } from '../../repair/tombstones/first-hearing.ts'
 import type { HintsElsewhere } from '../../repair/tombstones/hints-elsewhere.ts'
-import { ReportExchange } from '../../repair/tombstones/report-gossip.ts'
+import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { HintedDots } from '../../repair/tombstones/report-table.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -26,22 +26,22 @@ export interface ReportRequestsOptions {
 const timeoutMs = 3000
 
 /** The exchange of reports over the peer links. */
-export function createReportExchange(options: ReportRequestsOptions): ReportExchange {
+export function createReportGossip(options: ReportRequestsOptions): ReportGossip {
   const { selfId, cluster, store, peers, watermarks, hearing, hinted, elsewhere } = options
   const isHeldBy = (partition: number, id: string) => cluster.ring.replicas(partition).includes(id)
-  return new ReportExchange({
+  return new ReportGossip({
     watermarks,
     hearing,
     hinted,
     elsewhere,
     partitions: cluster.ring.partitions,
     own: () => {
-      const { incarnation, counter, ended } = store.minter
+      const { incarnation, counter, ended } = store.dotGenerator
       return { member: selfId, present: incarnation, counter, ended }
     },
     members: () => ({
       others: cluster.ring.memberIds.filter((id) => id !== selfId),
-      removed: [...cluster.document.members.values()]
+      removed: [...cluster.metadata.members.values()]
         .filter(({ id, state }) => state === 'removed' && id !== selfId)
         .map(({ id }) => id)
     }),

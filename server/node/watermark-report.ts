@@ -1,12 +1,12 @@
 import type { Pair } from '../../repair/tombstones/pair-proofs.ts'
 import type { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { OpenedReception } from './open-ingest.ts'
+import type { OpenedIngest } from './open-ingest.ts'
 import type { NodeRepair } from './open-repair.ts'
 
 export interface WatermarkSources {
   readonly repair: Pick<NodeRepair, 'trees'>
-  readonly arriving: Pick<OpenedReception, 'watermarks'>
+  readonly arriving: Pick<OpenedIngest, 'watermarks'>
   readonly watermarkAges: WatermarkAges
   readonly cluster: Pick<ClusterState, 'ring'>
 }

@@ -42,7 +42,7 @@ export class FrameSender {
     if (this.#bytes >= batchBytesMax) this.#flush()
     else if (!this.#scheduled) {
       this.#scheduled = true
-      this.#timers.atEndOfTurn(() => {
+      this.#timers.atEndOfTick(() => {
         this.#scheduled = false
         if (!this.#full) this.#flush()
       })

@@ -1,5 +1,5 @@
 import { noBytes } from '../../core/bytes.ts'
-import type { ClusterDocument } from '../../ring/cluster-metadata.ts'
+import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 import type { Ping } from './wire/frames.ts'
@@ -7,18 +7,18 @@ import type { Ping } from './wire/frames.ts'
 /** What a heartbeat tells a peer that speaks this version, and what the peer's own is compared with. */
 export function digestsFor(
   version: number,
-  { digest, wholeDigest, document }: ClusterState
-): Pick<Ping, 'documentDigest' | 'bucketsDigest'> {
-  if (version < versionOfRelease02) return { documentDigest: wholeDigest, bucketsDigest: noBytes }
-  return { documentDigest: digest, bucketsDigest: document.buckets.digest }
+  { digest, wholeDigest, metadata }: ClusterState
+): Pick<Ping, 'metadataDigest' | 'bucketsDigest'> {
+  if (version < versionOfRelease02) return { metadataDigest: wholeDigest, bucketsDigest: noBytes }
+  return { metadataDigest: digest, bucketsDigest: metadata.buckets.digest }
 }
 
 /** The document as a peer that speaks this version is given it. `bucketNames`: those that the peer has sent, or is to know. */
-export function documentFor(
+export function metadataFor(
   version: number,
-  { document }: ClusterState,
+  { metadata }: ClusterState,
   bucketNames: Iterable<string> = []
-): ClusterDocument {
-  if (version < versionOfRelease02) return document
-  return { ...document, buckets: document.buckets.pick(bucketNames) }
+): ClusterMetadata {
+  if (version < versionOfRelease02) return metadata
+  return { ...metadata, buckets: metadata.buckets.pick(bucketNames) }
 }

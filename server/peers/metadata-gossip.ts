@@ -1,6 +1,6 @@
 import type { Timers } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { documentFor } from './metadata-for-peer.ts'
+import { metadataFor } from './metadata-for-peer.ts'
 import type { PeerLinks } from './peer-links.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 
@@ -10,7 +10,7 @@ const requestTimeoutMs = 5000
  * Exchanges of the cluster document and of buckets, one at a time with each node: who asks for another meanwhile is told at
  * once.
  */
-export class DocumentExchange {
+export class MetadataGossip {
   readonly #cluster: ClusterState
   readonly #timers: Timers
   readonly #underWay = new Set<PeerLinks>()
@@ -28,18 +28,18 @@ export class DocumentExchange {
     const finish = this.#begin(links, callback)
     if (finish === null) return
     const { small } = links
-    small.request({ kind: 'gossip', document: null }, requestTimeoutMs, (outcome) => {
+    small.request({ kind: 'gossip', metadata: null }, requestTimeoutMs, (outcome) => {
       if (outcome.kind !== 'gossiped') return finish()
-      if (!this.#cluster.merge(outcome.document)) {
+      if (!this.#cluster.merge(outcome.metadata)) {
         // Both took their first writes while they shook hands. The next handshake says what is wrong.
         links.giveUp('it is a node of another cluster')
         return finish()
       }
       this.#cluster.announceSelf()
-      const document = documentFor(small.version, this.#cluster)
-      small.request({ kind: 'gossip', document }, requestTimeoutMs, (answer) => {
+      const metadata = metadataFor(small.version, this.#cluster)
+      small.request({ kind: 'gossip', metadata }, requestTimeoutMs, (answer) => {
         if (answer.kind !== 'gossiped') return finish()
-        this.#cluster.merge(answer.document)
+        this.#cluster.merge(answer.metadata)
         this.#fetchBuckets(links, 0, finish)
       })
     })
@@ -53,7 +53,7 @@ export class DocumentExchange {
 
   #fetchBuckets(links: PeerLinks, from: number, finish: () => void): void {
     if (links.small.version < versionOfRelease02) return finish()
-    const { groupDigests } = this.#cluster.document.buckets
+    const { groupDigests } = this.#cluster.metadata.buckets
     const request = { kind: 'fetchBuckets', groupDigests, from } as const
     links.small.request(request, requestTimeoutMs, (outcome) => {
       if (outcome.kind !== 'bucketsFetched') return finish()

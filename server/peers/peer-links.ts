@@ -23,7 +23,7 @@ export class PeerLinks {
   /** Whether this node has been told of the cluster by the other one since it was reached, or has tried to. */
   hasExchanged = false
   /** Of its cluster document, as it has told last; empty before that. */
-  documentDigest = ''
+  metadataDigest = ''
   /** Null before the node was reached. */
   clock: PeerClock | null = null
   /** An attempt to reach the node has failed, or a link was lost. */
@@ -79,7 +79,7 @@ export class PeerLinks {
     this.condition = unheard
     this.hints = new ToldHints()
     this.hasExchanged = false
-    this.documentDigest = ''
+    this.metadataDigest = ''
     this.clock = clock
     this.#refusal = null
   }

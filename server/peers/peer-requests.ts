@@ -51,5 +51,5 @@ export interface PeerRequests {
    * Exchanges cluster documents with a peer, after the two were found to go by different epochs. `callback` is told when that
    * is done, and at the latest after `timeoutMs`.
    */
-  exchangeDocuments(id: string, timeoutMs: number, callback: () => void): void
+  gossipMetadata(id: string, timeoutMs: number, callback: () => void): void
 }

@@ -15,8 +15,8 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { FoundNodes } from './found-nodes.ts'
 import type { RefusalCode, SelfDescription } from './handshake.ts'
-import { digestsFor, documentFor } from './metadata-for-peer.ts'
-import { DocumentExchange } from './metadata-gossip.ts'
+import { digestsFor, metadataFor } from './metadata-for-peer.ts'
+import { MetadataGossip } from './metadata-gossip.ts'
 import { identityOf, type OwnCluster } from './other-cluster.ts'
 import { PeerAcceptor, type RequestHandler } from './peer-acceptor.ts'
 import { PeerClock } from './peer-clock.ts'
@@ -63,7 +63,7 @@ export class Peers implements PeerRequests {
   readonly #ownCluster: OwnCluster
   readonly #detector: FailureDetector
   readonly #refusals: RefusalLog
-  readonly #documents: DocumentExchange
+  readonly #documents: MetadataGossip
   /** By address: seeds are known by nothing else. */
   readonly #dialed = new Map<string, PeerLinks>()
   /** By node id, once a link is ready. */
@@ -94,7 +94,7 @@ export class Peers implements PeerRequests {
     }
     this.#detector = new FailureDetector({ silenceMs: options.heartbeatMs * silentHeartbeats })
     this.#refusals = new RefusalLog(options.log, options.clock)
-    this.#documents = new DocumentExchange(cluster, options.timers)
+    this.#documents = new MetadataGossip(cluster, options.timers)
     this.#foundNodes = new FoundNodes(options.clock)
     this.#startedMs = options.clock.monotonic()
   }
@@ -139,8 +139,8 @@ export class Peers implements PeerRequests {
   }
 
   upForMs(id: string): number {
-    const opinion = this.#detector.opinions(this.#listenedMs).get(id)
-    return opinion?.up === true ? this.#options.clock.monotonic() - opinion.sinceMs : 0
+    const vote = this.#detector.votes(this.#listenedMs).get(id)
+    return vote?.up === true ? this.#options.clock.monotonic() - vote.sinceMs : 0
   }
 
   accepts(id: string, kind: WriteKind): boolean {
@@ -295,7 +295,7 @@ export class Peers implements PeerRequests {
     else links[channel].request(body, timeoutMs, callback)
   }
 
-  exchangeDocuments(id: string, timeoutMs: number, callback: () => void): void {
+  gossipMetadata(id: string, timeoutMs: number, callback: () => void): void {
     const links = this.#ready.get(id)
     if (links === undefined) callback()
     else this.#documents.startWithin(links, timeoutMs, callback)
@@ -336,17 +336,17 @@ export class Peers implements PeerRequests {
     needed: number,
     timeoutMs: number
   ): Promise<number> {
-    const document = documentFor(versionOfRelease02, this.#cluster, [name])
+    const metadata = metadataFor(versionOfRelease02, this.#cluster, [name])
     return new Promise((resolve) => {
       let stored = 0
       let outstanding = ids.length
       if (needed <= 0 || outstanding === 0) resolve(0)
       for (const id of ids) {
-        this.request(id, 'small', { kind: 'gossip', document }, timeoutMs, (outcome) => {
+        this.request(id, 'small', { kind: 'gossip', metadata }, timeoutMs, (outcome) => {
           outstanding--
           if (outcome.kind === 'gossiped') {
             stored++
-            this.#cluster.merge(outcome.document)
+            this.#cluster.merge(outcome.metadata)
           }
           if (stored >= needed || outstanding === 0) resolve(stored)
         })
@@ -566,7 +566,7 @@ export class Peers implements PeerRequests {
 
   /** Release 0.1 does so too, and drops the ids. */
   #holdsSameDocument(id: string): boolean {
-    const isSame = this.#ready.get(id)?.documentDigest === this.#cluster.digest
+    const isSame = this.#ready.get(id)?.metadataDigest === this.#cluster.digest
     return isSame && this.isUp(id) && this.versionOf(id) >= versionOfRelease02
   }
 
@@ -581,9 +581,9 @@ export class Peers implements PeerRequests {
       links.hints.answered(outcome.hints, askedMs)
       links.clock?.hear(outcome.clockMs, askedMs, clock.monotonic())
       links.condition = outcome
-      links.documentDigest = outcome.documentDigest
-      const { documentDigest, bucketsDigest } = digestsFor(version, this.#cluster)
-      if (outcome.documentDigest !== documentDigest) this.#documents.start(links, () => {})
+      links.metadataDigest = outcome.metadataDigest
+      const { metadataDigest, bucketsDigest } = digestsFor(version, this.#cluster)
+      if (outcome.metadataDigest !== metadataDigest) this.#documents.start(links, () => {})
       else if (!equalBytes(outcome.bucketsDigest, bucketsDigest))
         this.#documents.fetchBuckets(links)
     })

@@ -33,12 +33,12 @@ class SystemTimer {
 }
 
 // Invariant: an immediate is pending while this queue holds something that has not begun to run.
-let endOfTurn: (() => void)[] = []
+let endOfTick: (() => void)[] = []
 
 /** For whoever knows that this turn has done its work: what waits for its end is done now, and not after another look for news. */
-export function endTurn(): void {
-  const callbacks = endOfTurn
-  endOfTurn = []
+export function endTick(): void {
+  const callbacks = endOfTick
+  endOfTick = []
   let begun = 0
   try {
     for (const callback of callbacks) {
@@ -48,9 +48,9 @@ export function endTurn(): void {
   } finally {
     // A callback that throws must not take along those of other parts of the node.
     if (begun < callbacks.length) {
-      const pending = endOfTurn.length > 0
-      endOfTurn = [...callbacks.slice(begun), ...endOfTurn]
-      if (!pending) setImmediate(endTurn)
+      const pending = endOfTick.length > 0
+      endOfTick = [...callbacks.slice(begun), ...endOfTick]
+      if (!pending) setImmediate(endTick)
     }
   }
 }
@@ -61,8 +61,8 @@ export const systemTimers: Timers = {
   clear: (timer: TimerHandle) => {
     if (timer instanceof SystemTimer) timer.cancel()
   },
-  atEndOfTurn: (callback) => {
-    if (endOfTurn.push(callback) === 1) setImmediate(endTurn)
+  atEndOfTick: (callback) => {
+    if (endOfTick.push(callback) === 1) setImmediate(endTick)
   }
 }
 

@@ -1,14 +1,14 @@
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { ReceiveOutcome, Reception } from '../../repair/ingest/ingest.ts'
-import type { Opinion } from '../../repair/ingest/ingest-rule.ts'
-import { opinionCodes } from '../../repair/ingest/peer-check.ts'
-import type { ReportExchange } from '../../repair/tombstones/report-gossip.ts'
+import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
+import type { Vote } from '../../repair/ingest/ingest-rule.ts'
+import { voteCodes } from '../../repair/ingest/peer-check.ts'
+import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import type {
   Consulted,
-  ConsultRequest,
+  PeerCheckRequest,
   ReplicateRequest,
   Reported,
   ReportRequest,
@@ -17,17 +17,17 @@ import type {
 import { keyOf } from '../requests/coordinator-context.ts'
 import type { LocalReplica } from './local-replica.ts'
 
-export interface ArrivalServiceOptions {
+export interface IngestServiceOptions {
   readonly local: LocalReplica
-  readonly reception: Reception
-  readonly reports: ReportExchange
+  readonly ingest: Ingest
+  readonly reports: ReportGossip
 }
 
 /** Answers peers that bring an object, ask about one, or tell what has been proven. */
-export class ArrivalService {
-  readonly #options: ArrivalServiceOptions
+export class IngestService {
+  readonly #options: IngestServiceOptions
 
-  constructor(options: ArrivalServiceOptions) {
+  constructor(options: IngestServiceOptions) {
     this.#options = options
   }
 
@@ -40,15 +40,15 @@ export class ArrivalService {
   }
 
   /** Errors: rejects with DecodeError. */
-  async consult({ bucket, key, dots }: ConsultRequest): Promise<Consulted> {
-    const { reception } = this.#options
+  async consult({ bucket, key, dots }: PeerCheckRequest): Promise<Consulted> {
+    const { ingest } = this.#options
     const objectKey = keyOf(bucket, key)
-    const { opinions, floor } = await reception.opinions(objectKey, decodeDots(dots))
-    const has = reception.isOnlyDamaged(objectKey) ? 'damaged' : 'has'
-    const codeOf = (opinion: Opinion) => opinionCodes.indexOf(opinion === 'has' ? has : opinion)
+    const { votes, floor } = await ingest.votes(objectKey, decodeDots(dots))
+    const has = ingest.isOnlyDamaged(objectKey) ? 'damaged' : 'has'
+    const codeOf = (vote: Vote) => voteCodes.indexOf(vote === 'has' ? has : vote)
     return {
       kind: 'consulted',
-      opinions: Uint8Array.from(opinions, codeOf),
+      votes: Uint8Array.from(votes, codeOf),
       watermark: encodeWatermark(floor)
     }
   }

@@ -4,7 +4,7 @@ import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import type { AsideChange } from '../../storage/rows/system-rows.ts'
+import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
   type Coordinated,
   type CoordinateRules,
@@ -45,7 +45,7 @@ export class LocalHints {
   store(target: string, key: ObjectKey, versions: Versions): Promise<void> {
     const { hints, store, selfId, beforeWrite } = this.#options
     beforeWrite()
-    if (store.minter.hasForgotten(versions)) {
+    if (store.dotGenerator.hasForgotten(versions)) {
       store.renewIncarnation('a peer holds a dot of this node that it does not remember')
     }
     const put = hints.put(target, key, versions)
@@ -92,9 +92,9 @@ export class LocalHints {
   }
 
   /** As `keep`, for the batch that the row itself goes into. */
-  changes(targets: readonly string[], key: ObjectKey, versions: Versions): AsideChange[] {
+  changes(targets: readonly string[], key: ObjectKey, versions: Versions): SystemRowChange[] {
     const { onRangeMissed, partitionOf } = this.#options
-    const changes: AsideChange[] = []
+    const changes: SystemRowChange[] = []
     for (const target of targets) {
       const change = this.#change(target, key, versions)
       if (change === null) onRangeMissed(partitionOf(key), target)
@@ -104,7 +104,7 @@ export class LocalHints {
   }
 
   // The write that it goes with has been minted already, and is not to fail for want of a hint.
-  #change(target: string, key: ObjectKey, versions: Versions): AsideChange | null {
+  #change(target: string, key: ObjectKey, versions: Versions): SystemRowChange | null {
     const { hints, log } = this.#options
     try {
       return hints.change(target, key, versions)
@@ -131,8 +131,8 @@ export class LocalHints {
     beforeWrite()
     store.checkRoom()
     const versions = hints.heldFor(key)
-    const held = { versions, mintActor: null }
-    const result = coordinate(key, held, write, store.minter, rules)
+    const held = { versions, localActor: null }
+    const result = coordinate(key, held, write, store.dotGenerator, rules)
     const changes = this.changes(targets, key, result.versions)
     if (changes.length === 0) {
       throw new AnnealError(
@@ -140,6 +140,6 @@ export class LocalHints {
         `no replica of this key can be reached, and node ${selfId} keeps as much for ${targets.join(', ')} as it may (hints.maxBytesPerTarget)`
       )
     }
-    return { result, durable: this.#findable(targets, key, store.changeAside(changes)) }
+    return { result, durable: this.#findable(targets, key, store.changeSystemRows(changes)) }
   }
 }

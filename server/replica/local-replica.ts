@@ -1,8 +1,8 @@
-import type { ReceiveOutcome, Reception } from '../../repair/ingest/ingest.ts'
+import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Mutation, type Store } from '../../storage/rows/store.ts'
-import type { AsideChange } from '../../storage/rows/system-rows.ts'
+import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
   type Coordinated,
   type CoordinateRules,
@@ -12,12 +12,12 @@ import {
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import { type ConflictMode, hashObject, type Versions } from '../../storage/versions/version.ts'
-import { kindOfArrival, type WriteKind } from '../../storage/versions/write-kind.ts'
+import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ReadAnswer } from '../requests/read/read-tally.ts'
 
 export interface LocalReplicaOptions {
   readonly store: Store
-  readonly reception: Reception
+  readonly ingest: Ingest
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /** Before the first write: the cluster has taken data from now on. */
   readonly beforeWrite: () => void
@@ -51,22 +51,22 @@ export class LocalReplica {
 
   /** Whether this node must not answer reads of the key, here of the node `asking`: see `Reception.isBehind`. */
   isBehind(key: ObjectKey, asking: string | null = null): boolean {
-    return this.#options.reception.isBehind(key, asking)
+    return this.#options.ingest.isBehind(key, asking)
   }
 
   /** What a read of the key waits for, soon after the start; nearly always null. */
   hearing(key: ObjectKey, asking: string | null = null): Promise<void> | null {
-    return this.#options.reception.hearing(key, asking)
+    return this.#options.ingest.hearing(key, asking)
   }
 
   /** See `Reception.answersFor`. */
   answersFor(partition: number, asking: string | null): Promise<boolean> {
-    return this.#options.reception.answersFor(partition, asking)
+    return this.#options.ingest.answersFor(partition, asking)
   }
 
   /** 8 bytes; empty where nothing is proven in the key's partition. */
   watermarkName(key: ObjectKey): Uint8Array {
-    return this.#options.reception.watermarkName(key)
+    return this.#options.ingest.watermarkName(key)
   }
 
   /** The row as it is, for answering peers. Errors: DamagedRowError. */
@@ -75,8 +75,8 @@ export class LocalReplica {
   }
 
   /** What it would ask of the disk to take in an object from a peer. Errors: DecodeError for bytes that are none. */
-  kindOfArrival(key: ObjectKey, object: Uint8Array): WriteKind {
-    return kindOfArrival(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))
+  kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind {
+    return kindOfIngest(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))
   }
 
   #held(key: ObjectKey): Versions {
@@ -102,7 +102,7 @@ export class LocalReplica {
    */
   receive(key: ObjectKey, arriving: Versions, sender: string | null): Promise<ReceiveOutcome> {
     this.#noteArrival(arriving)
-    return this.#options.reception.receive(key, arriving, sender)
+    return this.#options.ingest.receive(key, arriving, sender)
   }
 
   /** As `receive`, telling how it ended instead of throwing. */
@@ -125,7 +125,7 @@ export class LocalReplica {
   receiveBytes(key: ObjectKey, object: Uint8Array, sender: string): Promise<ReceiveOutcome> {
     const arriving = decodeForeignObject(object)
     this.#noteArrival(arriving)
-    return this.#options.reception.receive(key, arriving, sender, object)
+    return this.#options.ingest.receive(key, arriving, sender, object)
   }
 
   /** As `receiveBytes`, answering as soon as the object is staged: see `Reception.take`. */
@@ -137,13 +137,13 @@ export class LocalReplica {
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
     const arriving = decodeForeignObject(object)
     this.#noteArrival(arriving)
-    return this.#options.reception.take(key, arriving, sender, object, isWanted)
+    return this.#options.ingest.take(key, arriving, sender, object, isWanted)
   }
 
   #noteArrival(arriving: Versions): void {
     const { store, beforeWrite } = this.#options
     beforeWrite()
-    if (store.minter.hasForgotten(arriving)) {
+    if (store.dotGenerator.hasForgotten(arriving)) {
       store.renewIncarnation('a peer holds a dot of this node that it does not remember')
     }
   }
@@ -153,7 +153,7 @@ export class LocalReplica {
     if (quarantined.length === 0) return
     try {
       // A failed write stops the node, which says so itself.
-      this.#options.reception.setAside(key, decodeDots(quarantined)).catch(() => {})
+      this.#options.ingest.setAside(key, decodeDots(quarantined)).catch(() => {})
     } catch {
       // Whatever prevents it now, the next exchange finds the same version again.
     }
@@ -168,7 +168,7 @@ export class LocalReplica {
     key: ObjectKey,
     write: Write,
     rules: CoordinateRules,
-    alongside?: (coordinated: Coordinated) => readonly AsideChange[]
+    alongside?: (coordinated: Coordinated) => readonly SystemRowChange[]
   ): Mutation<Coordinated> {
     const { store, beforeWrite } = this.#options
     beforeWrite()
@@ -180,10 +180,10 @@ export class LocalReplica {
             // The merged object goes out whole, so values that are kept apart are read before anything is minted.
             const held = current && {
               versions: store.withValues(key, current.versions),
-              mintActor: current.mintActor
+              localActor: current.localActor
             }
-            const result = coordinate(key, held, write, store.minter, rules)
-            return { next: { versions: result.versions, mintActor: result.mintActor }, result }
+            const result = coordinate(key, held, write, store.dotGenerator, rules)
+            return { next: { versions: result.versions, localActor: result.localActor }, result }
           },
           alongside && (({ result }) => alongside(result))
         )

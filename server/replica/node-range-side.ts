@@ -18,11 +18,11 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../repair/anti-entropy/range-side.ts'
-import type { Reception } from '../../repair/ingest/ingest.ts'
+import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
-import { DamagedRowError, type Store, type WalkedRow } from '../../storage/rows/store.ts'
+import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
@@ -36,8 +36,8 @@ export interface NodeRangeSideOptions {
   readonly store: Store
   readonly trees: HashTrees
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
-  readonly local: Pick<LocalReplica, 'takeBytes' | 'kindOfArrival'>
-  readonly reception: Reception
+  readonly local: Pick<LocalReplica, 'takeBytes' | 'kindOfIngest'>
+  readonly ingest: Ingest
   readonly facts: WatermarkFacts
   readonly clocks: PeerClocks
   readonly isReplica: (partition: number) => boolean
@@ -157,7 +157,7 @@ export class NodeRangeSide implements RangeSide {
   }
 
   setAside(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    return this.#unlessFull(this.#options.reception.setAside(key, dots))
+    return this.#unlessFull(this.#options.ingest.setAside(key, dots))
   }
 
   sync(): Promise<void> {
@@ -204,7 +204,7 @@ export class NodeRangeSide implements RangeSide {
   /** Whether the row makes room on a disk that has none. What cannot be decoded is refused where it is taken. */
   #isDelete({ key, object }: ShippedRow): boolean {
     try {
-      return this.#options.local.kindOfArrival(key, object) === 'delete'
+      return this.#options.local.kindOfIngest(key, object) === 'delete'
     } catch {
       return true
     }
@@ -236,7 +236,7 @@ export class NodeRangeSide implements RangeSide {
     })
   }
 
-  #present(partition: number, { key, row }: WalkedRow, rule: AbsenceRule): ShippedRow | null {
+  #present(partition: number, { key, row }: ScannedRow, rule: AbsenceRule): ShippedRow | null {
     const { store } = this.#options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }

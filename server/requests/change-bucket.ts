@@ -16,7 +16,7 @@ export async function changeBucket(
   const startedMs = node.clock.monotonic()
   await changeOnce(node, bucket, properties)
   if (node.peers.hasStalledSince(startedMs)) return
-  const { writer } = node.cluster.document.buckets.get(bucket) ?? {}
+  const { writer } = node.cluster.metadata.buckets.get(bucket) ?? {}
   if (writer !== node.id) await changeOnce(node, bucket, properties)
 }
 

@@ -11,7 +11,7 @@ import type { PeerRequests } from '../peers/peer-requests.ts'
 import type { FullDisk } from '../peers/wire/frames.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
-import { StandIns } from './fallbacks.ts'
+import { Fallbacks } from './fallbacks.ts'
 import type { QuorumContext, QuorumNumbers } from './quorum.ts'
 
 /** What both coordinators stand on. */
@@ -61,23 +61,23 @@ export function quorumContext(
 }
 
 /** Those that may stand in for replicas of the key, by the ring. */
-export function standInsFor(
+export function fallbacksFor(
   context: CoordinatorContext,
   key: ObjectKey,
   isHealthy: (id: string) => boolean
-): StandIns {
+): Fallbacks {
   const { ring } = context.cluster
   const partition = partitionOf(key.token, ring.partitions)
   const replicas = ring.replicas(partition)
   const candidates = ring.walk(partition).filter((id) => !replicas.includes(id) && isHealthy(id))
-  return new StandIns(candidates, (node, replica) => mayStandInFor(context, node, replica))
+  return new Fallbacks(candidates, (node, replica) => mayFallbackFor(context, node, replica))
 }
 
 /**
  * With regions a node stands in for replicas of its own region only: elsewhere it would count for a quorum of a region that has
  * nothing of the write.
  */
-function mayStandInFor(
+function mayFallbackFor(
   { cluster, replication }: CoordinatorContext,
   node: string,
   replica: string
@@ -103,7 +103,7 @@ export function hintHoldersOf(
     const isHolder = hintStore.places.periodOf(replica, partition) !== null
     const known = [...peers.hintHolders(replica, partition), ...(isHolder ? [selfId] : [])]
     const holders = known.filter(
-      (id) => !replicas.includes(id) && mayStandInFor(context, id, replica)
+      (id) => !replicas.includes(id) && mayFallbackFor(context, id, replica)
     )
     if (holders.length === 0) continue
     found ??= new Map()

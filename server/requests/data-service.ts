@@ -35,7 +35,7 @@ export interface DataServiceOptions {
   readonly writes: WriteCoordinator
   readonly keys: ClusterKeys
   readonly clock: Clock
-  /** See `OpenedReception`. */
+  /** See `OpenedIngest`. */
   readonly expiryMsOf: (key: ObjectKey) => number
   /** How many a context may have: see `contextEntriesFor`. */
   readonly contextEntries: () => number

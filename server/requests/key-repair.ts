@@ -2,11 +2,11 @@ import type { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { type CoordinatorContext, keyOf, replicasOf } from './coordinator-context.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
 import { createReadRepair } from './read/repair-by-push.ts'
-import type { GhostCheck } from './read/resurrection-check.ts'
+import type { ResurrectionCheck } from './read/resurrection-check.ts'
 
 export interface KeyRepairOptions {
   readonly context: CoordinatorContext
-  readonly ghosts: GhostCheck
+  readonly resurrections: ResurrectionCheck
   readonly metrics: NodeMetrics
 }
 
@@ -17,11 +17,11 @@ export class KeyRepair {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
 
-  constructor({ context, ghosts, metrics }: KeyRepairOptions) {
+  constructor({ context, resurrections, metrics }: KeyRepairOptions) {
     this.#context = context
     this.#reads = new ReadCoordinator({
       context,
-      ghosts,
+      resurrections,
       repair: createReadRepair(context, metrics),
       policy: { mode: 'sync', probability: 1, waitMs: timeoutMs },
       onSpeculation: () => metrics.speculations.inc(),

@@ -4,8 +4,8 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
 import type { ObjectKey, RowRange } from '../rows/keys.ts'
-import type { AsideSlice, Store } from '../rows/store.ts'
-import type { AsideChange, AsideRow } from '../rows/system-rows.ts'
+import type { Store, SystemRowSlice } from '../rows/store.ts'
+import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
 import { type ConflictMode, hashObject, merge, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
 import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
@@ -27,7 +27,7 @@ import {
 
 export interface HintStoreOptions {
   /** Where the rows are. */
-  readonly store: Pick<Store, 'aside' | 'changeAside' | 'walkAside' | 'checkRoom'>
+  readonly store: Pick<Store, 'aside' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'>
   readonly clock: Clock
   readonly log: Log
   /** Bytes of rows, keys included, that may wait for one target. */
@@ -93,7 +93,7 @@ export class HintStore {
     // Before the first look, since nobody is told of damage twice.
     options.followDamage((row, reason) => hints.#noteDamage(row, reason))
     for (let from: Buffer | null = allHints.from; from !== null; ) {
-      const slice: AsideSlice = await options.store.walkAside({ from, to: allHints.to }, 1)
+      const slice: SystemRowSlice = await options.store.scanSystemRows({ from, to: allHints.to }, 1)
       from = slice.next
       const [first] = slice.rows
       if (first === undefined) continue
@@ -114,20 +114,20 @@ export class HintStore {
     return this.#cursor === null
   }
 
-  /** Merges into what waits for the target. Errors: as `Store.changeAside` and `Store.checkRoom`. */
+  /** Merges into what waits for the target. Errors: as `Store.changeSystemRows` and `Store.checkRoom`. */
   put(target: string, key: ObjectKey, versions: Versions): HintPut {
     const { store } = this.#options
     store.checkRoom()
     const change = this.change(target, key, versions)
     if (change === null) return { kind: 'overflow' }
-    return { kind: 'stored', durable: store.changeAside([change]) }
+    return { kind: 'stored', durable: store.changeSystemRows([change]) }
   }
 
   /**
    * As `put`, for a batch of the caller's, who stages the change in the same turn. Null where there is no room for it;
    * then whoever was to keep it elsewhere, or to have the partition repaired, does so.
    */
-  change(target: string, key: ObjectKey, versions: Versions): AsideChange | null {
+  change(target: string, key: ObjectKey, versions: Versions): SystemRowChange | null {
     const { clock, bytesPerTargetMax, modeOf, partitionOf } = this.#options
     const held = this.get(target, key)
     const merged = merge(held?.versions ?? [], versions, modeOf(key))
@@ -232,7 +232,7 @@ export class HintStore {
     const row = hintRowKey(target, key)
     this.#changed(row, held, null)
     // A delete that is lost in a crash only means that the target is told the same once more.
-    void this.#options.store.changeAside([{ type: 'del', key: row }]).catch(() => {})
+    void this.#options.store.changeSystemRows([{ type: 'del', key: row }]).catch(() => {})
     return 'deleted'
   }
 
@@ -270,7 +270,7 @@ export class HintStore {
     }
   }
 
-  #read({ key, content }: AsideRow): Hint | null {
+  #read({ key, content }: SystemRow): Hint | null {
     return content === null ? null : this.#decode(parseHintRowKey(key), key, content)
   }
 
@@ -300,7 +300,7 @@ export class HintStore {
       'a hint is damaged and was dropped; its partition is repaired soon'
     )
     onRangeMissed(partitionOf(key), target)
-    void store.changeAside([{ type: 'del', key: row }]).catch(() => {})
+    void store.changeSystemRows([{ type: 'del', key: row }]).catch(() => {})
     if (this.#cursor === null || compareBytes(row, this.#cursor) < 0) this.#count()
   }
 
@@ -332,9 +332,9 @@ export class HintStore {
     for (const target of this.targets) this.#forgetPlaces(target, this.#places.groupsOf(target))
   }
 
-  async #slice(range: RowRange, limit: number): Promise<AsideSlice> {
+  async #slice(range: RowRange, limit: number): Promise<SystemRowSlice> {
     try {
-      return await this.#options.store.walkAside(range, limit)
+      return await this.#options.store.scanSystemRows(range, limit)
     } catch (thrown) {
       if (areFilesDamaged(thrown)) this.#options.onUnreadable(thrown)
       throw thrown
@@ -342,7 +342,7 @@ export class HintStore {
   }
 
   // Nothing is awaited here: the slice and what changed while it was read come to one moment.
-  #addSlice(rows: readonly AsideRow[], end: Buffer): void {
+  #addSlice(rows: readonly SystemRow[], end: Buffer): void {
     for (const row of rows) {
       if (this.#touched.has(row.key.toString('latin1'))) continue
       const hint = this.#read(row)

@@ -109,7 +109,7 @@ export class GroupCommit {
   #openBatch(): Batch {
     const batch = new Batch()
     this.#open = batch
-    if (this.#writing === null) this.#options.timers.atEndOfTurn(() => this.#writeNext())
+    if (this.#writing === null) this.#options.timers.atEndOfTick(() => this.#writeNext())
     return batch
   }
 

@@ -5,8 +5,8 @@ import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
 import { type Dot, encodeDot } from '../versions/version-vector.ts'
 import { type ObjectKey, parseObjectKey, rowAfter } from './keys.ts'
-import type { AsideSlice, Store } from './store.ts'
-import type { AsideChange } from './system-rows.ts'
+import type { Store, SystemRowSlice } from './store.ts'
+import type { SystemRowChange } from './system-rows.ts'
 
 /**
  * Versions that came up again although all other replicas had done away with them. They are no part of the data any
@@ -64,7 +64,7 @@ export class QuarantineStore {
   async load(): Promise<void> {
     let from: Buffer | null = Buffer.of(prefix)
     while (from !== null) {
-      const slice: AsideSlice = await this.#store.walkAside({ from, to: end }, walkLimit)
+      const slice: SystemRowSlice = await this.#store.scanSystemRows({ from, to: end }, walkLimit)
       for (const { key, content } of slice.rows) {
         const id = toHex(key.subarray(1))
         this.#count(id, content?.length ?? 0)
@@ -79,7 +79,8 @@ export class QuarantineStore {
   fits(key: ObjectKey, versions: readonly Version[]): boolean {
     const missing = versions.filter(({ dot }) => !this.#sizes.has(quarantineId(key, dot)))
     let bytes = this.#bytes
-    for (const { size, past } of missing) bytes += size + past.size * 20 + key.row.length + 256
+    for (const { size, causalContext } of missing)
+      bytes += size + causalContext.size * 20 + key.row.length + 256
     return this.#loaded && (missing.length === 0 || bytes <= this.#bytesMax)
   }
 
@@ -87,7 +88,7 @@ export class QuarantineStore {
    * The rows that set these aside, to go into the batch that takes them out of, or keeps them from, the object's row.
    * The caller writes them in the same turn. One that is there already stays as it is.
    */
-  add(entries: readonly ToQuarantine[]): AsideChange[] {
+  add(entries: readonly ToQuarantine[]): SystemRowChange[] {
     return entries.flatMap((entry) => {
       const id = quarantineId(entry.key, entry.version.dot)
       if (this.#sizes.has(id)) return []
@@ -112,7 +113,7 @@ export class QuarantineStore {
     const listed: Quarantined[] = []
     let from: Buffer | null = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : Buffer.of(prefix)
     while (from !== null && listed.length < limit) {
-      const slice: AsideSlice = await this.#store.walkAside(
+      const slice: SystemRowSlice = await this.#store.scanSystemRows(
         { from, to: end },
         limit - listed.length
       )
@@ -136,7 +137,7 @@ export class QuarantineStore {
     if (size === undefined) return false
     this.#sizes.delete(id)
     this.#bytes -= size
-    await this.#store.changeAside([{ type: 'del', key: rowKeyOf(id) }])
+    await this.#store.changeSystemRows([{ type: 'del', key: rowKeyOf(id) }])
     return true
   }
 

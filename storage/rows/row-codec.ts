@@ -12,7 +12,7 @@ export interface Row {
    * The actor since which this node knows of all that it has minted on this row; null where the row came from elsewhere.
    * Neither replicated nor hashed, since it is true of this node alone.
    */
-  readonly mintActor: Actor | null
+  readonly localActor: Actor | null
   /** `hashObject(versions)`. */
   readonly objectHash: Uint8Array
   /** `encodeObject(versions, 'row')`. */
@@ -20,16 +20,16 @@ export interface Row {
 }
 
 const format = 1
-const mintActorFlag = 1
+const localActorFlag = 1
 
 /** checksum 8 | format | flags | [mint actor 14] | object hash 16 | object. The checksum covers the row's key too. */
 export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
-  const actorBytes = row.mintActor?.length ?? 0
+  const actorBytes = row.localActor?.length ?? 0
   const headBytes = checksumBytes + 2 + actorBytes + row.objectHash.length
   const writer = new ByteWriter(headBytes + row.objectBytes.length)
   writer.uint32(0).uint32(0)
-  writer.uint8(format).uint8(row.mintActor === null ? 0 : mintActorFlag)
-  if (row.mintActor !== null) writer.latin1(row.mintActor)
+  writer.uint8(format).uint8(row.localActor === null ? 0 : localActorFlag)
+  if (row.localActor !== null) writer.latin1(row.localActor)
   writer.bytes(row.objectHash).bytes(row.objectBytes)
   return seal(rowKey, writer.finish())
 }
@@ -47,7 +47,7 @@ export function decodePassedRow(rowKey: Uint8Array, bytes: Buffer): Row {
 
 /** Most rows are read to be replaced: what nobody asks for is not even made a view of. */
 class KeptRow implements Row {
-  readonly mintActor: Actor | null
+  readonly localActor: Actor | null
   readonly objectHash: Buffer
   /** At the object. */
   readonly #reader: ByteReader
@@ -55,8 +55,8 @@ class KeptRow implements Row {
   #versions: Versions | null = null
 
   constructor(reader: ByteReader) {
-    const { mintActor, objectHash } = decodeHead(reader)
-    this.mintActor = mintActor
+    const { localActor, objectHash } = decodeHead(reader)
+    this.localActor = localActor
     this.objectHash = objectHash
     this.#reader = reader
   }
@@ -84,13 +84,13 @@ export function decodeObjectHash(rowKey: Uint8Array, bytes: Buffer): Buffer {
   return decodeHead(open(rowKey, bytes)).objectHash
 }
 
-function decodeHead(reader: ByteReader): { mintActor: Actor | null; objectHash: Buffer } {
+function decodeHead(reader: ByteReader): { localActor: Actor | null; objectHash: Buffer } {
   const found = reader.uint8()
   if (found !== format) throw new DecodeError(`row format ${found}, where ${format} is known`)
   const flags = reader.uint8()
-  if (flags > mintActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
-  const mintActor = flags & mintActorFlag ? decodeActor(reader) : null
-  return { mintActor, objectHash: reader.bytes(digestBytes) }
+  if (flags > localActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
+  const localActor = flags & localActorFlag ? decodeActor(reader) : null
+  return { localActor, objectHash: reader.bytes(digestBytes) }
 }
 
 /** For rows that are bytes to everybody but their owner: values kept apart, what a node knows of itself. */

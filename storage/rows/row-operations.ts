@@ -7,12 +7,12 @@ import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 import { type ObjectKey, tombstoneRowKey, valueRowKey } from './keys.ts'
 import { encodeRow, encodeSealed, type Row } from './row-codec.ts'
-import type { AsideChange } from './system-rows.ts'
+import type { SystemRowChange } from './system-rows.ts'
 
 /** What a mutation makes of a row. Empty versions remove it. */
 export interface NewRow {
   readonly versions: Versions
-  readonly mintActor: Actor | null
+  readonly localActor: Actor | null
   /** `encodeObject(versions, 'row')`, where it is at hand. */
   readonly objectBytes?: Buffer | null
 }
@@ -32,9 +32,11 @@ export interface IntactVersions {
  */
 export function withIntact(next: NewRow, { versions, lost }: IntactVersions): NewRow {
   const isKnown = ({ dot }: Version) =>
-    next.versions.some((other) => compareDots(other.dot, dot) === 0 || covers(other.past, dot))
+    next.versions.some(
+      (other) => compareDots(other.dot, dot) === 0 || covers(other.causalContext, dot)
+    )
   if (!lost.every(isKnown)) return next
-  return { versions: merge(next.versions, versions, 'siblings'), mintActor: null }
+  return { versions: merge(next.versions, versions, 'siblings'), localActor: null }
 }
 
 /** Null where no version is left. */
@@ -42,7 +44,7 @@ export function makeRow(next: NewRow): Row | null {
   if (next.versions.length === 0) return null
   return {
     versions: next.versions,
-    mintActor: next.mintActor,
+    localActor: next.localActor,
     objectHash: hashObject(next.versions),
     objectBytes: next.objectBytes ?? encodeObject(next.versions, 'row')
   }
@@ -83,14 +85,18 @@ export function removalsOfDamage(key: ObjectKey, damage: Damage | undefined): Da
 }
 
 /** What a mutation does to the tombstone index. */
-export function indexChanges(key: ObjectKey, stored: StoredRow, row: Row | null): AsideChange[] {
+export function indexChanges(
+  key: ObjectKey,
+  stored: StoredRow,
+  row: Row | null
+): SystemRowChange[] {
   const isNow = isIndexed(row)
   if (stored !== 'damaged' && isIndexed(stored) === isNow) return noChanges
   const rowKey = tombstoneRowKey(key)
   return isNow ? [{ type: 'put', key: rowKey, content: noBytes }] : [{ type: 'del', key: rowKey }]
 }
 
-const noChanges: AsideChange[] = []
+const noChanges: SystemRowChange[] = []
 
 /** Whether time or proof may let go of a version of the row some day: it has a row in the tombstone index. */
 export function isIndexed(row: Row | null): boolean {

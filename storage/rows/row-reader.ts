@@ -25,7 +25,7 @@ export interface StagedRow {
 }
 
 /** One row of a walk; a damaged one has a null row. */
-export interface WalkedRow {
+export interface ScannedRow {
   readonly key: ObjectKey
   readonly row: Row | null
 }
@@ -114,11 +114,11 @@ export class RowReader {
   walk<T>(
     range: RowRange,
     limit: number,
-    visit: (rows: readonly WalkedRow[], next: Buffer | null) => T,
+    visit: (rows: readonly ScannedRow[], next: Buffer | null) => T,
     isWanted: (rowKey: Buffer) => boolean = () => true
   ): Promise<T> {
     return this.#slice(range, limit, (found, next) => {
-      const rows: WalkedRow[] = []
+      const rows: ScannedRow[] = []
       for (const { key: rowKey, bytes } of found) {
         if (!isWanted(rowKey)) continue
         const key = parseObjectKey(rowKey)

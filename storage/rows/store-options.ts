@@ -5,7 +5,7 @@ import type { BatchReport } from './group-commit.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
 import type { Row } from './row-codec.ts'
 import type { NewRow } from './row-operations.ts'
-import type { AsideChange } from './system-rows.ts'
+import type { SystemRowChange } from './system-rows.ts'
 
 export interface StoreOptions {
   readonly database: Database
@@ -28,7 +28,7 @@ export interface StoreEvents {
   /** Part of the database, somewhere in the range, cannot be read; told once for each place where a slice came upon it. */
   onUnreadable?(range: RowRange): void
   /** A row that is no object is not what was written, and counts as none; told to whoever knows what it was. */
-  onAsideDamage?(rowKey: Buffer, reason: string): void
+  onSystemRowDamage?(rowKey: Buffer, reason: string): void
   /** This node ended its incarnation while running. */
   onIncarnation(): void
   /** The store has stopped for good. */
@@ -38,9 +38,9 @@ export interface StoreEvents {
 /** Is told what becomes of objects, in the turn in which it happens; its answers go into the same batch. */
 export interface RowWatcher {
   /** The object hashes of a row before and after; null: there is none, or it is damaged and so counts as none. */
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): AsideChange[]
+  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[]
   /** From now on the row counts as none, since it, or a value of it, is damaged; nobody knows what it was. */
-  distrust(key: ObjectKey): AsideChange[]
+  distrust(key: ObjectKey): SystemRowChange[]
 }
 
 /** What a mutation makes of a row, and tells whoever asked for it. */

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { encodeIdentity, type Identity, Minter } from '../versions/dot-generator.ts'
+import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isKeptApart, isPlainObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
 import { checkDamage, DamageList } from './damage.ts'
@@ -27,27 +27,32 @@ import {
   type HashedRow,
   lacksValue,
   RowReader,
-  type StagedRow,
-  type WalkedRow
+  type ScannedRow,
+  type StagedRow
 } from './row-reader.ts'
 import { StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreOptions } from './store-options.ts'
-import { type AsideChange, type AsideRow, AsideRows, asideOperations } from './system-rows.ts'
+import {
+  type SystemRow,
+  type SystemRowChange,
+  SystemRows,
+  systemRowOperations
+} from './system-rows.ts'
 
 export { DamagedRowError } from './damage.ts'
 export type { NewRow } from './row-operations.ts'
-export type { WalkedRow } from './row-reader.ts'
+export type { ScannedRow } from './row-reader.ts'
 export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './store-options.ts'
 
-export interface AsideSlice {
-  readonly rows: readonly AsideRow[]
+export interface SystemRowSlice {
+  readonly rows: readonly SystemRow[]
   readonly next: Buffer | null
 }
 
 const written = Promise.resolve()
 const unreadablePlacesMax = 4096
 const keysLoggedMax = 16
-const nothingAlongside = (): readonly AsideChange[] => []
+const nothingAlongside = (): readonly SystemRowChange[] => []
 
 /**
  * The one place through which rows are read and changed. A mutation reads the current row, merges and stages without
@@ -62,8 +67,8 @@ export class Store {
   readonly #staged: StagedRows<StagedRow>
   readonly #damage = new DamageList()
   readonly #reader: RowReader
-  readonly #asides: AsideRows
-  readonly minter: Minter
+  readonly #asides: SystemRows
+  readonly dotGenerator: DotGenerator
   /** Where slices began in which files could not be read. */
   readonly #unreadable = new Set<string>()
   #writtenIncarnation = ''
@@ -78,7 +83,7 @@ export class Store {
     this.#options = options
     this.isNew = isNew
     this.#database = database
-    this.minter = new Minter(options.random, last)
+    this.dotGenerator = new DotGenerator(options.random, last)
     const syncs = options.durability === 'fsync'
     this.#commit = new GroupCommit({
       write: (operations, sync) => database.batch(operations, { sync: sync || syncs }),
@@ -100,12 +105,12 @@ export class Store {
       onReadable: (key) => this.#noteReadable(key),
       onUnreadable: (range, reason) => this.#noteUnreadable(range, reason)
     })
-    this.#asides = new AsideRows({
+    this.#asides = new SystemRows({
       database,
       staged: this.#staged,
       log,
       onDamage: (rowKey, reason) => {
-        events.onAsideDamage?.(rowKey, reason)
+        events.onSystemRowDamage?.(rowKey, reason)
         this.noteLoss(`damaged row: ${reason}`)
       }
     })
@@ -117,7 +122,7 @@ export class Store {
     const isNew = last === null && (await isEmpty(options.database))
     const store = new Store(options, last, isNew)
     await options.database.batch([store.#identityOperation(false)], { sync: true })
-    const { incarnation } = store.minter
+    const { incarnation } = store.dotGenerator
     const kept = last?.clean === true
     options.log.info(
       { incarnation: Buffer.from(incarnation, 'latin1').toString('hex'), afterCleanStop: kept },
@@ -171,7 +176,7 @@ export class Store {
     alongside: (outcome: {
       readonly row: Row | null
       readonly result: T
-    }) => readonly AsideChange[] = nothingAlongside
+    }) => readonly SystemRowChange[] = nothingAlongside
   ): Mutation<T> {
     this.#checkOpen()
     this.#commit.checkRoom()
@@ -179,7 +184,8 @@ export class Store {
     const { next, result } = change(current)
     if (next === null) {
       const changes = alongside({ row: current, result })
-      if (changes.length > 0) return { result, row: current, durable: this.changeAside(changes) }
+      if (changes.length > 0)
+        return { result, row: current, durable: this.changeSystemRows(changes) }
       const durable = this.#staged.durable(key.id) ?? written
       return { result, row: current, durable }
     }
@@ -198,11 +204,11 @@ export class Store {
   }
 
   writeMeta(name: string, content: Uint8Array): Promise<void> {
-    return this.changeAside([{ type: 'put', key: metaRowKey(name), content }])
+    return this.changeSystemRows([{ type: 'put', key: metaRowKey(name), content }])
   }
 
   /**
-   * A row that is no object, as it is now, staged changes included: between this and a `changeAside` without an `await`
+   * A row that is no object, as it is now, staged changes included: between this and a `changeSystemRows` without an `await`
    * in between nobody else changes it. A damaged row counts as none; it is logged, and ends the incarnation.
    */
   aside(rowKey: Buffer): Buffer | null {
@@ -217,9 +223,9 @@ export class Store {
    *
    * Errors: throws the store's failure once it has failed, `not_ready` once it is closing.
    */
-  changeAside(changes: readonly AsideChange[]): Promise<void> {
+  changeSystemRows(changes: readonly SystemRowChange[]): Promise<void> {
     this.#checkOpen()
-    const durable = this.#addToBatch(asideOperations(changes))
+    const durable = this.#addToBatch(systemRowOperations(changes))
     this.#asides.stage(changes, durable)
     return durable
   }
@@ -229,22 +235,22 @@ export class Store {
    *
    * Errors: what the database throws where files cannot be read.
    */
-  walkAside(range: RowRange, limit: number): Promise<AsideSlice> {
-    return this.#walkAside(range, limit)
+  scanSystemRows(range: RowRange, limit: number): Promise<SystemRowSlice> {
+    return this.#scanSystemRows(range, limit)
   }
 
-  /** As `walkAside`, past what cannot be read: for rows that do no harm where they are missed, and are put back. */
-  walkReadableAside(range: RowRange, limit: number): Promise<AsideSlice> {
-    return this.#walkAside(range, limit, (thrown) =>
+  /** As `scanSystemRows`, past what cannot be read: for rows that do no harm where they are missed, and are put back. */
+  scanReadableSystemRows(range: RowRange, limit: number): Promise<SystemRowSlice> {
+    return this.#scanSystemRows(range, limit, (thrown) =>
       this.#noteUnreadable(range, thrown instanceof Error ? thrown.message : String(thrown))
     )
   }
 
-  async #walkAside(
+  async #scanSystemRows(
     range: RowRange,
     limit: number,
     onUnreadable?: (thrown: unknown) => void
-  ): Promise<AsideSlice> {
+  ): Promise<SystemRowSlice> {
     this.#checkOpen()
     const slice = await this.#asides.walk(
       range,
@@ -263,7 +269,7 @@ export class Store {
   walk(
     range: RowRange,
     limit: number
-  ): Promise<{ rows: readonly WalkedRow[]; next: Buffer | null }> {
+  ): Promise<{ rows: readonly ScannedRow[]; next: Buffer | null }> {
     return this.#reader.walk(range, limit, (rows, next) => ({ rows, next }))
   }
 
@@ -275,7 +281,7 @@ export class Store {
   walkExactly<T>(
     range: RowRange,
     limit: number,
-    visit: (rows: readonly WalkedRow[], next: Buffer | null) => T,
+    visit: (rows: readonly ScannedRow[], next: Buffer | null) => T,
     isWanted?: (rowKey: Buffer) => boolean
   ): Promise<T> {
     return this.#reader.walk(range, limit, visit, isWanted)
@@ -302,7 +308,7 @@ export class Store {
   /** Draws a new incarnation, which is written down in one batch with the next write. What is on disk is in doubt. */
   renewIncarnation(reason: string): void {
     this.#database.forgetCached?.()
-    this.minter.renew()
+    this.dotGenerator.renew()
     this.#options.events.onIncarnation()
     this.#options.log.warn({ reason }, 'this node takes a new incarnation')
   }
@@ -312,7 +318,7 @@ export class Store {
    * is remembered for good, by all nodes, and thousands of rows may rot at once.
    */
   noteLoss(reason: string): void {
-    if (this.minter.counter > 0) this.renewIncarnation(reason)
+    if (this.dotGenerator.counter > 0) this.renewIncarnation(reason)
     else this.#database.forgetCached?.()
   }
 
@@ -369,7 +375,7 @@ export class Store {
     stored: StoredRow,
     row: Row | null,
     operations: DatabaseOperation[],
-    alongside: readonly AsideChange[]
+    alongside: readonly SystemRowChange[]
   ): Promise<void> {
     // A row whose values are damaged counts as none, like one that is damaged itself.
     const known = this.#damage.has(key.id) ? 'damaged' : stored
@@ -379,7 +385,7 @@ export class Store {
     if (trees !== undefined) {
       changes.push(...trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null))
     }
-    if (changes.length > 0) operations.push(...asideOperations(changes))
+    if (changes.length > 0) operations.push(...systemRowOperations(changes))
     const durable = this.#addToBatch(operations)
     this.#staged.add(durable, key.id, { rowKey: key.row, row, content: null })
     if (changes.length > 0) this.#asides.stage(changes, durable)
@@ -388,7 +394,7 @@ export class Store {
   }
 
   #addToBatch(operations: readonly DatabaseOperation[], sync = false): Promise<void> {
-    const isOutdated = this.minter.incarnation !== this.#writtenIncarnation
+    const isOutdated = this.dotGenerator.incarnation !== this.#writtenIncarnation
     const durable = this.#commit.add(
       isOutdated ? [...operations, this.#identityOperation(false)] : operations,
       sync
@@ -398,8 +404,8 @@ export class Store {
   }
 
   #identityOperation(clean: boolean): DatabaseOperation {
-    this.#writtenIncarnation = this.minter.incarnation
-    const value = encodeSealed(identityKey, encodeIdentity(this.minter.identity(clean)))
+    this.#writtenIncarnation = this.dotGenerator.incarnation
+    const value = encodeSealed(identityKey, encodeIdentity(this.dotGenerator.identity(clean)))
     return { type: 'put', key: identityKey, value }
   }
 
@@ -429,12 +435,12 @@ export class Store {
 
   #distrust(key: ObjectKey): void {
     const changes = this.#options.trees?.distrust(key) ?? []
-    if (changes.length > 0) void this.changeAside(changes)
+    if (changes.length > 0) void this.changeSystemRows(changes)
   }
 
   /** Rows that count as none, or are none; their owner has been told why. */
   #deleteRows(keys: readonly Buffer[]): void {
-    void this.changeAside(keys.map((key) => ({ type: 'del', key }))).catch(() => {})
+    void this.changeSystemRows(keys.map((key) => ({ type: 'del', key }))).catch(() => {})
   }
 
   // What the keys were nobody knows; under the right ones their rows are missing now.

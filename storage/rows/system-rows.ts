@@ -10,17 +10,17 @@ import type { FoundRow, StagedRows } from './staged-rows.ts'
  * A change of a row that is no object: hints, indexes, marks, proofs. Its owner chooses the key (first byte: the kind,
  * see `keys.ts`) and the content, which is sealed with a checksum over both.
  */
-export type AsideChange =
+export type SystemRowChange =
   | { readonly type: 'put'; readonly key: Buffer; readonly content: Uint8Array }
   | { readonly type: 'del'; readonly key: Buffer }
 
-export interface AsideRow {
+export interface SystemRow {
   readonly key: Buffer
   /** Null where the row is damaged: something was there, and nobody knows any more what. */
   readonly content: Buffer | null
 }
 
-export interface AsideRowsOptions {
+export interface SystemRowsOptions {
   readonly database: Database
   readonly staged: StagedRows<StagedRow>
   readonly log: Log
@@ -29,11 +29,11 @@ export interface AsideRowsOptions {
 }
 
 /** Reads the rows that are no objects; staged ones shadow the database here as well. */
-export class AsideRows {
-  readonly #options: AsideRowsOptions
+export class SystemRows {
+  readonly #options: SystemRowsOptions
   readonly #damage = new DamageList()
 
-  constructor(options: AsideRowsOptions) {
+  constructor(options: SystemRowsOptions) {
     this.#options = options
   }
 
@@ -47,11 +47,11 @@ export class AsideRows {
   walk<T>(
     range: RowRange,
     limit: number,
-    visit: (rows: readonly AsideRow[], next: Buffer | null) => T,
+    visit: (rows: readonly SystemRow[], next: Buffer | null) => T,
     onUnreadable?: (thrown: unknown) => void
   ): Promise<T> {
     const unseal = (found: readonly FoundRow[], next: Buffer | null): T => {
-      const rows: AsideRow[] = []
+      const rows: SystemRow[] = []
       for (const { key, bytes } of found) {
         if (bytes !== null) rows.push({ key, content: this.#unseal(key, () => bytes) })
         else {
@@ -65,7 +65,7 @@ export class AsideRows {
   }
 
   /** The operations of `changes`, and what shadows the database until they are written. */
-  stage(changes: readonly AsideChange[], durable: Promise<void>): void {
+  stage(changes: readonly SystemRowChange[], durable: Promise<void>): void {
     for (const change of changes) {
       const id = change.key.toString('latin1')
       const content = change.type === 'put' ? Buffer.from(change.content) : null
@@ -90,7 +90,7 @@ export class AsideRows {
   }
 }
 
-export function asideOperations(changes: readonly AsideChange[]): DatabaseOperation[] {
+export function systemRowOperations(changes: readonly SystemRowChange[]): DatabaseOperation[] {
   return changes.map((change) =>
     change.type === 'del'
       ? { type: 'del', key: change.key }

@@ -2,7 +2,7 @@ import { ByteReader, toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { RowRange } from './keys.ts'
 import type { Store } from './store.ts'
-import type { AsideChange } from './system-rows.ts'
+import type { SystemRowChange } from './system-rows.ts'
 
 /**
  * What a node has proven, by partition. The contents (tables of reports, watermarks) are bytes to this store and are
@@ -75,7 +75,7 @@ export class WatermarkStore {
 
   /** Written in one batch, behind everything that was staged before. */
   saveLists(changes: readonly ListChange[]): void {
-    const rows: AsideChange[] = []
+    const rows: SystemRowChange[] = []
     const chunks = new Map<string, { readonly list: string; readonly chunk: number }>()
     for (const { list, partition, content } of changes) {
       const name = content === null ? null : toHex(hash64(content))
@@ -98,10 +98,10 @@ export class WatermarkStore {
   }
 
   /** Contents that no list names any more; looked for only where there are many. */
-  #unnamed(): AsideChange[] {
+  #unnamed(): SystemRowChange[] {
     if (this.#onDisk.size <= contentsKeptMax) return []
     const named = new Set([...this.#lists.values()].flat())
-    const rows: AsideChange[] = []
+    const rows: SystemRowChange[] = []
     for (const name of this.#onDisk) {
       if (named.has(name)) continue
       this.#onDisk.delete(name)
@@ -112,9 +112,9 @@ export class WatermarkStore {
 
   // A batch that fails stops the node, which says so itself; and what was learned in the moment that the store closed is
   // forgotten, as a crash would have it.
-  #write(rows: readonly AsideChange[]): void {
+  #write(rows: readonly SystemRowChange[]): void {
     if (rows.length === 0) return
-    const change = async () => this.#store.changeAside(rows)
+    const change = async () => this.#store.changeSystemRows(rows)
     change().catch(() => {})
   }
 
@@ -149,7 +149,7 @@ export class WatermarkStore {
     const range: RowRange = { from: Buffer.of(prefix, kind), to: Buffer.of(prefix, kind + 1) }
     let from: Buffer | null = range.from
     while (from !== null) {
-      const { rows, next } = await this.#store.walkAside({ from, to: range.to }, walkLimit)
+      const { rows, next } = await this.#store.scanSystemRows({ from, to: range.to }, walkLimit)
       for (const { key, content } of rows) {
         if (content === null) this.#write([{ type: 'del', key }])
         else yield [key, content]

@@ -4,7 +4,7 @@ import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import { dirtyRowKey, leafRange, type ObjectKey, pieceOf } from '../rows/keys.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
-import type { AsideChange } from '../rows/system-rows.ts'
+import type { SystemRowChange } from '../rows/system-rows.ts'
 import type { LeafFollower, LeafRecount } from './leaf-recount.ts'
 import { LeafSums } from './leaf-sums.ts'
 import { PartitionTree } from './partition-tree.ts'
@@ -27,10 +27,10 @@ export interface LeafPlace {
 export interface Conclusion {
   /** Leaves that were trusted and did not add up to their rows. */
   readonly differing: readonly number[]
-  readonly changes: readonly AsideChange[]
+  readonly changes: readonly SystemRowChange[]
 }
 
-const noChanges: AsideChange[] = []
+const noChanges: SystemRowChange[] = []
 
 /**
  * The hash trees of all partitions, in memory. A change of a row changes one leaf, in the same turn: the digest of what
@@ -135,7 +135,7 @@ export class HashTrees implements RowWatcher {
     }
   }
 
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): AsideChange[] {
+  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[] {
     if (before === after) return noChanges
     if (before !== null && after !== null && equalBytes(before, after)) return noChanges
     const { partition, leaf } = this.leafOf(key)
@@ -154,13 +154,13 @@ export class HashTrees implements RowWatcher {
     return this.#marked(tree, partition, leaf)
   }
 
-  distrust(key: ObjectKey): AsideChange[] {
+  distrust(key: ObjectKey): SystemRowChange[] {
     const { partition, leaf } = this.leafOf(key)
     return this.#distrust(partition, leaf, key)
   }
 
   /** The changes are to be staged in the same turn. */
-  distrustLeaf(partition: number, leaf: number): AsideChange[] {
+  distrustLeaf(partition: number, leaf: number): SystemRowChange[] {
     return this.#distrust(partition, leaf, null)
   }
 
@@ -209,7 +209,7 @@ export class HashTrees implements RowWatcher {
       return { differing: [], changes: noChanges }
     }
     const differing: number[] = []
-    const changes: AsideChange[] = []
+    const changes: SystemRowChange[] = []
     for (let leaf = first; leaf < end; leaf++) {
       if (recount.isSpoiled(leaf)) continue
       const counted = leaf - recount.run.first
@@ -272,12 +272,12 @@ export class HashTrees implements RowWatcher {
    * The bytes of all leaves of a partition that is trusted, and the removal of their marks: to be staged, together, in the
    * same turn.
    */
-  takeCheckpoint(partition: number): { leaves: Buffer; changes: AsideChange[] } {
+  takeCheckpoint(partition: number): { leaves: Buffer; changes: SystemRowChange[] } {
     const tree = this.#treeOf(partition)
     assert(tree.distrustedCount === 0, 'only trusted leaves are written down')
     const changes = tree
       .unmark()
-      .map((leaf): AsideChange => ({ type: 'del', key: dirtyRowKey(partition, leaf) }))
+      .map((leaf): SystemRowChange => ({ type: 'del', key: dirtyRowKey(partition, leaf) }))
     tree.hasCheckpoint = true
     return { leaves: tree.leaves.toBytes(0, leavesPerPartition), changes }
   }
@@ -287,7 +287,7 @@ export class HashTrees implements RowWatcher {
     return leafRange({ partition, first, end }, this.partitions, leavesPerPartition)
   }
 
-  #distrust(partition: number, leaf: number, key: ObjectKey | null): AsideChange[] {
+  #distrust(partition: number, leaf: number, key: ObjectKey | null): SystemRowChange[] {
     const tree = this.#treeOf(partition)
     tree.setDistrusted(leaf, true)
     for (const follower of this.#followers) {
@@ -297,7 +297,7 @@ export class HashTrees implements RowWatcher {
     return this.#marked(tree, partition, leaf)
   }
 
-  #marked(tree: PartitionTree, partition: number, leaf: number): AsideChange[] {
+  #marked(tree: PartitionTree, partition: number, leaf: number): SystemRowChange[] {
     if (!tree.hasCheckpoint || tree.isDirty(leaf)) return noChanges
     tree.mark(leaf)
     return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]

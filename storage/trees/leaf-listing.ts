@@ -3,7 +3,7 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import { DamagedRowError } from '../rows/damage.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
-import type { Store, WalkedRow } from '../rows/store.ts'
+import type { ScannedRow, Store } from '../rows/store.ts'
 import type { Versions } from '../versions/version.ts'
 import type { HashTrees } from './hash-trees.ts'
 import type { LeafFollower, LeafRun } from './leaf-recount.ts'
@@ -77,7 +77,7 @@ export async function listLeaves(
   }
 
   const isWanted = (rowKey: Buffer) => rows.has(trees.placeOf(rowKey).leaf)
-  const visit = (found: readonly WalkedRow[], next: Buffer | null) => {
+  const visit = (found: readonly ScannedRow[], next: Buffer | null) => {
     for (const { key, row } of found) put(key, row)
     return next ?? finish()
   }

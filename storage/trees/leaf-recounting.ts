@@ -1,6 +1,6 @@
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { RowRange } from '../rows/keys.ts'
-import type { HashedRow, WalkedRow } from '../rows/row-reader.ts'
+import type { HashedRow, ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
 import type { HashTrees } from './hash-trees.ts'
 import { LeafRecount, type LeafRun } from './leaf-recount.ts'
@@ -15,7 +15,7 @@ export interface RecountContext {
 /** What else is looked at in each row by the way. */
 export interface RowInspection {
   /** In the very moment of the slice, without waiting. */
-  visit(rows: readonly WalkedRow[]): void
+  visit(rows: readonly ScannedRow[]): void
   /** After each slice. */
   afterSlice(): Promise<void>
 }
@@ -59,10 +59,10 @@ export async function recountLeaves(
     end = reached
     differing.push(...conclusion.differing)
     if (conclusion.differing.length > 0) onDiffering(run.partition, conclusion.differing)
-    if (conclusion.changes.length > 0) void store.changeAside(conclusion.changes)
+    if (conclusion.changes.length > 0) void store.changeSystemRows(conclusion.changes)
     return isEnough ? null : next
   }
-  const inspect = (walked: readonly WalkedRow[], next: Buffer | null): Buffer | null => {
+  const inspect = (walked: readonly ScannedRow[], next: Buffer | null): Buffer | null => {
     inspection?.visit(walked)
     return visit(walked.flatMap(asHashed), next)
   }
@@ -84,6 +84,6 @@ export async function recountLeaves(
   return { rows, end, differing, damaged: recount.spoiled }
 }
 
-function asHashed({ key, row }: WalkedRow): HashedRow[] {
+function asHashed({ key, row }: ScannedRow): HashedRow[] {
   return row === null ? [] : [{ rowKey: key.row, objectHash: row.objectHash }]
 }

@@ -3,14 +3,14 @@ import type { Clock, Timers } from '../../core/ports.ts'
 import { DamagedRowError } from '../rows/damage.ts'
 import { type ObjectKey, tombstoneRowKey } from '../rows/keys.ts'
 import { isIndexed } from '../rows/row-operations.ts'
-import { lacksValue, type WalkedRow } from '../rows/row-reader.ts'
+import { lacksValue, type ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
-import type { AsideChange } from '../rows/system-rows.ts'
+import type { SystemRowChange } from '../rows/system-rows.ts'
 import { compareDots, type Dot } from '../versions/version-vector.ts'
 import type { RowInspection } from './leaf-recounting.ts'
 
 /** Reading of one turn of the event loop, after which everybody else has one. */
-const turnMsMax = 2
+const tickMsMax = 2
 
 /**
  * Looks at what a count of the rows does not: reads the values that are kept apart, whose checksums are verified by the
@@ -28,8 +28,8 @@ export class RowScrub implements RowInspection {
     this.#timers = timers
   }
 
-  visit(rows: readonly WalkedRow[]): void {
-    const missing: AsideChange[] = []
+  visit(rows: readonly ScannedRow[]): void {
+    const missing: SystemRowChange[] = []
     for (const { key, row } of rows) {
       if (row === null) continue
       for (const version of row.versions) {
@@ -40,7 +40,7 @@ export class RowScrub implements RowInspection {
       if (this.#store.aside(indexKey) !== null) continue
       missing.push({ type: 'put', key: indexKey, content: noBytes })
     }
-    if (missing.length > 0) void this.#store.changeAside(missing)
+    if (missing.length > 0) void this.#store.changeSystemRows(missing)
   }
 
   /** Values can be large, or slow to come, so that other work is let in whenever reading has lasted for a turn. */
@@ -50,7 +50,7 @@ export class RowScrub implements RowInspection {
     let beganMs = this.#clock.monotonic()
     for (const { key, dot } of values) {
       this.#readValue(key, dot)
-      if (this.#clock.monotonic() < beganMs + turnMsMax) continue
+      if (this.#clock.monotonic() < beganMs + tickMsMax) continue
       await new Promise<void>((resolve) => this.#timers.set(resolve, 0))
       beganMs = this.#clock.monotonic()
     }

@@ -150,7 +150,7 @@ export class TreeKeeper {
 
   /** The leaf is counted again before its partition is next compared. */
   invalidate(partition: number, leaf: number): void {
-    void this.#store.changeAside(this.#trees.distrustLeaf(partition, leaf))
+    void this.#store.changeSystemRows(this.#trees.distrustLeaf(partition, leaf))
   }
 
   /**
@@ -247,7 +247,7 @@ export class TreeKeeper {
     const { leaves, changes } = this.#trees.takeCheckpoint(partition)
     const content = encodeCheckpoint(this.#options.hasher, leaves)
     const key = checkpointRowKey(partition)
-    return this.#store.changeAside([...changes, { type: 'put', key, content }])
+    return this.#store.changeSystemRows([...changes, { type: 'put', key, content }])
   }
 
   async #verify(partition: number): Promise<readonly number[]> {
@@ -284,7 +284,7 @@ export class TreeKeeper {
     const limit = 4096
     let from: Buffer | null = dirtyRange.from
     while (from !== null) {
-      const slice = await this.#store.walkAside({ from, to: dirtyRange.to }, limit)
+      const slice = await this.#store.scanSystemRows({ from, to: dirtyRange.to }, limit)
       for (const { key } of slice.rows) {
         const partition = key.readUInt16BE(1)
         const leaf = key.readUInt16BE(3)
@@ -301,7 +301,7 @@ export class TreeKeeper {
     const unusable = new Map<string, number>()
     let from: Buffer | null = checkpointsRange.from
     while (from !== null) {
-      const slice = await this.#store.walkAside(
+      const slice = await this.#store.scanSystemRows(
         { from, to: checkpointsRange.to },
         checkpointsPerBatch
       )
@@ -321,7 +321,7 @@ export class TreeKeeper {
 
   // No marks are written for a partition without a checkpoint, so one that is back in force some day would be outdated.
   #dropCheckpoint(key: Buffer): void {
-    void this.#store.changeAside([{ type: 'del', key }])
+    void this.#store.changeSystemRows([{ type: 'del', key }])
   }
 
   /** Null for a checkpoint that is of no use; the reason is counted. */

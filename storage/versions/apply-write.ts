@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import { type CausalContext, contextOfShown } from './causal-context.ts'
-import type { Minter } from './dot-generator.ts'
+import type { DotGenerator } from './dot-generator.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -48,7 +48,7 @@ export interface Write {
 
 export interface Coordinated {
   readonly versions: Versions
-  readonly mintActor: Actor
+  readonly localActor: Actor
   /** The version that was minted. */
   readonly version: Version
   /** What the writer has seen from now on: its context, and its own write. */
@@ -61,7 +61,7 @@ export interface Coordinated {
 /** What the coordinator holds for the key: its row, or nothing. */
 export interface Held {
   readonly versions: Versions
-  readonly mintActor: Actor | null
+  readonly localActor: Actor | null
 }
 
 export interface CoordinateRules {
@@ -77,7 +77,7 @@ export interface CoordinateRules {
 }
 
 const howToSettle = 'read it, merge the values, and write the result with the context of that read'
-const nothing: Held = { versions: [], mintActor: null }
+const nothing: Held = { versions: [], localActor: null }
 
 /**
  * Mints a version and merges it into what this node holds. It is the merged object that goes to the other replicas, not
@@ -93,21 +93,26 @@ export function coordinate(
   key: ObjectKey,
   held: Held | null,
   write: Write,
-  minter: Minter,
+  dotGenerator: DotGenerator,
   rules: CoordinateRules
 ): Coordinated {
-  const { versions, mintActor } = held ?? nothing
+  const { versions, localActor } = held ?? nothing
   const { mode } = rules
   const known = contextOf(versions)
-  if (minter.isAheadOfMe(write.context) || minter.isAheadOfMe(known)) minter.renew()
+  if (dotGenerator.isAheadOfMe(write.context) || dotGenerator.isAheadOfMe(known))
+    dotGenerator.renew()
 
   checkHeads(known, write, mode)
   const unseen = unseenBy(write, versions, rules)
   const rowTimeMs = latestTimeOf(versions)
-  const minted = minter.mint(key, { mintActor, context: known, timeMs: rowTimeMs, mode }, unseen)
-  const { dot } = minted
+  const generated = dotGenerator.generateDot(
+    key,
+    { localActor, context: known, timeMs: rowTimeMs, mode },
+    unseen
+  )
+  const { dot } = generated
   addVector(known, write.context)
-  const past = without(
+  const causalContext = without(
     condensed(known),
     unseen.map((version) => version.dot)
   )
@@ -119,7 +124,12 @@ export function coordinate(
       'the time of the write, or its expiry, is beyond all dates'
     )
   }
-  const version: Version = { ...payload, dot, past, contentHash: hashContent(dot, payload) }
+  const version: Version = {
+    ...payload,
+    dot,
+    causalContext,
+    contentHash: hashContent(dot, payload)
+  }
 
   const merged = merge(versions, [version], mode)
   if (merged.length > rules.siblingsMax && merged.length > versions.length) {
@@ -130,10 +140,10 @@ export function coordinate(
     )
   }
   checkBytes(versions, merged, rules.objectBytesMax)
-  minter.noteOnRow(key, version, mode)
+  dotGenerator.noteOnRow(key, version, mode)
   return {
     versions: merged,
-    mintActor: minted.mintActor,
+    localActor: generated.localActor,
     version,
     ...contextOfWriter(write, version, merged, versions, rules.contextEntriesMax),
     contextTimeMs: Math.max(write.contextTimeMs, timeMs)
@@ -184,7 +194,7 @@ function unseenBy(
  */
 function contextOfWriter(
   { context, headsOnly }: Write,
-  { dot, past }: Version,
+  { dot, causalContext }: Version,
   merged: Versions,
   held: Versions,
   entriesMax: number
@@ -194,7 +204,7 @@ function contextOfWriter(
   const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
   const isWhole = headsOnly !== true && held.every(hasSeen)
   if (isWhole || entriesMax === Number.POSITIVE_INFINITY) {
-    const seen = copyOf(isWhole ? context : past)
+    const seen = copyOf(isWhole ? context : causalContext)
     addDot(seen, own)
     if (seen.size <= entriesMax) return { context: seen, headsOnly: false }
   }

@@ -2,7 +2,7 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { ObjectKey } from '../rows/keys.ts'
-import { MintedRows } from './recent-dots.ts'
+import { RecentDots } from './recent-dots.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,
@@ -25,9 +25,9 @@ export interface Identity {
 }
 
 /** A row before a write. */
-export interface MintedOn {
+export interface GeneratedOn {
   /** See `Row`. */
-  readonly mintActor: Actor | null
+  readonly localActor: Actor | null
   /** All that it knows of. */
   readonly context: VersionVector
   /** The latest time of its versions. */
@@ -36,9 +36,9 @@ export interface MintedOn {
 }
 
 /** A new dot, and the actor under which this node goes on with the row: see `Row`. */
-export interface Minted {
+export interface Generated {
   readonly dot: Dot
-  readonly mintActor: Actor
+  readonly localActor: Actor
 }
 
 const format = 1
@@ -49,17 +49,17 @@ const format = 1
  * above its own counter). Otherwise a counter would be used twice, or a version vector would claim what is gone. A stop
  * in order is no exception: the data directory may be an old copy of one that was stopped in order.
  */
-export class Minter {
+export class DotGenerator {
   readonly #random: RandomSource
   #incarnation: Incarnation
   #counter = 0
   #ended: readonly Incarnation[]
-  readonly #minted: MintedRows
+  readonly #generated: RecentDots
 
   /** `last`: what this node had written down of itself; null where there is nothing that can be read. */
-  constructor(random: RandomSource, last: Identity | null, minted = new MintedRows()) {
+  constructor(random: RandomSource, last: Identity | null, generated = new RecentDots()) {
     this.#random = random
-    this.#minted = minted
+    this.#generated = generated
     this.#ended = last === null ? [] : [...last.ended, last.incarnation]
     this.#incarnation = drawIncarnation(random)
   }
@@ -96,16 +96,16 @@ export class Minter {
    * node has minted on the row from the epoch on. The interval begins after the unseen versions, so that no dot alone
    * claims one of them.
    */
-  mint(key: ObjectKey, row: MintedOn, unseen: Versions = []): Minted {
+  generateDot(key: ObjectKey, row: GeneratedOn, unseen: Versions = []): Generated {
     const incarnation = this.#incarnation
     const counter = ++this.#counter
-    const mintActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
-    let epoch = epochOf(mintActor)
+    const localActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
+    let epoch = epochOf(localActor)
     for (const { dot } of unseen) {
       if (dot.counter >= epoch && isOfIncarnation(dot.actor, incarnation)) epoch = dot.counter + 1
     }
-    const actor = epoch === epochOf(mintActor) ? mintActor : makeActor(incarnation, epoch)
-    return { dot: { actor, counter }, mintActor }
+    const actor = epoch === epochOf(localActor) ? localActor : makeActor(incarnation, epoch)
+    return { dot: { actor, counter }, localActor }
   }
 
   /**
@@ -113,7 +113,7 @@ export class Minter {
    * as on a row that came from elsewhere or was gone in between. A row that does not know of what was minted there last, or
    * of anything later where the latest write wins, has turned into what it was before.
    */
-  #actorOn(key: ObjectKey, { mintActor, context, timeMs, mode }: MintedOn): Actor | null {
+  #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: GeneratedOn): Actor | null {
     let newest: Actor | null = null
     let counter = 0
     for (const [actor, last] of context) {
@@ -122,15 +122,15 @@ export class Minter {
       counter = last
     }
     const known = mode === 'lww' ? timeMs : counter
-    const last = this.#minted.last(key)
+    const last = this.#generated.last(key)
     if (newest === null || known < last) return null
-    if (mintActor !== null && isOfIncarnation(mintActor, this.#incarnation)) return mintActor
+    if (localActor !== null && isOfIncarnation(localActor, this.#incarnation)) return localActor
     return last > 0 ? newest : null
   }
 
   /** What was minted for the row is on it. A dot that no row was given stays unused. */
   noteOnRow(key: ObjectKey, { dot, timeMs }: Version, mode: ConflictMode): void {
-    this.#minted.note(key, mode === 'lww' ? timeMs : dot.counter)
+    this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter)
   }
 
   /** Whether a vector speaks of counters of this incarnation that this node does not remember to have used. */
@@ -143,9 +143,9 @@ export class Minter {
 
   /** As `isAheadOfMe`, for the dots and pasts of what arrives. */
   hasForgotten(versions: Versions): boolean {
-    for (const { dot, past } of versions) {
+    for (const { dot, causalContext } of versions) {
       if (dot.counter > this.#counter && isOfIncarnation(dot.actor, this.#incarnation)) return true
-      if (past.size > 0 && this.isAheadOfMe(past)) return true
+      if (causalContext.size > 0 && this.isAheadOfMe(causalContext)) return true
     }
     return false
   }

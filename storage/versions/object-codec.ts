@@ -44,7 +44,7 @@ export function isPlainObject(bytes: Uint8Array): boolean {
 export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
   let capacity = 32
   for (const version of versions) {
-    capacity += 96 + version.past.size * 20 + version.contentType.length
+    capacity += 96 + version.causalContext.size * 20 + version.contentType.length
     if (version.value !== null) capacity += version.value.length
   }
   const writer = new ByteWriter(capacity)
@@ -63,7 +63,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
       (version.meta.length > 0 ? metaFlag : 0)
   )
   encodeDot(writer, version.dot)
-  encodeVector(writer, version.past)
+  encodeVector(writer, version.causalContext)
   writer.varint(version.timeMs)
   if (version.expiresAtMs > 0) writer.varint(version.expiresAtMs)
   if (version.contentType !== '') writer.string(version.contentType)
@@ -150,7 +150,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const apart = (flags & apartFlag) !== 0
   if (tombstone && flags !== tombstoneFlag) throw new DecodeError('a tombstone with content')
   const dot = decodeDot(reader)
-  const past = decodeVector(reader)
+  const causalContext = decodeVector(reader)
   const timeMs = decodeTime(reader)
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
@@ -160,7 +160,18 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const size = tombstone ? 0 : reader.varint()
   if (apart && !isKeptApart({ size })) throw new DecodeError('a small value kept apart')
   const value = tombstone || apart ? null : reader.bytes(size)
-  return { dot, past, tombstone, contentType, meta, timeMs, expiresAtMs, size, value, contentHash }
+  return {
+    dot,
+    causalContext,
+    tombstone,
+    contentType,
+    meta,
+    timeMs,
+    expiresAtMs,
+    size,
+    value,
+    contentHash
+  }
 }
 
 const noMeta: Meta = []

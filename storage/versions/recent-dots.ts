@@ -12,7 +12,7 @@ const placeOffset = 4
  * A row has one place, by its token, which is a hash, and takes it from whichever row had it. Of rows that are not here
  * nothing is known: the scrub finds those. 1.5 MiB, unless there are fewer places.
  */
-export class MintedRows {
+export class RecentDots {
   readonly #tags: Uint32Array
   readonly #lasts: Float64Array
 

@@ -45,7 +45,7 @@ export interface Payload {
 export interface Version extends Payload {
   readonly dot: Dot
   /** What its writer had seen. */
-  readonly past: VersionVector
+  readonly causalContext: VersionVector
   /** 16 bytes over dot and payload, computed once, by the coordinator that minted the dot. */
   readonly contentHash: Uint8Array
 }
@@ -106,7 +106,8 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   if (mode === 'lww') return greatest(union)
   if (union.length > comparedEachMax) return notSeen(union)
   return union.filter(
-    (version) => !union.some((other) => other !== version && covers(other.past, version.dot))
+    (version) =>
+      !union.some((other) => other !== version && covers(other.causalContext, version.dot))
   )
 }
 
@@ -133,7 +134,7 @@ interface Reach {
 function notSeen(versions: Versions): Versions {
   const runs = new Map<Incarnation, Run[]>()
   for (const version of versions) {
-    for (const [actor, to] of version.past) {
+    for (const [actor, to] of version.causalContext) {
       const run = { from: epochOf(actor), to, by: version }
       const known = runs.get(incarnationOf(actor))
       if (known === undefined) runs.set(incarnationOf(actor), [run])
@@ -234,7 +235,7 @@ export function contextOf(versions: Versions): Map<Actor, number> {
 
 /** The version itself, and all that its writer had seen. */
 export function addVersion(context: Map<Actor, number>, version: Version): void {
-  addVector(context, version.past)
+  addVector(context, version.causalContext)
   addDot(context, version.dot)
 }
 

@@ -15,7 +15,7 @@ export function kindOfObject(versions: Versions): WriteKind {
 }
 
 /** Of an object that is merged into what is held: a value where that would have to store one that it does not have yet. */
-export function kindOfArrival(held: Versions, arriving: Versions, mode: ConflictMode): WriteKind {
+export function kindOfIngest(held: Versions, arriving: Versions, mode: ConflictMode): WriteKind {
   const isHeld = ({ dot }: Version) => held.some((other) => compareDots(other.dot, dot) === 0)
   return kindOfObject(merge(held, arriving, mode).filter((version) => !isHeld(version)))
 }

@@ -27,7 +27,7 @@ class Turns implements Timers {
 
   clear(): void {}
 
-  atEndOfTurn(callback: () => void): void {
+  atEndOfTick(callback: () => void): void {
     this.#ends.push(callback)
   }
 
@@ -75,7 +75,7 @@ function answerTo(request: Request): Response {
         return { kind: 'failure', code: 'bad_request', message: thrown.message, details: '' }
       }
     case 'gossip':
-      if (request.document !== null) return { kind: 'gossiped', document: request.document }
+      if (request.metadata !== null) return { kind: 'gossiped', metadata: request.metadata }
       break
     default:
   }
@@ -185,7 +185,7 @@ export function peerLinkTarget(seed: string): FuzzTarget {
     for (let id = 0; id < requestsInFlight; id++) {
       const settled: Outcome[] = []
       outcomes.push(settled)
-      link.request({ kind: 'gossip', document: null }, 1000, (outcome) => settled.push(outcome))
+      link.request({ kind: 'gossip', metadata: null }, 1000, (outcome) => settled.push(outcome))
     }
     let verdict: Verdict = 'accepted'
     for (const message of unpackMessages(input)) {

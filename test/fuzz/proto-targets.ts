@@ -2,13 +2,13 @@ import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
-import { ClusterDocumentSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import {
-  type ClusterDocument,
-  documentDigest,
-  mergeDocuments,
-  validateDocument
+  type ClusterMetadata,
+  mergeMetadata,
+  metadataDigest,
+  validateMetadata
 } from '../../ring/cluster-metadata.ts'
 import { buildRing } from '../../ring/ring.ts'
 import { decodeColdBody, encodeColdBody } from '../../server/peers/wire/cold-codec.ts'
@@ -24,7 +24,7 @@ import {
   encodeHandshake,
   type HandshakeStep
 } from '../../server/peers/wire/handshake-codec.ts'
-import { encodeDocument } from '../../server/peers/wire/metadata-codec.ts'
+import { encodeMetadata } from '../../server/peers/wire/metadata-codec.ts'
 import { documents, memberOf } from '../ring/arbitraries.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/wire/bodies.ts'
 import { mutateFields } from './field-mutations.ts'
@@ -136,7 +136,7 @@ export function handshakeTarget(seed: string): FuzzTarget {
   return { name: 'handshake', corpus, donors: frames, mutate: mutateFields, run }
 }
 
-const ours: ClusterDocument = {
+const ours: ClusterMetadata = {
   members: new Map(['a', 'b', 'c'].map((id) => [id, memberOf(id, { version: 2, zone: id })])),
   buckets: BucketTable.empty,
   sealed: true,
@@ -147,39 +147,39 @@ const largestRing = 12
 
 /** Gossiped documents: the body of a gossip is the document and nothing else, in field 1. */
 export function documentTarget(seed: string): FuzzTarget {
-  const corpus = mostlySmall(sample(documents, seed, 300).map((document) => gossipOf(document)))
+  const corpus = mostlySmall(sample(documents, seed, 300).map((metadata) => gossipOf(metadata)))
   const run = (input: Buffer): Verdict => {
     const gossip = attempt(() => decodeColdBody('gossip', input), 'decode error')
     if (!gossip.ok) return 'refused'
     mustHold(gossip.value.kind === 'gossip', 'gossip is gossip')
-    const { document } = gossip.value
-    if (document !== null) checkDocument(document)
+    const { metadata } = gossip.value
+    if (metadata !== null) checkDocument(metadata)
     return 'accepted'
   }
   return { name: 'document', corpus, donors: corpus, mutate: mutateFields, run }
 }
 
-function gossipOf(document: ClusterDocument): Buffer {
-  return Buffer.from(encodeColdBody({ kind: 'gossip', document }))
+function gossipOf(metadata: ClusterMetadata): Buffer {
+  return Buffer.from(encodeColdBody({ kind: 'gossip', metadata }))
 }
 
-function checkDocument(document: ClusterDocument): void {
-  validateDocument(document)
-  const digest = documentDigest(document)
-  const again = decodeColdBody('gossip', gossipOf(document))
-  mustHold(again.kind === 'gossip' && again.document !== null, 'a document can be passed on')
-  mustHold(documentDigest(again.document) === digest, 'a document keeps its digest on the way')
-  const kept = encodeDocument(document)
-  const wire = toBinary(ClusterDocumentSchema, kept)
+function checkDocument(metadata: ClusterMetadata): void {
+  validateMetadata(metadata)
+  const digest = metadataDigest(metadata)
+  const again = decodeColdBody('gossip', gossipOf(metadata))
+  mustHold(again.kind === 'gossip' && again.metadata !== null, 'a document can be passed on')
+  mustHold(metadataDigest(again.metadata) === digest, 'a document keeps its digest on the way')
+  const kept = encodeMetadata(metadata)
+  const wire = toBinary(ClusterMetadataSchema, kept)
   mustHold(
-    equalBytes(toBinary(ClusterDocumentSchema, fromBinary(ClusterDocumentSchema, wire)), wire),
+    equalBytes(toBinary(ClusterMetadataSchema, fromBinary(ClusterMetadataSchema, wire)), wire),
     'a document can be kept'
   )
-  const merged = mergeDocuments(ours, document)
-  validateDocument(merged)
-  const other = mergeDocuments(document, ours)
-  mustHold(documentDigest(merged) === documentDigest(other), 'merging is commutative')
-  mustHold(mergeDocuments(merged, document) === merged, 'merging is idempotent')
+  const merged = mergeMetadata(ours, metadata)
+  validateMetadata(merged)
+  const other = mergeMetadata(metadata, ours)
+  mustHold(metadataDigest(merged) === metadataDigest(other), 'merging is commutative')
+  mustHold(mergeMetadata(merged, metadata) === merged, 'merging is idempotent')
   if (merged.members.size > largestRing) return
   const ring = buildRing(merged.members.values(), ringOptions)
   const { epoch } = buildRing(other.members.values(), ringOptions)

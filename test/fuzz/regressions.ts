@@ -84,8 +84,8 @@ const longName = { ...peer, clusterName: longText }
 
 function memberWithState(state: string): Buffer {
   const member = { id: 'n1', version: 1n, state, http: 'h:1', peer: 'p:1', weight: 1 }
-  const document = { members: [member] }
-  return Buffer.from(toBinary(GossipSchema, create(GossipSchema, { document })))
+  const metadata = { members: [member] }
+  return Buffer.from(toBinary(GossipSchema, create(GossipSchema, { metadata })))
 }
 
 function failureWith(code: string): Buffer {

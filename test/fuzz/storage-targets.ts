@@ -1,13 +1,17 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { makeObjectKey, metaRowKey, parseObjectKey, valueRowKey } from '../../storage/rows/keys.ts'
 import { decodeRow, decodeSealed, encodeRow, encodeSealed } from '../../storage/rows/row-codec.ts'
-import { decodeIdentity, encodeIdentity, Minter } from '../../storage/versions/dot-generator.ts'
+import {
+  DotGenerator,
+  decodeIdentity,
+  encodeIdentity
+} from '../../storage/versions/dot-generator.ts'
 import {
   decodeForeignObject,
   decodeObject,
   encodeObject
 } from '../../storage/versions/object-codec.ts'
-import { MintedRows } from '../../storage/versions/recent-dots.ts'
+import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import {
   contextOf,
   hashContent,
@@ -36,9 +40,9 @@ const checksumBytes = 8
 function rowsOf(seed: string): readonly Buffer[] {
   const random = new SeededRandom(seed)
   const rows = sampleObjects(seed, 60).map((versions) => {
-    const mintActor = random.chance(0.5) ? Buffer.from(random.bytes(14)).toString('latin1') : null
+    const localActor = random.chance(0.5) ? Buffer.from(random.bytes(14)).toString('latin1') : null
     const objectBytes = encodeObject(versions, 'row')
-    const row = { versions, mintActor, objectHash: hashObject(versions), objectBytes }
+    const row = { versions, localActor, objectHash: hashObject(versions), objectBytes }
     return encodeRow(objectKey.row, row)
   })
   return mostlySmall(rows)
@@ -135,16 +139,16 @@ function checkForged(versions: Versions): void {
 export function identityTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const corpus = Array.from({ length: 40 }, (_, index) => {
-    const minter = new Minter(random, null)
-    for (let renewals = index % 7; renewals > 0; renewals--) minter.renew()
-    return encodeIdentity(minter.identity(index % 2 === 0))
+    const dotGenerator = new DotGenerator(random, null)
+    for (let renewals = index % 7; renewals > 0; renewals--) dotGenerator.renew()
+    return encodeIdentity(dotGenerator.identity(index % 2 === 0))
   })
   const run = (input: Buffer): Verdict => {
     const identity = attempt(() => decodeIdentity(input), 'decode error')
     if (!identity.ok) return 'refused'
     mustHold(equalBytes(encodeIdentity(identity.value), input), 'an identity has one encoding')
-    const minter = new Minter(random, identity.value, new MintedRows(1))
-    const { dot } = minter.mint(objectKey, newRow)
+    const dotGenerator = new DotGenerator(random, identity.value, new RecentDots(1))
+    const { dot } = dotGenerator.generateDot(objectKey, newRow)
     mustHold(valueRowKey(objectKey, dot).length > 0, 'whoever reads an identity can mint')
     return 'accepted'
   }

@@ -28,7 +28,7 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   'object-key': objectKeyTarget,
   frames: framesTarget,
   'cold-body': coldBodyTarget,
-  document: documentTarget,
+  metadata: documentTarget,
   handshake: handshakeTarget,
   'acceptor-handshake': acceptorHandshakeTarget,
   'dialer-handshake': dialerHandshakeTarget,

@@ -10,7 +10,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { type Rules, soundRules } from './mutants.ts'
-import { entriesMax, type Minted, ReplicaNode } from './replica-node.ts'
+import { entriesMax, type Generated, ReplicaNode } from './replica-node.ts'
 import { type SeededRandom, seededRandom } from './seeded-random.ts'
 import { type Knowledge, nothingKnown, TrueHistory, type Verdict } from './true-history.ts'
 
@@ -167,22 +167,22 @@ class Life {
     const coordinator = this.#any(this.#random.below(5) === 0 ? this.#fallbacks : this.#replicas)
     if (!coordinator.up) return
     const known = this.#contextOfWriter()
-    const minted = this.#mint(coordinator, known)
-    if (minted === null) return
+    const generated = this.#generateDot(coordinator, known)
+    if (generated === null) return
     const confirmed = new Set<ReplicaNode>()
     const quorum = 1 + this.#random.below(2)
     const confirm = (node: ReplicaNode) => () => {
       if (!this.#replicas.includes(node) || confirmed.has(node)) return
       confirmed.add(node)
-      if (confirmed.size === quorum) this.#answer(minted, known)
+      if (confirmed.size === quorum) this.#answer(generated, known)
       // What one node has confirmed may be lost with it. What its writer does next must not take anything else along.
-      if (confirmed.size === 2) this.#history.acknowledge(minted.id)
+      if (confirmed.size === 2) this.#history.acknowledge(generated.id)
     }
-    void minted.confirmed.then(confirm(coordinator))
+    void generated.confirmed.then(confirm(coordinator))
     const object =
       this.#rules.replicate === 'merged'
         ? coordinator.message()
-        : encodeObject([minted.version], 'whole')
+        : encodeObject([generated.version], 'whole')
     if (object === null) return
     for (const to of this.#replicas) {
       if (to !== coordinator) this.#send({ to, object, onConfirmed: confirm(to) })
@@ -195,7 +195,7 @@ class Life {
     return this.#random.below(2) === 0 && latest !== undefined ? latest : this.#any(this.#contexts)
   }
 
-  #mint(coordinator: ReplicaNode, known: Knowledge): Minted | null {
+  #generateDot(coordinator: ReplicaNode, known: Knowledge): Generated | null {
     const { context, headsOnly, timeMs, seen } = known
     const text = Buffer.from(`written at ${this.#nowMs}`)
     const large = Buffer.concat([text, Buffer.alloc(largeValueBytes)])
@@ -212,8 +212,8 @@ class Life {
     }
     const nowMs = this.#nowMs + (this.#clockSkewMs.get(coordinator) ?? 0)
     return this.#unlessRepeated(() => {
-      const minted = coordinator.coordinate(write, seen, nowMs)
-      if (minted !== null) return minted
+      const generated = coordinator.coordinate(write, seen, nowMs)
+      if (generated !== null) return generated
       this.#fetch(coordinator)
       return coordinator.coordinate(write, seen, nowMs)
     })
@@ -228,12 +228,12 @@ class Life {
   }
 
   /** The write is acknowledged, and the writer goes on with the context of the answer. */
-  #answer(minted: Minted, known: Knowledge): void {
-    const timeMs = Math.max(minted.contextTimeMs, known.timeMs)
-    this.#learn({ ...this.#contextAfter(minted), timeMs, seen: minted.seen })
+  #answer(generated: Generated, known: Knowledge): void {
+    const timeMs = Math.max(generated.contextTimeMs, known.timeMs)
+    this.#learn({ ...this.#contextAfter(generated), timeMs, seen: generated.seen })
   }
 
-  #contextAfter({ context, headsOnly, version, versions }: Minted): CausalContext {
+  #contextAfter({ context, headsOnly, version, versions }: Generated): CausalContext {
     if (this.#rules.answer === 'seen') return { context, headsOnly }
     const row = this.#rules.answer === 'row'
     const shown = row ? versions : [version]

@@ -1,5 +1,5 @@
 import { makeObjectKey } from '../../storage/rows/keys.ts'
-import type { Minter } from '../../storage/versions/dot-generator.ts'
+import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import { type Actor, epochOf, makeActor } from '../../storage/versions/version-vector.ts'
 import { newRow } from '../storage/open-store.ts'
 
@@ -37,41 +37,48 @@ export const soundRules: Rules = {
 const otherKey = makeObjectKey(Buffer.alloc(8, 9), Buffer.from('bucket'), Buffer.from('other'))
 
 type Mint = (
-  minter: Minter,
-  ...[key, row, unseen]: Parameters<Minter['mint']>
-) => ReturnType<Minter['mint']>
+  dotGenerator: DotGenerator,
+  ...[key, row, unseen]: Parameters<DotGenerator['generateDot']>
+) => ReturnType<DotGenerator['generateDot']>
 
 /** The minter that a coordinator is given, with its rule for what a dot goes on with broken where `epochs` says so. */
-export function minterUnder(rules: Rules, minter: Minter, lastActor: Actor | null): Minter {
+export function dotGeneratorUnder(
+  rules: Rules,
+  dotGenerator: DotGenerator,
+  lastActor: Actor | null
+): DotGenerator {
   switch (rules.epochs) {
     case 'sound':
-      return minter
+      return dotGenerator
     case 'foreign':
       // A row that came back from elsewhere goes on with the actor that this node used before it let the row go. What is
       // remembered of the row would prevent it.
-      return mintingBy(minter, (sound, _key, row, unseen) => {
-        const mintActor = row.mintActor ?? lastActor
-        if (mintActor === null) return sound.mint(otherKey, row, unseen)
-        const context = new Map([[mintActor, epochOf(mintActor)], ...row.context])
-        return sound.mint(otherKey, { ...row, mintActor, context }, unseen)
+      return generatingBy(dotGenerator, (sound, _key, row, unseen) => {
+        const localActor = row.localActor ?? lastActor
+        if (localActor === null) return sound.generateDot(otherKey, row, unseen)
+        const context = new Map([[localActor, epochOf(localActor)], ...row.context])
+        return sound.generateDot(otherKey, { ...row, localActor, context }, unseen)
       })
     case 'forgetful':
       // Nothing is remembered of the row but what it says itself.
-      return mintingBy(minter, (sound, _key, row, unseen) => sound.mint(otherKey, row, unseen))
+      return generatingBy(dotGenerator, (sound, _key, row, unseen) =>
+        sound.generateDot(otherKey, row, unseen)
+      )
     case 'single':
-      return mintingBy(minter, (sound, key) => {
-        const { dot, mintActor } = sound.mint(key, newRow)
+      return generatingBy(dotGenerator, (sound, key) => {
+        const { dot, localActor } = sound.generateDot(key, newRow)
         const actor = makeActor(sound.incarnation, 1)
-        return { dot: { actor, counter: dot.counter }, mintActor }
+        return { dot: { actor, counter: dot.counter }, localActor }
       })
   }
 }
 
-function mintingBy(minter: Minter, mint: Mint): Minter {
-  return new Proxy(minter, {
+function generatingBy(dotGenerator: DotGenerator, generateDot: Mint): DotGenerator {
+  return new Proxy(dotGenerator, {
     get(target, property) {
-      if (property === 'mint') {
-        return (...parameters: Parameters<Minter['mint']>) => mint(target, ...parameters)
+      if (property === 'generateDot') {
+        return (...parameters: Parameters<DotGenerator['generateDot']>) =>
+          generateDot(target, ...parameters)
       }
       const member: unknown = Reflect.get(target, property, target)
       return typeof member === 'function' ? member.bind(target) : member

@@ -211,7 +211,7 @@ class Running {
       tombstonesLeft: alive.size - values.length,
       collected: this.#collected.size,
       quarantined: this.#replicas.reduce(
-        (sum, { reception }) => sum + reception.counters.resurrections,
+        (sum, { ingest }) => sum + ingest.counters.resurrections,
         0
       )
     }

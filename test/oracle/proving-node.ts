@@ -1,5 +1,5 @@
-import { Reception } from '../../repair/ingest/ingest.ts'
-import { Consultation, opinionCodes } from '../../repair/ingest/peer-check.ts'
+import { Ingest } from '../../repair/ingest/ingest.ts'
+import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
 import {
   type HintedDots,
@@ -79,7 +79,7 @@ interface Session {
   readonly store: Store
   readonly watermarks: Watermarks
   readonly quarantine: QuarantineStore
-  readonly reception: Reception
+  readonly ingest: Ingest
   readonly collection: Collection
 }
 
@@ -114,8 +114,8 @@ export class ProvingNode {
     return this.#session.watermarks
   }
 
-  get reception(): Reception {
-    return this.#session.reception
+  get ingest(): Ingest {
+    return this.#session.ingest
   }
 
   held(): Versions {
@@ -135,22 +135,22 @@ export class ProvingNode {
       expiryMs: () => this.#life.nowMs()
     }
     return store.mutate(key, (row) => {
-      const made = coordinate(key, row, write, store.minter, rules)
+      const made = coordinate(key, row, write, store.dotGenerator, rules)
       return { next: made, result: made }
     }).result
   }
 
   async receive(arriving: Versions, sender: ProvingNode | null): Promise<boolean> {
-    const { store, reception } = this.#session
-    if (store.minter.hasForgotten(arriving)) store.renewIncarnation('an unknown counter')
+    const { store, ingest } = this.#session
+    if (store.dotGenerator.hasForgotten(arriving)) store.renewIncarnation('an unknown counter')
     const before = this.held()
-    const outcome = await reception.receive(key, arriving, sender?.id ?? null)
+    const outcome = await ingest.receive(key, arriving, sender?.id ?? null)
     if (outcome.kind !== 'refused') {
       const dots = outcome.kind === 'quarantined' ? outcome.dots : []
       this.#life.onReceived(this, [...before, ...arriving], dots)
     }
     if (outcome.kind === 'quarantined' && sender?.isReplica === true) {
-      await sender.#session.reception.setAside(key, outcome.dots)
+      await sender.#session.ingest.setAside(key, outcome.dots)
     }
     if (outcome.kind === 'refused' && !this.#life.rules.rowsWholeOrNotAtAll) {
       await this.#receiveParts(arriving, sender)
@@ -176,7 +176,7 @@ export class ProvingNode {
   /** What this node vouches for, and all reports that it has heard. */
   report(): ReportTable {
     const { store, watermarks } = this.#session
-    const { incarnation, counter, ended } = store.minter
+    const { incarnation, counter, ended } = store.dotGenerator
     const own = { member: this.id, present: incarnation, counter, ended }
     const hinted = () => (this.#life.rules.reportBelowOwnHints ? this.#hinted() : new Map())
     // Nobody keeps a write of somebody else's for a replica here.
@@ -194,7 +194,7 @@ export class ProvingNode {
   }
 
   letGo(): void {
-    const gone = { versions: [], mintActor: null }
+    const gone = { versions: [], localActor: null }
     this.#session.store.mutate(key, () => ({ next: gone, result: null }))
   }
 
@@ -237,7 +237,7 @@ export class ProvingNode {
 async function openSession(id: string, life: ProvingLife, image: DiskImage): Promise<Session> {
   const disk = await SimulatedDisk.open(image)
   const clock = { now: life.nowMs, monotonic: life.nowMs }
-  const timers = { set: () => ({}), clear() {}, atEndOfTurn: queueMicrotask }
+  const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
   const store = await Store.open({
     database: disk,
     timers,
@@ -264,7 +264,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
-  const reception = new Reception({
+  const ingest = new Ingest({
     selfId: id,
     store,
     clock,
@@ -275,7 +275,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     watermarks: life.rules.checkWatermarkOnArrival ? watermarks : unwatched(watermarks),
     hearing: nobodyReachable,
     quarantine,
-    consultation: consultationOf(id, life),
+    peerCheck: peerCheckOf(id, life),
     modeOf: () => life.mode
   })
   const collection = new Collection({
@@ -289,7 +289,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     graceMs: life.graceMs,
     isReplica: () => life.replicaIds.includes(id)
   })
-  return { disk, store, watermarks, quarantine, reception, collection }
+  return { disk, store, watermarks, quarantine, ingest, collection }
 }
 
 /** The mutant: nothing that arrives is ever at or below the watermark. */
@@ -303,8 +303,8 @@ function unwatched(watermarks: Watermarks): Watermarks {
   })
 }
 
-function consultationOf(id: string, life: ProvingLife): Consultation {
-  const consultation = new Consultation({
+function peerCheckOf(id: string, life: ProvingLife): PeerCheck {
+  const peerCheck = new PeerCheck({
     selfId: id,
     replicasOf: () => life.replicaIds,
     timeoutMs: 1,
@@ -313,17 +313,17 @@ function consultationOf(id: string, life: ProvingLife): Consultation {
       isUp: (other) => life.nodeOf(other).up,
       request: (other, _channel, body, _timeoutMs, callback) => {
         if (body.kind !== 'consult') throw new Error('only consultations are sent here')
-        const asked = life.nodeOf(other).reception.opinions(key, decodeDots(body.dots))
-        void asked.then(({ opinions, floor }) => {
-          const codes = Uint8Array.from(opinions, (opinion) => opinionCodes.indexOf(opinion))
-          callback({ kind: 'consulted', opinions: codes, watermark: encodeWatermark(floor) })
+        const asked = life.nodeOf(other).ingest.votes(key, decodeDots(body.dots))
+        void asked.then(({ votes, floor }) => {
+          const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
+          callback({ kind: 'consulted', votes: codes, watermark: encodeWatermark(floor) })
         })
       }
     }
   })
   if (!life.rules.consultBeforeQuarantine) {
-    consultation.ask = async (_key, dots) =>
+    peerCheck.ask = async (_key, dots) =>
       new Map(dots.map((dot) => [formatDot(dot), 'quarantine' as const]))
   }
-  return consultation
+  return peerCheck
 }

@@ -14,7 +14,7 @@ import {
 } from '../../storage/versions/version.ts'
 import { type Actor, isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import { newRow } from '../storage/open-store.ts'
-import { minterUnder, type Rules } from './mutants.ts'
+import { dotGeneratorUnder, type Rules } from './mutants.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 import type { TrueHistory, WriteId } from './true-history.ts'
@@ -28,7 +28,7 @@ export interface NodeOptions {
 }
 
 /** A write as its coordinator leaves it. */
-export interface Minted extends Coordinated {
+export interface Generated extends Coordinated {
   readonly id: WriteId
   /** What the writer has been shown from now on, its own write included. */
   readonly seen: ReadonlySet<WriteId>
@@ -76,7 +76,7 @@ export class ReplicaNode {
   }
 
   /** Mints a version on the row; `seen` is what the writer has been shown. Null: the row does not know its context. */
-  coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Minted | null {
+  coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Generated | null {
     try {
       return this.#coordinate(write, seen, nowMs)
     } catch (thrown) {
@@ -85,13 +85,17 @@ export class ReplicaNode {
     }
   }
 
-  #coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Minted {
+  #coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Generated {
     const { mode, rules, history } = this.#options
-    const { minter } = this.#session.store
+    const { dotGenerator } = this.#session.store
     const last = this.#lastActor
     const { result, durable } = this.#session.store.mutate(key, (row) => {
       const held = row?.versions ?? []
-      const lent = minterUnder(rules, minter, isOf(last, minter.incarnation) ? last : null)
+      const lent = dotGeneratorUnder(
+        rules,
+        dotGenerator,
+        isOf(last, dotGenerator.incarnation) ? last : null
+      )
       const wide = { siblingsMax: 1000, contextEntriesMax: entriesMax, objectBytesMax: 1e9 }
       const made = coordinate(key, row, write, lent, {
         mode,
@@ -101,11 +105,11 @@ export class ReplicaNode {
       })
       const covered = write.coversAllHeld ? held : held.filter((other) => !isLive(other, nowMs))
       const shown = new Set([...seen, ...history.seenIn(covered)])
-      const id = history.minted(made.version, new Set(shown), made.versions)
+      const id = history.generated(made.version, new Set(shown), made.versions)
       history.merged(held, [made.version], made.versions)
       return { next: made, result: { ...made, id, seen: shown.add(id) } }
     })
-    this.#lastActor = result.mintActor
+    this.#lastActor = result.localActor
     return { ...result, confirmed: this.#confirmed(durable) }
   }
 
@@ -114,12 +118,12 @@ export class ReplicaNode {
     const { mode, history } = this.#options
     const { store } = this.#session
     const arrived = decodeForeignObject(object)
-    if (store.minter.hasForgotten(arrived)) store.renewIncarnation('an unknown counter')
+    if (store.dotGenerator.hasForgotten(arrived)) store.renewIncarnation('an unknown counter')
     const { durable } = store.mutate(key, (row) => {
       const held = row?.versions ?? []
       const versions = merge(held, arrived, mode)
       history.merged(held, arrived, versions)
-      const next = { versions, mintActor: row?.mintActor ?? null }
+      const next = { versions, localActor: row?.localActor ?? null }
       return { next: sameVersions(held, versions) ? null : next, result: null }
     })
     return this.#confirmed(durable)
@@ -135,7 +139,7 @@ export class ReplicaNode {
       } catch (thrown) {
         if (!(thrown instanceof DamagedRowError)) throw thrown
         store.mutate(key, (row) => ({
-          next: row ?? { versions: [], mintActor: null },
+          next: row ?? { versions: [], localActor: null },
           result: null
         }))
       }
@@ -153,7 +157,7 @@ export class ReplicaNode {
   letGo(message: Buffer): void {
     const now = this.message()
     if (now === null || !equalBytes(now, message)) return
-    const gone = { versions: [], mintActor: null }
+    const gone = { versions: [], localActor: null }
     this.#session.store.mutate(key, () => ({ next: gone, result: null }))
   }
 
@@ -181,8 +185,8 @@ export class ReplicaNode {
     if (random.below(2) === 0) for (const callback of turn.waiting) callback()
     const image = disk.crash(random.below(disk.unsyncedBatches + 1))
     if (rules.afterCrash === 'renew') return this.#reopen(image)
-    const { incarnation } = store.minter
-    const use = ({ minter }: Store) => minter.mint(key, newRow)
+    const { incarnation } = store.dotGenerator
+    const use = ({ dotGenerator }: Store) => dotGenerator.generateDot(key, newRow)
     const { counter } = use(store).dot
     await this.#reopen(image, incarnation)
     const forgotten = rules.afterCrash === 'rewind' ? 1 + random.below(3) : 0
@@ -265,7 +269,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Sess
         throw new AnnealError('internal', 'the store sets no timers')
       },
       clear() {},
-      atEndOfTurn: (callback) => {
+      atEndOfTick: (callback) => {
         if (turn.isEnding) queueMicrotask(callback)
         else turn.waiting.push(callback)
       }

@@ -75,20 +75,21 @@ export class TrueHistory {
    * Notes a write that was minted, and holds every vector in existence against it. `row`: all that its coordinator holds
    * now. What one of these has replaced its past may cover, too; where the latest write wins, earlier ones do not matter.
    */
-  minted(version: Version, seen: ReadonlySet<WriteId>, row: Versions): WriteId {
+  generated(version: Version, seen: ReadonlySet<WriteId>, row: Versions): WriteId {
     const dot = formatDot(version.dot)
     if (this.#byDot.has(dot)) this.verdict.repeatedDots++
     const id = this.#byId.size + 1
     const written = { id, version, seen }
     for (const other of this.#byId.values()) {
-      if (covers(other.version.past, version.dot)) this.verdict.falseClaims++
+      if (covers(other.version.causalContext, version.dot)) this.verdict.falseClaims++
     }
     const replaced = this.seenIn(row.filter((other) => other !== version))
     for (const sibling of row) if (sibling !== version) replaced.delete(this.#of(sibling).id)
     for (const { id, version: other } of this.#byId.values()) {
       if (this.#givesWay(other, version)) continue
       const mayBeClaimed = seen.has(id) || replaced.has(id)
-      if (covers(version.past, other.dot) ? !mayBeClaimed : seen.has(id)) this.verdict.falseClaims++
+      if (covers(version.causalContext, other.dot) ? !mayBeClaimed : seen.has(id))
+        this.verdict.falseClaims++
     }
     this.#byDot.set(dot, written)
     this.#byId.set(id, written)

@@ -1,6 +1,6 @@
-import { Reception } from '../../repair/ingest/ingest.ts'
-import type { Opinion } from '../../repair/ingest/ingest-rule.ts'
-import { Consultation, opinionCodes } from '../../repair/ingest/peer-check.ts'
+import { Ingest } from '../../repair/ingest/ingest.ts'
+import type { Vote } from '../../repair/ingest/ingest-rule.ts'
+import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { FirstHearing } from '../../repair/tombstones/first-hearing.ts'
 import { openWatermarks } from '../../repair/tombstones/watermark-journal.ts'
 import { encodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
@@ -12,14 +12,14 @@ import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { openStore } from '../storage/open-store.ts'
 
 /** What replicas would say of any one version; a replica that is not named is down. */
-type Answers = Map<string, { readonly opinion: Opinion; readonly floor: WatermarkVector }>
+type Answers = Map<string, { readonly vote: Vote; readonly floor: WatermarkVector }>
 
 /** One replica, n1, of one partition; what n2 and n3 would answer is given. */
 export interface OpenedReplica {
   readonly store: Store
   readonly watermarks: Watermarks
   readonly quarantine: QuarantineStore
-  readonly reception: Reception
+  readonly ingest: Ingest
   readonly clock: { nowMs: number }
   readonly answers: Answers
   readonly asked: string[]
@@ -31,18 +31,14 @@ export const nobodyReachable = new FirstHearing({
   selfId: 'n1',
   replicasOf: () => [],
   isReachable: () => false,
-  timers: { set: () => ({}), clear() {}, atEndOfTurn: queueMicrotask }
+  timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 })
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** Asks on behalf of n1; whom it has asked is added to `asked`. */
-export function consult(
-  replicas: readonly string[],
-  answers: Answers,
-  asked: string[]
-): Consultation {
-  return new Consultation({
+export function consult(replicas: readonly string[], answers: Answers, asked: string[]): PeerCheck {
+  return new PeerCheck({
     selfId: 'n1',
     replicasOf: () => replicas,
     timeoutMs: 1,
@@ -51,9 +47,9 @@ export function consult(
       isUp: (id) => answers.has(id),
       request: (id, _channel, _body, _timeoutMs, callback) => {
         asked.push(id)
-        const { opinion, floor } = answers.get(id) ?? { opinion: 'unknown', floor: new Map() }
-        const opinions = Uint8Array.of(opinionCodes.indexOf(opinion))
-        callback({ kind: 'consulted', opinions, watermark: encodeWatermark(floor) })
+        const { vote, floor } = answers.get(id) ?? { vote: 'unknown', floor: new Map() }
+        const votes = Uint8Array.of(voteCodes.indexOf(vote))
+        callback({ kind: 'consulted', votes, watermark: encodeWatermark(floor) })
       }
     }
   })
@@ -65,7 +61,7 @@ export async function openReplica(
   checkRows: (watermarks: Watermarks) => Promise<boolean> = async () => true
 ): Promise<OpenedReplica> {
   const opened = await openStore(database, {
-    timers: { set: () => ({}), clear() {}, atEndOfTurn: queueMicrotask }
+    timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
   })
   const { store } = opened
   const clock = { nowMs: 1_000_000 }
@@ -75,15 +71,15 @@ export async function openReplica(
     partitions: 1,
     replicasOf: () => replicas,
     store: new WatermarkStore(store, 1),
-    timers: { set: () => ({}), clear() {}, atEndOfTurn: queueMicrotask },
+    timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask },
     log: silent
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const answers: Answers = new Map()
   const asked: string[] = []
-  const consultation = consult(replicas, answers, asked)
-  const reception = new Reception({
+  const peerCheck = consult(replicas, answers, asked)
+  const ingest = new Ingest({
     selfId: 'n1',
     store,
     clock: { now: () => clock.nowMs, monotonic: () => clock.nowMs },
@@ -94,10 +90,10 @@ export async function openReplica(
     watermarks,
     hearing: nobodyReachable,
     quarantine,
-    consultation,
+    peerCheck,
     modeOf: () => 'siblings',
     checkRows: () => checkRows(watermarks)
   })
   const settle = () => store.drained()
-  return { store, watermarks, quarantine, reception, clock, answers, asked, settle }
+  return { store, watermarks, quarantine, ingest, clock, answers, asked, settle }
 }

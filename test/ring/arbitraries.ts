@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import type {
   BucketRecord,
-  ClusterDocument,
+  ClusterMetadata,
   Member,
   QuorumSpec
 } from '../../ring/cluster-metadata.ts'
@@ -84,7 +84,7 @@ export const clusterIds: fc.Arbitrary<readonly string[]> = fc
   .map((digits) => digits.map((digit) => digit.repeat(32)))
 
 /** Valid documents. */
-export const documents: fc.Arbitrary<ClusterDocument> = fc.record(
+export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
   {
     members: fc
       .array(memberRecords, { maxLength: 4 })

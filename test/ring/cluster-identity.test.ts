@@ -9,14 +9,14 @@ import {
   mergeClusterIds,
   validateClusterIds
 } from '../../ring/cluster-identity.ts'
-import type { ClusterDocument } from '../../ring/cluster-metadata.ts'
+import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
 import { documents, memberOf } from './arbitraries.ts'
 
 const idOf = (number: number) => number.toString(16).padStart(32, '0')
 
 /** What a node holds that has just been started with an empty directory. */
-function founderOf(number: number): ClusterDocument {
+function founderOf(number: number): ClusterMetadata {
   const member = memberOf(`n${number}`)
   return {
     members: new Map([[member.id, member]]),
@@ -108,6 +108,6 @@ describe('what a node learns from a peer', () => {
   })
 })
 
-function held(founders: number): ClusterDocument[] {
+function held(founders: number): ClusterMetadata[] {
   return Array.from({ length: founders }, (_, number) => founderOf(number))
 }

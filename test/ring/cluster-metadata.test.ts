@@ -13,23 +13,23 @@ import { BucketTable } from '../../ring/bucket-table.ts'
 import {
   type BucketProperties,
   type BucketRecord,
-  type ClusterDocument,
-  documentDigest,
-  emptyDocument,
+  type ClusterMetadata,
+  emptyMetadata,
   type Member,
-  mergeDocuments,
-  validateDocument
+  mergeMetadata,
+  metadataDigest,
+  validateMetadata
 } from '../../ring/cluster-metadata.ts'
 import { documents, memberOf } from './arbitraries.ts'
 
-const empty = emptyDocument
+const empty = emptyMetadata
 const defaults: BucketProperties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null }
 
-function documentWith(...members: readonly Member[]): ClusterDocument {
+function documentWith(...members: readonly Member[]): ClusterMetadata {
   return { ...empty, members: new Map(members.map((member) => [member.id, member])) }
 }
 
-function documentWithBucket(name: string, record: Partial<BucketRecord>): ClusterDocument {
+function documentWithBucket(name: string, record: Partial<BucketRecord>): ClusterMetadata {
   const whole = { version: 1, writer: 'a', properties: null, ...record }
   return { ...empty, buckets: BucketTable.of([[name, whole]]) }
 }
@@ -45,14 +45,14 @@ function bucketsNamed(prefix: string, count: number): BucketTable {
 }
 
 function mergedMember(a: Member, b: Member): Member | undefined {
-  return mergeDocuments(documentWith(a), documentWith(b)).members.get(a.id)
+  return mergeMetadata(documentWith(a), documentWith(b)).members.get(a.id)
 }
 
 describe('merging cluster documents', () => {
   it('does not depend on order', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
-        assert.deepEqual(mergeDocuments(a, b), mergeDocuments(b, a))
+        assert.deepEqual(mergeMetadata(a, b), mergeMetadata(b, a))
       })
     )
   })
@@ -60,8 +60,8 @@ describe('merging cluster documents', () => {
   it('does not depend on grouping', () => {
     fc.assert(
       fc.property(documents, documents, documents, (a, b, c) => {
-        const left = mergeDocuments(mergeDocuments(a, b), c)
-        assert.deepEqual(left, mergeDocuments(a, mergeDocuments(b, c)))
+        const left = mergeMetadata(mergeMetadata(a, b), c)
+        assert.deepEqual(left, mergeMetadata(a, mergeMetadata(b, c)))
       })
     )
   })
@@ -69,15 +69,15 @@ describe('merging cluster documents', () => {
   it('answers the first document itself when the second adds nothing', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
-        const merged = mergeDocuments(a, b)
-        assert.equal(mergeDocuments(merged, b), merged)
-        assert.equal(mergeDocuments(merged, a), merged)
+        const merged = mergeMetadata(a, b)
+        assert.equal(mergeMetadata(merged, b), merged)
+        assert.equal(mergeMetadata(merged, a), merged)
       })
     )
   })
 
   it('keeps valid documents valid', () => {
-    fc.assert(fc.property(documents, documents, (a, b) => validateDocument(mergeDocuments(a, b))))
+    fc.assert(fc.property(documents, documents, (a, b) => validateMetadata(mergeMetadata(a, b))))
   })
 
   it('keeps the record with the greater version', () => {
@@ -101,7 +101,7 @@ describe('merging cluster documents', () => {
   it('never brings a removed member back, whatever versions say', () => {
     fc.assert(
       fc.property(documents, fc.array(documents, { maxLength: 4 }), (first, others) => {
-        const merged = others.reduce(mergeDocuments, first)
+        const merged = others.reduce(mergeMetadata, first)
         for (const { id, state } of first.members.values()) {
           if (state === 'removed') assert.equal(merged.members.get(id)?.state, 'removed')
         }
@@ -112,13 +112,13 @@ describe('merging cluster documents', () => {
   it('keeps a reset of bucket properties against an older configuration', () => {
     const configured = documentWithBucket('x', { version: 1, properties: defaults })
     const reset = documentWithBucket('x', { version: 2, properties: null })
-    assert.equal(mergeDocuments(reset, configured).buckets.get('x')?.properties, null)
+    assert.equal(mergeMetadata(reset, configured).buckets.get('x')?.properties, null)
   })
 
   it('is sealed once either side is', () => {
-    assert.equal(mergeDocuments(empty, { ...empty, sealed: true }).sealed, true)
-    assert.equal(mergeDocuments({ ...empty, sealed: true }, empty).sealed, true)
-    assert.equal(mergeDocuments(empty, empty).sealed, false)
+    assert.equal(mergeMetadata(empty, { ...empty, sealed: true }).sealed, true)
+    assert.equal(mergeMetadata({ ...empty, sealed: true }, empty).sealed, true)
+    assert.equal(mergeMetadata(empty, empty).sealed, false)
   })
 })
 
@@ -127,31 +127,31 @@ describe('the digest of a cluster document', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
         const equal = isDeepEqual(a, b)
-        assert.equal(documentDigest(a) === documentDigest(b), equal)
+        assert.equal(metadataDigest(a) === metadataDigest(b), equal)
       })
     )
   })
 
   it('does not depend on the order of records', () => {
     fc.assert(
-      fc.property(documents, (document) => {
+      fc.property(documents, (metadata) => {
         const turned = {
-          members: new Map([...document.members].reverse()),
-          buckets: BucketTable.of([...document.buckets].reverse()),
-          sealed: document.sealed,
-          ids: document.ids
+          members: new Map([...metadata.members].reverse()),
+          buckets: BucketTable.of([...metadata.buckets].reverse()),
+          sealed: metadata.sealed,
+          ids: metadata.ids
         }
-        assert.equal(documentDigest(turned), documentDigest(document))
+        assert.equal(metadataDigest(turned), metadataDigest(metadata))
       })
     )
   })
 
   it('is 32 hexadecimal digits', () => {
-    assert.match(documentDigest(empty), /^[0-9a-f]{32}$/)
+    assert.match(metadataDigest(empty), /^[0-9a-f]{32}$/)
   })
 
   it('changes with every single field', () => {
-    const before = documentDigest(documentWith(memberOf('a', { state: 'removed', removedAt: 9 })))
+    const before = metadataDigest(documentWith(memberOf('a', { state: 'removed', removedAt: 9 })))
     const changes: readonly Partial<Member>[] = [
       { version: 2 },
       { state: 'leaving' },
@@ -165,7 +165,7 @@ describe('the digest of a cluster document', () => {
     ]
     for (const change of changes) {
       const changed = memberOf('a', { state: 'removed', removedAt: 9, ...change })
-      assert.notEqual(documentDigest(documentWith(changed)), before, JSON.stringify(change))
+      assert.notEqual(metadataDigest(documentWith(changed)), before, JSON.stringify(change))
     }
   })
 })
@@ -180,22 +180,22 @@ function isDeepEqual(a: unknown, b: unknown): boolean {
 }
 
 /** What a peer might send in place of a member: any fields, of any type. */
-function hostileMember(fields: Record<string, unknown>): ClusterDocument {
+function hostileMember(fields: Record<string, unknown>): ClusterMetadata {
   const member: Member = Object.assign(memberOf('a'), fields)
   return { ...empty, members: new Map([[member.id, member]]) }
 }
 
-function hostileBucket(fields: Record<string, unknown>): ClusterDocument {
+function hostileBucket(fields: Record<string, unknown>): ClusterMetadata {
   const properties: BucketProperties = Object.assign({ ...defaults }, fields)
   return documentWithBucket('x', { properties })
 }
 
 describe('validating a cluster document', () => {
   it('accepts valid documents', () => {
-    fc.assert(fc.property(documents, (document) => validateDocument(document)))
+    fc.assert(fc.property(documents, (metadata) => validateMetadata(metadata)))
   })
 
-  const cases: readonly [string, ClusterDocument, RegExp][] = [
+  const cases: readonly [string, ClusterMetadata, RegExp][] = [
     ['an empty id', documentWith(memberOf('')), /member id ""/],
     ['an id with a slash', documentWith(memberOf('a/b')), /member id "a\/b"/],
     ['an id that is too long', documentWith(memberOf('a'.repeat(65))), /1 to 64/],
@@ -232,10 +232,10 @@ describe('validating a cluster document', () => {
     ['an unknown quorum', hostileBucket({ w: 'most' }), /its w, "most"/],
     ['a seal that is no boolean', Object.assign({ ...empty }, { sealed: 1 }), /seal/]
   ]
-  for (const [what, document, message] of cases) {
+  for (const [what, metadata, message] of cases) {
     it(`refuses ${what} and says so`, () => {
       assert.throws(
-        () => validateDocument(document),
+        () => validateMetadata(metadata),
         (error) => error instanceof DecodeError && message.test(error.message)
       )
     })
@@ -243,9 +243,9 @@ describe('validating a cluster document', () => {
 
   it('refuses more members or buckets than any nodes can have come to', () => {
     const members = membersNamed('n', documentMembersMax + 1)
-    assert.throws(() => validateDocument({ ...empty, members }), /16385 members, more than 16384/)
+    assert.throws(() => validateMetadata({ ...empty, members }), /16385 members, more than 16384/)
     const buckets = bucketsNamed('b', documentBucketsMax + 1)
-    assert.throws(() => validateDocument({ ...empty, buckets }), /262145 buckets, more than 262144/)
+    assert.throws(() => validateMetadata({ ...empty, buckets }), /262145 buckets, more than 262144/)
   })
 
   it('takes what nodes have come to that each added all that may be', () => {
@@ -255,9 +255,9 @@ describe('validating a cluster document', () => {
       sealed: true,
       ids: []
     }))
-    const { members, buckets } = all.reduce(mergeDocuments, empty)
+    const { members, buckets } = all.reduce(mergeMetadata, empty)
     assert.deepEqual([members.size, buckets.size], [4 * membersMax, 16 * bucketsMax])
-    validateDocument({ members, buckets, sealed: true, ids: [] })
+    validateMetadata({ members, buckets, sealed: true, ids: [] })
   })
 
   it('leaves out new records that nobody could read any more, and takes in news of those it has', () => {
@@ -266,13 +266,13 @@ describe('validating a cluster document', () => {
       ...bucketsNamed('b', 2),
       ['a0', { version: 2, writer: 'a', properties: null }]
     ])
-    const merged = mergeDocuments(known, { ...empty, buckets: news })
-    validateDocument(merged)
+    const merged = mergeMetadata(known, { ...empty, buckets: news })
+    validateMetadata(merged)
     assert.equal(merged.buckets.get('a0')?.version, 2)
-    const members = mergeDocuments(
+    const members = mergeMetadata(
       { ...empty, members: membersNamed('a', documentMembersMax) },
       { ...empty, members: membersNamed('b', 1) }
     )
-    validateDocument(members)
+    validateMetadata(members)
   })
 })

@@ -36,7 +36,7 @@ function isUpByDefinition(life: readonly [Observed, number][], nowMs: number): b
 describe('failure detector', () => {
   it('takes a node that was never seen to be down', () => {
     assert.equal(detector().isUp('a', 0), false)
-    assert.equal(detector().opinions(0).size, 0)
+    assert.equal(detector().votes(0).size, 0)
     assert.equal(detector().nextChangeMs(0), null)
   })
 
@@ -46,7 +46,7 @@ describe('failure detector', () => {
     assert.equal(peers.isUp('a', 10), false)
     peers.heard('a', 20)
     assert.equal(peers.isUp('a', 20), true)
-    assert.deepEqual(peers.opinions(30).get('a'), { up: true, sinceMs: 20 })
+    assert.deepEqual(peers.votes(30).get('a'), { up: true, sinceMs: 20 })
   })
 
   it('takes it down at once when the link breaks, and does not count what comes late', () => {
@@ -55,9 +55,9 @@ describe('failure detector', () => {
     peers.heard('a', 0)
     peers.disconnected('a', 5)
     peers.heard('a', 6)
-    assert.deepEqual(peers.opinions(6).get('a'), { up: false, sinceMs: 5 })
+    assert.deepEqual(peers.votes(6).get('a'), { up: false, sinceMs: 5 })
     peers.connected('a', 7)
-    assert.deepEqual(peers.opinions(7).get('a'), { up: false, sinceMs: 5 })
+    assert.deepEqual(peers.votes(7).get('a'), { up: false, sinceMs: 5 })
   })
 
   it('takes it down after silence, and up again when it is heard', () => {
@@ -66,10 +66,10 @@ describe('failure detector', () => {
     peers.heard('a', 10)
     assert.equal(peers.nextChangeMs(50), 110)
     assert.equal(peers.isUp('a', 109), true)
-    assert.deepEqual(peers.opinions(110).get('a'), { up: false, sinceMs: 110 })
+    assert.deepEqual(peers.votes(110).get('a'), { up: false, sinceMs: 110 })
     assert.equal(peers.nextChangeMs(110), null)
     peers.heard('a', 130)
-    assert.deepEqual(peers.opinions(140).get('a'), { up: true, sinceMs: 130 })
+    assert.deepEqual(peers.votes(140).get('a'), { up: true, sinceMs: 130 })
   })
 
   it('blames nobody for a pause of its own, and brings nobody back who was down before it', () => {
@@ -92,7 +92,7 @@ describe('failure detector', () => {
     peers.connected('a', 0)
     peers.heard('a', 0)
     peers.disconnected('a', 500)
-    assert.deepEqual(peers.opinions(600).get('a'), { up: false, sinceMs: 100 })
+    assert.deepEqual(peers.votes(600).get('a'), { up: false, sinceMs: 100 })
   })
 
   it('forgets', () => {
@@ -101,7 +101,7 @@ describe('failure detector', () => {
     peers.heard('a', 0)
     peers.forget('a')
     assert.equal(peers.isUp('a', 1), false)
-    assert.equal(peers.opinions(1).size, 0)
+    assert.equal(peers.votes(1).size, 0)
   })
 
   it('agrees with the rules over any life, asking changes nothing, and changes are foretold', () => {
@@ -116,14 +116,14 @@ describe('failure detector', () => {
           asked[what](id, nowMs)
           left[what](id, nowMs)
           seen.set(id, [...(seen.get(id) ?? []), [what, nowMs]])
-          asked.opinions(nowMs + 1000)
+          asked.votes(nowMs + 1000)
           asked.nextChangeMs(nowMs)
         }
         const laterMs = nowMs + askedLaterMs
         for (const [id, observations] of seen) {
           assert.equal(left.isUp(id, laterMs), isUpByDefinition(observations, laterMs))
         }
-        assert.deepEqual(asked.opinions(laterMs), left.opinions(laterMs))
+        assert.deepEqual(asked.votes(laterMs), left.votes(laterMs))
         assertForetold(left, nowMs)
       }),
       { numRuns: 500 }
@@ -134,11 +134,11 @@ describe('failure detector', () => {
 /** Until the next change every opinion stays as it is; at that time at least one is another. */
 function assertForetold(peers: FailureDetector, nowMs: number): void {
   const next = peers.nextChangeMs(nowMs)
-  const before = peers.opinions(nowMs)
+  const before = peers.votes(nowMs)
   if (next === null) {
-    assert.deepEqual(peers.opinions(nowMs + 1_000_000), before)
+    assert.deepEqual(peers.votes(nowMs + 1_000_000), before)
     return
   }
-  assert.deepEqual(peers.opinions(next - 1), before)
-  assert.notDeepEqual(peers.opinions(next), before)
+  assert.deepEqual(peers.votes(next - 1), before)
+  assert.notDeepEqual(peers.votes(next), before)
 }

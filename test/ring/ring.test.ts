@@ -53,16 +53,16 @@ describe('ring', () => {
   it('can be built from any valid document, in which walks are complete and replicas first', () => {
     const counts = fc.constantFrom(1, 2, 4, 16, 256)
     fc.assert(
-      fc.property(documents, counts, fc.boolean(), (document, partitionCount, byRegion) => {
+      fc.property(documents, counts, fc.boolean(), (metadata, partitionCount, byRegion) => {
         const regions = new Map([
           ['eu', 2],
           ['us', 1]
         ])
-        const ring = buildRing(document.members.values(), {
+        const ring = buildRing(metadata.members.values(), {
           partitions: partitionCount,
           replication: byRegion ? { regions } : { n: 2 }
         })
-        const expected = [...document.members.values()]
+        const expected = [...metadata.members.values()]
           .filter(({ state }) => state === 'normal' || state === 'leaving')
           .map(({ id }) => id)
           .sort()

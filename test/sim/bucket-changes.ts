@@ -43,13 +43,13 @@ export class BucketChanges {
     const { cluster, violation } = this.#options
     if (this.#options.perMinute === 0) return
     const digests = () =>
-      new Set(cluster.nodes.map(({ node }) => String(node?.cluster.document.buckets.digest)))
+      new Set(cluster.nodes.map(({ node }) => String(node?.cluster.metadata.buckets.digest)))
     if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
       return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
     }
     // A majority of the members has each change on disk: with two of them that is both.
     if (copiesLost > 1) return
-    const { buckets } = cluster.nodeAt(0).cluster.document
+    const { buckets } = cluster.nodeAt(0).cluster.metadata
     for (const [name, acknowledged] of this.#acknowledged) {
       const found = buckets.get(name)
       if (found !== undefined && compareBucketRecords(found, acknowledged) >= 0) continue
@@ -83,7 +83,7 @@ export class BucketChanges {
       // It may have been made all the same.
       return
     }
-    const record = node.cluster.document.buckets.get(name)
+    const record = node.cluster.metadata.buckets.get(name)
     const known = this.#acknowledged.get(name)
     if (record === undefined) return
     if (known === undefined || compareBucketRecords(record, known) > 0) {

@@ -103,8 +103,9 @@ function hintsFor(
 export function hasMet(versions: Versions, version: Version, mode: ConflictMode): boolean {
   if (mode === 'lww' && versions.some((other) => other.timeMs >= version.timeMs)) return true
   const isKnown = versions.some(
-    ({ dot, past }) => compareDots(dot, version.dot) === 0 || covers(past, version.dot)
+    ({ dot, causalContext }) =>
+      compareDots(dot, version.dot) === 0 || covers(causalContext, version.dot)
   )
   if (isKnown || diesAtMs(version) === null) return isKnown
-  return !versions.some(({ dot }) => covers(version.past, dot))
+  return !versions.some(({ dot }) => covers(version.causalContext, dot))
 }

@@ -10,7 +10,7 @@ import { diesAtMs, versionsOf } from './disk-inspection.ts'
 
 interface Collected {
   readonly atMs: number
-  readonly past: VersionVector
+  readonly causalContext: VersionVector
   readonly timeMs: number
 }
 
@@ -35,7 +35,10 @@ export class CollectedTombstones {
       (version) => diesAtMs(version) !== null && !this.#isOverwritten(version, left)
     )
     const known = this.#byKey.get(name) ?? []
-    this.#byKey.set(name, [...known, ...gone.map(({ past, timeMs }) => ({ atMs, past, timeMs }))])
+    this.#byKey.set(name, [
+      ...known,
+      ...gone.map(({ causalContext, timeMs }) => ({ atMs, causalContext, timeMs }))
+    ])
     return gone.map(({ dot }) => [name, `${formatDot(dot)}, which is dead, is collected`])
   }
 
@@ -47,7 +50,7 @@ export class CollectedTombstones {
   /** Whether a tombstone that was gone by then had buried the version: whoever let it go has met both, and shows neither. */
   hasBuried(name: string, { dot }: Version, byMs = Number.POSITIVE_INFINITY): boolean {
     const known = this.#byKey.get(name) ?? []
-    return known.some(({ atMs, past }) => atMs < byMs && covers(past, dot))
+    return known.some(({ atMs, causalContext }) => atMs < byMs && covers(causalContext, dot))
   }
 
   /** As `hasBuried`; where the latest write wins, what had lost to one that is gone has gone with it. */
@@ -59,6 +62,8 @@ export class CollectedTombstones {
 
   #isOverwritten({ dot }: Version, left: Versions): boolean {
     if (this.#mode === 'lww') return left.length > 0
-    return left.some((other) => compareDots(other.dot, dot) === 0 || covers(other.past, dot))
+    return left.some(
+      (other) => compareDots(other.dot, dot) === 0 || covers(other.causalContext, dot)
+    )
   }
 }

@@ -180,7 +180,7 @@ export class HealingCheck {
       }
       const { counters } = node.handoff.delivery
       sums.hints += counters.delivered + counters.expired + node.handoff.store.counters.stored
-      sums.quarantined += node.arriving.reception.counters.resurrections
+      sums.quarantined += node.arriving.ingest.counters.resurrections
     }
     return `${sums.rows} rows, ${sums.hints} hints, ${sums.quarantined} to quarantine`
   }

@@ -16,9 +16,9 @@ export interface ArrivalCheckOptions {
  * that. Looks at every object that arrives at the node from now on, and changes neither what happens nor when.
  */
 export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
-  const { reception } = node.arriving
-  const receive = reception.receive.bind(reception)
-  reception.receive = (key, arriving, sender, bytes) => {
+  const { ingest } = node.arriving
+  const receive = ingest.receive.bind(ingest)
+  ingest.receive = (key, arriving, sender, bytes) => {
     const before = options.tampered()
     const outcome = receive(key, arriving, sender, bytes)
     const atOnce = heldBy(node, key)

@@ -24,7 +24,7 @@ export interface ListerOptions {
   /** The replicas of a key, and as many more as have forgotten something. */
   readonly n: () => number
   /** Whether other nodes may answer for replicas that are down. */
-  readonly hasStandIns: boolean
+  readonly hasFallbacks: boolean
   /** See `ReadObservation`. */
   readonly copiesMax: number
   /** Answers, when it is called later, whether the node has reached all others meanwhile. */
@@ -55,7 +55,8 @@ export class Lister {
 
   /** One listing, judged as far as it came. */
   async list(): Promise<void> {
-    const { random, histories, nowMs, places, n, hasStandIns, copiesMax, violation } = this.#options
+    const { random, histories, nowMs, places, n, hasFallbacks, copiesMax, violation } =
+      this.#options
     const anywhere = [1, 'quorum', 'quorum', 'all'] as const
     const r = random.pick<QuorumSpec>(places.hasRegions ? places.quorums : anywhere)
     const request = { prefix: random.pick(prefixes), r, sloppy: random.chance(0.5) }
@@ -83,8 +84,8 @@ export class Lister {
       }
       cursor = page.next
     }
-    const isByStandIns = request.sloppy && hasStandIns && !reachesAll
-    const replicas = isByStandIns ? 0 : places.needed(r, null)
+    const isByFallbacks = request.sloppy && hasFallbacks && !reachesAll
+    const replicas = isByFallbacks ? 0 : places.needed(r, null)
     const heard = { node: 'a listing', replicas, copiesMax: reachesAll ? copiesMax : 0 }
     for (const [name, history] of histories) {
       const namedMs = named.get(name)

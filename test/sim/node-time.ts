@@ -42,7 +42,7 @@ export class NodeTime {
       this.#time.cancel(timer)
       this.#held.delete(timer)
     },
-    atEndOfTurn: (callback) => this.#time.atEndOfTurn(() => this.#call(callback))
+    atEndOfTick: (callback) => this.#time.atEndOfTick(() => this.#call(callback))
   }
 
   /** Sets the wall clock forward, or back, as a person or a time server would. */

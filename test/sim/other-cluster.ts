@@ -68,7 +68,7 @@ export class OtherCluster {
   #strangersIn(cluster: SimCluster): string[] {
     const own = cluster.nodes.map(({ address }) => address)
     return cluster.nodes.flatMap(({ id, node }) => {
-      const members = [...(node?.cluster.document.members.values() ?? [])]
+      const members = [...(node?.cluster.metadata.members.values() ?? [])]
       const strangers = members.filter(({ peer }) => !own.includes(peer))
       return strangers.map(({ peer }) => `${id} at ${own[0]} takes ${peer} for a member`)
     })

@@ -1,7 +1,7 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import { fileDesc, messageDesc } from '@bufbuild/protobuf/codegenv2'
 import type { Connection, ConnectionEvents, Transport } from '../../core/ports.ts'
-import { ClusterDocumentSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import { decodeSealed, encodeSealed } from '../../storage/rows/row-codec.ts'
 import { previousSchema } from '../upgrade/previous-schema.ts'
@@ -26,8 +26,8 @@ export function withoutClusterIds(image: DiskImage): DiskImage {
   const key = metaRowKey('cluster-document')
   const row = image.get(key.toString('latin1'))
   if (row === undefined) return image
-  const document = { ...fromBinary(ClusterDocumentSchema, decodeSealed(key, row)), ids: [] }
-  const changed = encodeSealed(key, toBinary(ClusterDocumentSchema, document))
+  const metadata = { ...fromBinary(ClusterMetadataSchema, decodeSealed(key, row)), ids: [] }
+  const changed = encodeSealed(key, toBinary(ClusterMetadataSchema, metadata))
   return new Map(image).set(key.toString('latin1'), changed)
 }
 

@@ -22,7 +22,7 @@ export async function setAside(cluster: SimCluster, name: string): Promise<void>
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
   const done = cluster.nodes.map(async ({ node }) => {
     const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
-    await node?.arriving.reception.setAside(key, dots)
+    await node?.arriving.ingest.setAside(key, dots)
   })
   await cluster.settle(Promise.all(done))
 }

@@ -12,7 +12,7 @@ import {
 
 const arrival = 'repair/ingest/ingest-rule.ts'
 const collection = 'repair/tombstones/collection.ts'
-const reception = 'repair/ingest/ingest.ts'
+const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'
 const responder = 'repair/anti-entropy/responder-session.ts'
 
@@ -120,7 +120,7 @@ export const repairMutants: readonly Mutant[] = [
         file: 'storage/rows/store.ts',
         find: '    if (trees !== undefined) {\n      changes',
         replace:
-          '    if (trees !== undefined && (row === null || row.mintActor !== null)) {\n      changes'
+          '    if (trees !== undefined && (row === null || row.localActor !== null)) {\n      changes'
       }
     ]
   },
@@ -314,13 +314,13 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'What an exchange brings is merged, never put in the place of what is held.',
     edits: [
       {
-        file: reception,
+        file: ingest,
         find: '    const { result } = this.#merge(key, { versions: arriving, bytes }, watermark)\n',
         replace: `    const arrived = { versions: arriving, bytes }
     const { result } = this.#merge(key, arrived, watermark, noConclusions, 'repair')\n`
       },
       {
-        file: reception,
+        file: ingest,
         find: 'const versions = merge(held, judged.versions, mode)',
         replace: "const versions = merge(sender === 'repair' ? [] : held, judged.versions, mode)"
       }
@@ -343,9 +343,9 @@ export const repairMutants: readonly Mutant[] = [
     test: 'test/repair/ingest/ingest.test.ts',
     edits: [
       {
-        file: reception,
+        file: ingest,
         find: '    if (isSure) return checked\n',
-        replace: '    if (isSure || checked.opinions.length > 0) return checked\n'
+        replace: '    if (isSure || checked.votes.length > 0) return checked\n'
       }
     ]
   },

@@ -116,8 +116,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/replica/local-replica.ts',
-        find: 'return kindOfArrival(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))',
-        replace: "return kindOfArrival(this.#held(key), [], 'siblings')"
+        find: 'return kindOfIngest(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))',
+        replace: "return kindOfIngest(this.#held(key), [], 'siblings')"
       }
     ]
   },

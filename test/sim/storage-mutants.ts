@@ -1,12 +1,12 @@
 import type { Mutant } from './mutant.ts'
 import { forgottenRows, oldKeys, oldRows, salvagedDisks } from './situations.ts'
 
-const minter = 'storage/versions/dot-generator.ts'
+const dotGenerator = 'storage/versions/dot-generator.ts'
 const coordinate = 'storage/versions/apply-write.ts'
 const version = 'storage/versions/version.ts'
 const store = 'storage/rows/store.ts'
 const groupCommit = 'storage/rows/group-commit.ts'
-const reception = 'repair/ingest/ingest.ts'
+const ingest = 'repair/ingest/ingest.ts'
 
 /** Rules of dots, versions, rows and batches, each broken. */
 export const storageMutants: readonly Mutant[] = [
@@ -36,7 +36,7 @@ export const storageMutants: readonly Mutant[] = [
   get pendingBytes(): number {`
       },
       {
-        file: reception,
+        file: ingest,
         find: `  receive(
     key: ObjectKey,
     arriving: Versions,
@@ -59,13 +59,13 @@ export const storageMutants: readonly Mutant[] = [
     const { result, durable } = this.#merge(key, arrived, watermark, noConclusions, null, before)`
       },
       {
-        file: reception,
+        file: ingest,
         find: '    sender: string | null = null\n  ): Mutation<Judged> {',
         replace:
           '    sender: string | null = null,\n    before?: Row | null\n  ): Mutation<Judged> {'
       },
       {
-        file: reception,
+        file: ingest,
         find: '      const held = current?.versions ?? []\n      const judged',
         replace:
           '      const held = (before === undefined ? current : before)?.versions ?? []\n      const judged'
@@ -77,9 +77,9 @@ export const storageMutants: readonly Mutant[] = [
     rule: "The counter of a dot is the node's own, never read from the record.",
     edits: [
       {
-        file: minter,
+        file: dotGenerator,
         find: 'const counter = ++this.#counter',
-        replace: `const counter = ((row.mintActor && row.context.get(row.mintActor)) ?? 0) + 1
+        replace: `const counter = ((row.localActor && row.context.get(row.localActor)) ?? 0) + 1
     this.#counter = Math.max(this.#counter, counter)`
       }
     ]
@@ -89,7 +89,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A node takes a new incarnation at every start.',
     edits: [
       {
-        file: minter,
+        file: dotGenerator,
         find: 'this.#incarnation = drawIncarnation(random)',
         replace: 'this.#incarnation = last?.incarnation ?? drawIncarnation(random)'
       }
@@ -101,7 +101,7 @@ export const storageMutants: readonly Mutant[] = [
     situation: forgottenRows,
     edits: [
       {
-        file: minter,
+        file: dotGenerator,
         find: '?? makeActor(incarnation, counter)',
         replace: '?? makeActor(incarnation, 1)'
       }
@@ -111,7 +111,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'epoch-of-an-old-row',
     rule: 'An actor does not go on on a row that has forgotten what it minted there last.',
     situation: oldRows,
-    edits: [{ file: minter, find: 'known < last)', replace: 'known < 0)' }]
+    edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
   },
   {
     name: 'past-over-unseen',
@@ -131,8 +131,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: coordinate,
-        find: 'copyOf(isWhole ? context : past)',
-        replace: 'copyOf(isWhole ? past : past)'
+        find: 'copyOf(isWhole ? context : causalContext)',
+        replace: 'copyOf(isWhole ? causalContext : causalContext)'
       }
     ]
   },
@@ -198,7 +198,7 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: version,
-        find: '(version) => !union.some((other) => other !== version && covers(other.past, version.dot))',
+        find: '(version) => !union.some((other) => other !== version && covers(other.causalContext, version.dot))',
         replace: '(version) => !union.some((other) => other !== version && !version)'
       }
     ]
@@ -241,7 +241,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'What arrives is merged into what is held, never put in its place.',
     edits: [
       {
-        file: reception,
+        file: ingest,
         find: 'const versions = merge(held, judged.versions, mode)',
         replace: 'const versions = merge([], judged.versions, mode)'
       }
@@ -252,7 +252,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A tombstone is kept like any other version.',
     edits: [
       {
-        file: reception,
+        file: ingest,
         find: 'const versions = merge(held, judged.versions, mode)',
         replace:
           'const versions = merge(held, judged.versions, mode).filter((version) => !version.tombstone)'
@@ -335,7 +335,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A replica confirms a write once it is durable.',
     edits: [
       {
-        file: reception,
+        file: ingest,
         find: "if (result.kind === 'take') return durable.then(isTaken)",
         replace: "if (result.kind === 'take') return durable ? Promise.resolve(taken) : durable"
       }

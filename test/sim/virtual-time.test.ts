@@ -111,9 +111,9 @@ describe('virtual time', () => {
     const time = new VirtualTime()
     const log: string[] = []
     time.timers.set(() => {
-      time.timers.atEndOfTurn(() => {
+      time.timers.atEndOfTick(() => {
         log.push('end of turn')
-        time.timers.atEndOfTurn(() => log.push('end of that'))
+        time.timers.atEndOfTick(() => log.push('end of that'))
       })
       log.push('event')
       void Promise.resolve().then(() => log.push('continuation'))
@@ -228,7 +228,7 @@ describe('the time of a node', () => {
     const time = new VirtualTime()
     const node = new NodeTime(time)
     node.timers.set(() => assert.fail('a timer of the dead'), 10)
-    node.timers.atEndOfTurn(() => assert.fail('an end of turn of the dead'))
+    node.timers.atEndOfTick(() => assert.fail('an end of turn of the dead'))
     node.stop()
     node.timers.set(() => assert.fail('a timer set by the dead'), 1)
     await time.run(100)

@@ -20,7 +20,7 @@ const eventsPerBreath = 4096
  */
 export class VirtualTime {
   readonly #events = new EventQueue()
-  #endOfTurn: (() => void)[] = []
+  #endOfTick: (() => void)[] = []
   #nowMs = 0
   #isRunning = false
   #eventCount = 0
@@ -49,7 +49,7 @@ export class VirtualTime {
   readonly timers: Timers = {
     set: (callback, delayMs) => this.schedule(callback, delayMs),
     clear: (timer) => this.cancel(timer),
-    atEndOfTurn: (callback) => this.atEndOfTurn(callback)
+    atEndOfTick: (callback) => this.atEndOfTick(callback)
   }
 
   /** Calls `callback` after `delayMs` of virtual time; a delay that is negative or no number counts as none. */
@@ -62,8 +62,8 @@ export class VirtualTime {
     if (isScheduledEvent(timer)) this.#events.cancel(timer)
   }
 
-  atEndOfTurn(callback: () => void): void {
-    this.#endOfTurn.push(callback)
+  atEndOfTick(callback: () => void): void {
+    this.#endOfTick.push(callback)
   }
 
   /** Lets everything happen up to `untilMs`, counted from the start of virtual time. */
@@ -91,9 +91,9 @@ export class VirtualTime {
       for (;;) {
         await settle()
         // A turn is over when nothing is left to do at this moment: neither continuations nor ends of turn.
-        while (this.#endOfTurn.length > 0) {
-          const callbacks = this.#endOfTurn
-          this.#endOfTurn = []
+        while (this.#endOfTick.length > 0) {
+          const callbacks = this.#endOfTick
+          this.#endOfTick = []
           for (const callback of callbacks) callback()
           await settle()
         }

@@ -162,7 +162,7 @@ export class Workload {
         this.#answerOf(node, undefined, answer, withinMs + lateMsMax),
       places: this.#places,
       n: () => this.#places.total + copiesLost(),
-      hasStandIns: cluster.nodes.length > this.#places.total && mayHint,
+      hasFallbacks: cluster.nodes.length > this.#places.total && mayHint,
       // A node of the release before cannot say of which keys it keeps hints.
       copiesMax: parameters.previousReleases > 0 ? 0 : this.#copiesMax,
       watchOthers: (node) => watchUp(node, cluster.nodes),

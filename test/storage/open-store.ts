@@ -8,7 +8,7 @@ import type { BatchReport } from '../../storage/rows/group-commit.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { type Mutation, Store, type StoreOptions } from '../../storage/rows/store.ts'
 import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
-import type { MintedOn } from '../../storage/versions/dot-generator.ts'
+import type { GeneratedOn } from '../../storage/versions/dot-generator.ts'
 import { merge, type Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { seededRandom } from '../oracle/seeded-random.ts'
@@ -18,7 +18,7 @@ export interface Told {
   readonly batches: BatchReport[]
   readonly damage: { readonly key: ObjectKey; readonly reason: string }[]
   /** The keys of damaged rows that are no objects. */
-  readonly asideDamage: Buffer[]
+  readonly systemRowDamage: Buffer[]
   readonly failures: AnnealError[]
   incarnations: number
 }
@@ -27,7 +27,7 @@ export interface OpenedStore {
   readonly store: Store
   readonly told: Told
   /** Ends the turn of the event loop, as far as the store knows of one. */
-  readonly endTurn: () => void
+  readonly endTick: () => void
   /** Ends turns until everything staged is written. */
   readonly settle: () => Promise<void>
 }
@@ -39,14 +39,14 @@ export async function openStore(
   database: Database,
   options: Partial<StoreOptions> = {}
 ): Promise<OpenedStore> {
-  const told: Told = { batches: [], damage: [], asideDamage: [], failures: [], incarnations: 0 }
+  const told: Told = { batches: [], damage: [], systemRowDamage: [], failures: [], incarnations: 0 }
   const turn: (() => void)[] = []
   const store = await Store.open({
     database,
     timers: {
       set: () => ({}),
       clear() {},
-      atEndOfTurn: (callback) => turn.push(callback)
+      atEndOfTick: (callback) => turn.push(callback)
     },
     random: seededRandom(++lastSeed),
     log: silent,
@@ -55,22 +55,22 @@ export async function openStore(
     events: {
       onBatch: (report) => told.batches.push(report),
       onDamage: (key, reason) => told.damage.push({ key, reason }),
-      onAsideDamage: (row) => told.asideDamage.push(row),
+      onSystemRowDamage: (row) => told.systemRowDamage.push(row),
       onIncarnation: () => told.incarnations++,
       onFailure: (error) => told.failures.push(error)
     },
     ...options
   })
-  const endTurn = () => {
+  const endTick = () => {
     for (const callback of turn.splice(0)) callback()
   }
   const settle = async () => {
     while (turn.length > 0) {
-      endTurn()
+      endTick()
       await store.drained()
     }
   }
-  return { store, told, endTurn, settle }
+  return { store, told, endTick, settle }
 }
 
 export async function memoryDatabase(): Promise<Database> {
@@ -102,8 +102,8 @@ export function writeOf(value: string | Uint8Array | null, fields: Partial<Write
 export const objectBytesMax = 1024 * 1024
 
 /** What a minter is told of a row that there is not yet. */
-export const newRow: MintedOn = {
-  mintActor: null,
+export const newRow: GeneratedOn = {
+  localActor: null,
   context: emptyVector,
   timeMs: 0,
   mode: 'siblings'
@@ -127,7 +127,7 @@ export function put(
       nowMs,
       expiryMs: () => expiryMs
     } as const
-    const made = coordinate(key, row, write, store.minter, rules)
+    const made = coordinate(key, row, write, store.dotGenerator, rules)
     return { next: made, result: made }
   })
 }
@@ -136,7 +136,7 @@ export function put(
 export function take(store: Store, key: ObjectKey, arrived: Versions): Mutation<null> {
   return store.mutate(key, (row) => {
     const versions = merge(row?.versions ?? [], arrived, 'siblings')
-    return { next: { versions, mintActor: row?.mintActor ?? null }, result: null }
+    return { next: { versions, localActor: row?.localActor ?? null }, result: null }
   })
 }
 

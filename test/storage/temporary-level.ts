@@ -40,7 +40,7 @@ export async function temporaryStore(
     timers: {
       set: (callback, delayMs) => setTimeout(callback, delayMs),
       clear() {},
-      atEndOfTurn: (callback) => setImmediate(callback)
+      atEndOfTick: (callback) => setImmediate(callback)
     }
   })
   return { ...level, ...opened, settle: () => opened.store.drained() }

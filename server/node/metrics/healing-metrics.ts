@@ -2,7 +2,7 @@ import { hintsReport, type TargetBacklog } from '../../../repair/hints/hints-rep
 import type { WatermarkAges } from '../../../repair/tombstones/watermark-ages.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { HintedHandoff } from '../open-hints.ts'
-import type { OpenedReception } from '../open-ingest.ts'
+import type { OpenedIngest } from '../open-ingest.ts'
 import type { NodeRepair } from '../open-repair.ts'
 import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
 import type { NodeMetrics } from './node-metrics.ts'
@@ -10,7 +10,7 @@ import type { NodeMetrics } from './node-metrics.ts'
 export interface HealingSources {
   readonly repair: NodeRepair
   readonly handoff: HintedHandoff
-  readonly arriving: OpenedReception
+  readonly arriving: OpenedIngest
   readonly watermarkAges: WatermarkAges
   readonly cluster: ClusterState
 }
@@ -82,7 +82,7 @@ function describeHints(metrics: NodeMetrics, { repair, handoff }: HealingSources
 }
 
 function describeTombstones(metrics: NodeMetrics, { repair, arriving }: HealingSources): void {
-  const { reception, quarantine } = arriving
+  const { ingest, quarantine } = arriving
   const { collection } = repair
   metrics.gauge(
     'anneal_tombstones',
@@ -116,22 +116,22 @@ function describeTombstones(metrics: NodeMetrics, { repair, arriving }: HealingS
   metrics.count(
     'anneal_resurrection_alarms_total',
     'Versions that came up again after all other replicas had done away with them, and were set aside',
-    () => reception.counters.resurrections
+    () => ingest.counters.resurrections
   )
   metrics.count(
     'anneal_arrivals_consulted_total',
     'Objects that arrived and about which the other replicas were asked first',
-    () => reception.counters.consultations
+    () => ingest.counters.peerChecks
   )
   metrics.count(
     'anneal_arrivals_regained_total',
     'Versions that had been lost here and were taken again',
-    () => reception.counters.regained
+    () => ingest.counters.regained
   )
   metrics.count(
     'anneal_arrivals_refused_total',
     'Objects that were not taken for now, since not all other replicas could be asked',
-    () => reception.counters.refused
+    () => ingest.counters.refused
   )
 }
 

@@ -114,7 +114,7 @@ function encodeRead(body: ReadRequest): Buffer {
   writeBytes(writer, 1, body.bucket)
   writeBytes(writer, 2, body.key)
   writeBytes(writer, 3, body.objectHash)
-  writeBool(writer, 4, body.standIn)
+  writeBool(writer, 4, body.fallback)
   return writer.finish()
 }
 
@@ -124,13 +124,13 @@ function decodeRead(fields: FieldReader): ReadRequest {
     bucket: noBytes,
     key: noBytes,
     objectHash: noBytes,
-    standIn: false
+    fallback: false
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.bucket = fields.bytes()
     else if (field === 2) body.key = fields.bytes()
     else if (field === 3) body.objectHash = fields.bytes()
-    else if (field === 4) body.standIn = fields.bool()
+    else if (field === 4) body.fallback = fields.bool()
   }
   return body
 }

@@ -22,7 +22,6 @@ import {
 import type {
   BucketsFetched,
   Consulted,
-  ConsultRequest,
   FetchBucketsRequest,
   FullDisk,
   Gossiped,
@@ -31,6 +30,7 @@ import type {
   InspectRequest,
   KeysListed,
   ListKeysRequest,
+  PeerCheckRequest,
   Ping,
   Pong,
   Reported,
@@ -41,7 +41,7 @@ import type {
   SurveyRequest
 } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
-import { decodeBuckets, decodeDocument, encodeBucket, encodeDocument } from './metadata-codec.ts'
+import { decodeBuckets, decodeMetadata, encodeBucket, encodeMetadata } from './metadata-codec.ts'
 
 /** Bodies that are sent now and then: mapped by the generated code. */
 type ColdBody =
@@ -53,7 +53,7 @@ type ColdBody =
   | KeysListed
   | GossipRequest
   | Gossiped
-  | ConsultRequest
+  | PeerCheckRequest
   | Consulted
   | ReportRequest
   | Reported
@@ -102,14 +102,14 @@ export function encodeColdBody(body: ColdBody): Uint8Array {
     case 'gossip':
       return toBinary(
         GossipSchema,
-        body.document === null
+        body.metadata === null
           ? create(GossipSchema)
-          : create(GossipSchema, { document: encodeDocument(body.document) })
+          : create(GossipSchema, { metadata: encodeMetadata(body.metadata) })
       )
     case 'gossiped':
       return toBinary(
         GossipedSchema,
-        create(GossipedSchema, { document: encodeDocument(body.document) })
+        create(GossipedSchema, { metadata: encodeMetadata(body.metadata) })
       )
     case 'fetchBuckets': {
       const { groupDigests, from } = body
@@ -125,8 +125,8 @@ export function encodeColdBody(body: ColdBody): Uint8Array {
       return toBinary(ConsultSchema, create(ConsultSchema, { bucket, key, dots }))
     }
     case 'consulted': {
-      const { opinions, watermark } = body
-      return toBinary(ConsultedSchema, create(ConsultedSchema, { opinions, watermark }))
+      const { votes, watermark } = body
+      return toBinary(ConsultedSchema, create(ConsultedSchema, { votes, watermark }))
     }
     case 'report': {
       const { live, settledName, settled, watermarks, wanted, about } = body
@@ -153,9 +153,9 @@ export function encodeColdBody(body: ColdBody): Uint8Array {
 }
 
 function heartbeat(condition: Omit<Ping, 'kind' | 'fullDisk'>) {
-  const { documentDigest, bucketsDigest, acceptsWrites, behind, hints, stopping } = condition
+  const { metadataDigest, bucketsDigest, acceptsWrites, behind, hints, stopping } = condition
   const counts = hints.map(({ target, count, places }) => ({ target, count, places }))
-  return { documentDigest, bucketsDigest, acceptsWrites, behind, hints: counts, stopping }
+  return { metadataDigest, bucketsDigest, acceptsWrites, behind, hints: counts, stopping }
 }
 
 function encodeFullDisk(disk: FullDisk | null) {
@@ -211,13 +211,13 @@ function decodeBody(kind: ColdBody['kind'], bytes: Uint8Array): Request | Respon
       return { kind, keys, next }
     }
     case 'gossip': {
-      const { document } = fromBinary(GossipSchema, bytes)
-      return { kind, document: document === undefined ? null : decodeDocument(document) }
+      const { metadata } = fromBinary(GossipSchema, bytes)
+      return { kind, metadata: metadata === undefined ? null : decodeMetadata(metadata) }
     }
     case 'gossiped': {
-      const { document } = fromBinary(GossipedSchema, bytes)
-      if (document === undefined) throw new DecodeError('gossip without a document')
-      return { kind, document: decodeDocument(document) }
+      const { metadata } = fromBinary(GossipedSchema, bytes)
+      if (metadata === undefined) throw new DecodeError('gossip without a document')
+      return { kind, metadata: decodeMetadata(metadata) }
     }
     case 'fetchBuckets': {
       const { groupDigests, from } = fromBinary(FetchBucketsSchema, bytes)
@@ -232,8 +232,8 @@ function decodeBody(kind: ColdBody['kind'], bytes: Uint8Array): Request | Respon
       return { kind, bucket, key, dots }
     }
     case 'consulted': {
-      const { opinions, watermark } = fromBinary(ConsultedSchema, bytes)
-      return { kind, opinions, watermark }
+      const { votes, watermark } = fromBinary(ConsultedSchema, bytes)
+      return { kind, votes, watermark }
     }
     case 'report': {
       const { live, settledName, settled, watermarks, wanted, about } = fromBinary(

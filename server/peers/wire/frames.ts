@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../../core/errors.ts'
 import type { BucketTable } from '../../../ring/bucket-table.ts'
-import type { ClusterDocument } from '../../../ring/cluster-metadata.ts'
+import type { ClusterMetadata } from '../../../ring/cluster-metadata.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 
 /** Requests and responses of the peer link as values; the schema beside them says what each field means. */
@@ -14,7 +14,7 @@ export type Request =
   | InspectRequest
   | ListKeysRequest
   | GossipRequest
-  | ConsultRequest
+  | PeerCheckRequest
   | ReportRequest
   | SurveyRequest
   | FetchBucketsRequest
@@ -73,14 +73,14 @@ export interface HintCount {
 
 export interface Ping extends NodeCondition {
   readonly kind: 'ping'
-  readonly documentDigest: string
+  readonly metadataDigest: string
   /** Empty from release 0.1, whose document digest covers the buckets. */
   readonly bucketsDigest: Uint8Array
 }
 
 export interface Pong extends NodeCondition {
   readonly kind: 'pong'
-  readonly documentDigest: string
+  readonly metadataDigest: string
   /** As in `Ping`. */
   readonly bucketsDigest: Uint8Array
   /** The monotonic clock of the one that answers, which deadlines for it go by. */
@@ -94,7 +94,7 @@ export interface ReadRequest {
   /** Empty where the asking side holds nothing. */
   readonly objectHash: Uint8Array
   /** Asks not a replica but a stand-in, for what it keeps of the key for others. */
-  readonly standIn: boolean
+  readonly fallback: boolean
 }
 
 export interface ReadReply {
@@ -217,12 +217,12 @@ export interface KeysListed {
 export interface GossipRequest {
   readonly kind: 'gossip'
   /** Null: only asks. */
-  readonly document: ClusterDocument | null
+  readonly metadata: ClusterMetadata | null
 }
 
 export interface Gossiped {
   readonly kind: 'gossiped'
-  readonly document: ClusterDocument
+  readonly metadata: ClusterMetadata
 }
 
 export interface FetchBucketsRequest {
@@ -239,7 +239,7 @@ export interface BucketsFetched {
   readonly next: number
 }
 
-export interface ConsultRequest {
+export interface PeerCheckRequest {
   readonly kind: 'consult'
   readonly bucket: Uint8Array
   readonly key: Uint8Array
@@ -249,7 +249,7 @@ export interface ConsultRequest {
 export interface Consulted {
   readonly kind: 'consulted'
   /** One byte for each dot. */
-  readonly opinions: Uint8Array
+  readonly votes: Uint8Array
   /** What the replica can answer for in the partition. */
   readonly watermark: Uint8Array
 }

@@ -1,10 +1,10 @@
 import { create } from '@bufbuild/protobuf'
 import {
   BucketSchema,
-  ClusterDocumentSchema,
+  ClusterMetadataSchema,
   type Bucket as WireBucket,
   type BucketProperties as WireBucketProperties,
-  type ClusterDocument as WireClusterDocument,
+  type ClusterMetadata as WireClusterMetadata,
   type Member as WireMember
 } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { validateBucketRecord } from '../../../ring/bucket-record.ts'
@@ -12,14 +12,14 @@ import { BucketTable } from '../../../ring/bucket-table.ts'
 import {
   type BucketProperties,
   type BucketRecord,
-  type ClusterDocument,
+  type ClusterMetadata,
   type Member,
   type QuorumSpec,
-  validateDocument
+  validateMetadata
 } from '../../../ring/cluster-metadata.ts'
 
-export function encodeDocument(document: ClusterDocument): WireClusterDocument {
-  const members = [...document.members.values()].map(
+export function encodeMetadata(metadata: ClusterMetadata): WireClusterMetadata {
+  const members = [...metadata.members.values()].map(
     ({ joinedAt, removedAt, version, ...rest }) => ({
       ...rest,
       version: BigInt(version),
@@ -27,21 +27,21 @@ export function encodeDocument(document: ClusterDocument): WireClusterDocument {
       removedAt: BigInt(removedAt)
     })
   )
-  const buckets = [...document.buckets].map(encodeBucket)
-  const { sealed, ids } = document
-  return create(ClusterDocumentSchema, { members, buckets, sealed, ids: [...ids] })
+  const buckets = [...metadata.buckets].map(encodeBucket)
+  const { sealed, ids } = metadata
+  return create(ClusterMetadataSchema, { members, buckets, sealed, ids: [...ids] })
 }
 
 /** Errors: DecodeError where the document breaks a limit or a rule. */
-export function decodeDocument(wire: WireClusterDocument): ClusterDocument {
-  const document = {
+export function decodeMetadata(wire: WireClusterMetadata): ClusterMetadata {
+  const metadata = {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
     buckets: BucketTable.of(wire.buckets.map(bucketFrom)),
     sealed: wire.sealed,
     ids: wire.ids
   }
-  validateDocument(document)
-  return document
+  validateMetadata(metadata)
+  return metadata
 }
 
 /** The record of a bucket as a message. */
@@ -68,7 +68,7 @@ function bucketFrom({ name, version, writer, properties }: WireBucket): [string,
   return [name, { version: Number(version), writer, properties: known }]
 }
 
-// States, conflict modes and quorums come as the strings they are; `validateDocument` refuses unknown ones.
+// States, conflict modes and quorums come as the strings they are; `validateMetadata` refuses unknown ones.
 function memberFrom({ id, http, peer, zone, region, weight, ...wire }: WireMember): Member {
   return {
     id,

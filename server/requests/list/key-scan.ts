@@ -6,7 +6,7 @@ import { sliceRowsMax } from '../../../core/limits.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import { isPassing } from '../../../storage/rows/damage.ts'
 import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
-import type { Store, WalkedRow } from '../../../storage/rows/store.ts'
+import type { ScannedRow, Store } from '../../../storage/rows/store.ts'
 import { type ConflictMode, isLive, merge } from '../../../storage/versions/version.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import type { ListedKey, ListKeysRequest } from '../../peers/wire/frames.ts'
@@ -59,8 +59,8 @@ export interface WalkRequest extends Listing {
 
 type KeyRange = Omit<ListKeysRequest, 'kind'>
 
-interface WalkedRows {
-  readonly rows: readonly WalkedRow[]
+interface ScannedRows {
+  readonly rows: readonly ScannedRow[]
   readonly next: Buffer | null
 }
 
@@ -91,7 +91,7 @@ const walkShare = 0.5
  * Lists the keys of a bucket by walking every partition on a read quorum of its replicas. Keys of all buckets lie
  * mixed in the order of their tokens, so this costs a look at every key of the cluster.
  */
-export class KeyWalk {
+export class KeyScan {
   readonly #context: CoordinatorContext
   readonly #store: Store
   readonly #reads: ReadCoordinator
@@ -156,12 +156,12 @@ export class KeyWalk {
   }
 
   /** They look like rows that cannot be read: what the key holds only a read tells. */
-  async #walkHints(target: string, range: RowRange): Promise<WalkedRows> {
+  async #walkHints(target: string, range: RowRange): Promise<ScannedRows> {
     const { keys, next } = await this.#context.hintStore.walkKeys(target, range, sliceRowsMax)
     return { rows: keys.map((key) => ({ key, row: null })), next }
   }
 
-  async #list(request: KeyRange, walk: (range: RowRange) => Promise<WalkedRows>): Promise<Slice> {
+  async #list(request: KeyRange, walk: (range: RowRange) => Promise<ScannedRows>): Promise<Slice> {
     const range = this.#rangeOf(request)
     const { local } = this.#context
     const keys: ListedKey[] = []
@@ -335,7 +335,7 @@ export class KeyWalk {
     }
     if (outcome.kind !== 'failure' || outcome.code !== 'epoch' || retries === 0) return null
     await new Promise<void>((done) => {
-      peers.exchangeDocuments(id, deadlineMs - clock.monotonic(), done)
+      peers.gossipMetadata(id, deadlineMs - clock.monotonic(), done)
     })
     return this.#from(id, ask, deadlineMs, retries - 1)
   }
@@ -410,7 +410,7 @@ function agree(listed: readonly ListedKey[], answers: number): boolean {
   )
 }
 
-function isListed({ key }: WalkedRow, { bucket, prefix }: KeyRange): boolean {
+function isListed({ key }: ScannedRow, { bucket, prefix }: KeyRange): boolean {
   return (
     equalBytes(key.bucket, bucket) &&
     key.key.length >= prefix.length &&
@@ -420,7 +420,7 @@ function isListed({ key }: WalkedRow, { bucket, prefix }: KeyRange): boolean {
 
 // A damaged row has no hash, so that the replicas are seen to disagree and the key is read. The others are looked at as
 // a read would show them: one may have been written before its bucket came to keep only the latest write.
-function toListed({ key, row }: WalkedRow, mode: ConflictMode, nowMs: number): ListedKey {
+function toListed({ key, row }: ScannedRow, mode: ConflictMode, nowMs: number): ListedKey {
   const shown = merge(row?.versions ?? [], [], mode)
   const live = shown.some((version) => isLive(version, nowMs))
   return { key: key.key, objectHash: row?.objectHash ?? noBytes, live, row: key.row }

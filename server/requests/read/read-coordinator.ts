@@ -6,7 +6,7 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import type { ClientContext } from '../context-token.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { ReadOperation } from './read-operation.ts'
-import type { GhostCheck } from './resurrection-check.ts'
+import type { ResurrectionCheck } from './resurrection-check.ts'
 
 export interface ReadOptions {
   readonly r: QuorumSpec
@@ -37,7 +37,7 @@ export interface ReadRepairPolicy {
 export interface ReadCoordinatorOptions {
   readonly context: CoordinatorContext
   readonly repair: ReadRepair
-  readonly ghosts: GhostCheck
+  readonly resurrections: ResurrectionCheck
   readonly policy: ReadRepairPolicy
   readonly onSpeculation: () => void
   readonly onStale: (replicas: number) => void

@@ -24,15 +24,15 @@ import { nothingHash } from '../../replica/local-replica.ts'
 import type { ClientContext } from '../context-token.ts'
 import {
   type CoordinatorContext,
+  fallbacksFor,
   hintHoldersOf,
   isNear,
   notInTime,
   quorumContext,
   quorumUnavailable,
-  replicasOf,
-  standInsFor
+  replicasOf
 } from '../coordinator-context.ts'
-import type { StandIns } from '../fallbacks.ts'
+import type { Fallbacks } from '../fallbacks.ts'
 import {
   anyReplica,
   canBeMet,
@@ -62,7 +62,7 @@ export class ReadOperation {
   #quorum: Quorum = []
   #replicas: readonly string[] = []
   /** Who is left to stand in; null before anybody had to. */
-  #standIns: StandIns | null = null
+  #fallbacks: Fallbacks | null = null
   /** Who is asked in place of which replica; nearly always nobody. */
   #inPlace: { readonly replica: string; readonly node: string }[] = []
   /** By replica: the nodes that keep hints for it, which are asked before the replica; null where no node does, as nearly always. */
@@ -126,9 +126,9 @@ export class ReadOperation {
       return this.#fail(AnnealError.from(thrown))
     }
     this.#inPlace = []
-    this.#standIns = null
+    this.#fallbacks = null
     this.#conclusions = null
-    if (!allUp) for (const replica of ringReplicas) if (!isUp(replica)) this.#standIn(replica)
+    if (!allUp) for (const replica of ringReplicas) if (!isUp(replica)) this.#fallback(replica)
     const answers = (id: string) => isUp(id) || this.#nodeFor(id) !== id
     if (!canBeMet(this.#quorum, allUp ? anyReplica : answers)) {
       return this.#unavailable(shortfall(this.#quorum, answers, anyReplica))
@@ -143,12 +143,12 @@ export class ReadOperation {
   }
 
   /** Finds somebody who answers for the replica. Answers whether there is one. */
-  #standIn(replica: string): boolean {
+  #fallback(replica: string): boolean {
     const { hints, peers, selfId } = this.#context
     if (hints === null || !this.#options.sloppy || this.#nodeFor(replica) !== replica) return false
     const isHealthy = (id: string) => id === selfId || peers.isUp(id)
-    this.#standIns ??= standInsFor(this.#context, this.#key, isHealthy)
-    const node = this.#standIns.take(replica)
+    this.#fallbacks ??= fallbacksFor(this.#context, this.#key, isHealthy)
+    const node = this.#fallbacks.take(replica)
     if (node !== null) this.#inPlace.push({ replica, node })
     return node !== null
   }
@@ -284,10 +284,10 @@ export class ReadOperation {
     this.#request(node, node !== replica, (outcome) => this.#heard(replica, outcome))
   }
 
-  /** `standIn`: the node is asked for what it keeps for replicas. */
+  /** `fallback`: the node is asked for what it keeps for replicas. */
   #request(
     node: string,
-    standIn: boolean,
+    fallback: boolean,
     heard: (outcome: Outcome) => void,
     channel: 'small' | 'bulk' = 'small'
   ): void {
@@ -296,12 +296,12 @@ export class ReadOperation {
     const sentMs = clock.monotonic()
     const objectHash = this.#own?.kind === 'versions' ? this.#own.objectHash : noBytes
     const { bucket, key } = this.#key
-    const body = { kind: 'read', bucket, key, objectHash, standIn } as const
+    const body = { kind: 'read', bucket, key, objectHash, fallback } as const
     peers.request(node, channel, body, this.#leftMs(), (outcome) => {
       if (outcome.kind === 'readReply') {
         this.#coordinator.observeRemote(clock.monotonic() - sentMs)
         if (outcome.useBulk && channel === 'small') {
-          return this.#request(node, standIn, heard, 'bulk')
+          return this.#request(node, fallback, heard, 'bulk')
         }
       }
       if (round === this.#round) heard(outcome)
@@ -311,7 +311,7 @@ export class ReadOperation {
   #heard(replica: string, outcome: Outcome): void {
     if (this.#startsOver(this.#nodeFor(replica), outcome)) return
     // One that has too much to do knows what it holds, and nobody has kept any of it in its place.
-    if (isGone(outcome) && !this.#decided && !this.#isAnyLeft() && this.#standIn(replica)) {
+    if (isGone(outcome) && !this.#decided && !this.#isAnyLeft() && this.#fallback(replica)) {
       return this.#ask([replica])
     }
     const isOwnAnswer = this.#nodeFor(replica) === replica
@@ -333,7 +333,7 @@ export class ReadOperation {
     if (outcome.kind !== 'failure' || outcome.code !== 'epoch' || this.#decided) return false
     if (this.#epochRetries++ >= epochRetriesMax) return false
     this.#round++
-    this.#context.peers.exchangeDocuments(node, this.#leftMs(), () => this.start())
+    this.#context.peers.gossipMetadata(node, this.#leftMs(), () => this.start())
     return true
   }
 
@@ -392,7 +392,7 @@ export class ReadOperation {
       }
       return this.#askWhetherGone(versions, atLeast)
     }
-    if (this.#conclusions === null && this.#settleGhosts()) return
+    if (this.#conclusions === null && this.#resolveResurrected()) return
     const { policy } = this.#coordinator.options
     const { answered, asked, hinted } = this.#tally
     const result = { versions, answered, asked, hinted }
@@ -417,10 +417,10 @@ export class ReadOperation {
 
   /** A delete that has come to rest leaves nothing behind, and whoever had seen it has seen nothing that there still is. */
   #askWhetherGone(versions: Versions, { context }: ClientContext): void {
-    const { ghosts } = this.#coordinator.options
+    const { resurrections } = this.#coordinator.options
     const isGone = (dot: Dot) => this.#conclusions?.get(formatDot(dot)) === 'quarantine'
     const unknown = missingFrom(contextOf(versions), context).filter((dot) => !isGone(dot))
-    this.#goOnAfter(ghosts.areGone(this.#key, unknown), (areGone) => {
+    this.#goOnAfter(resurrections.areGone(this.#key, unknown), (areGone) => {
       if (!areGone) return this.#fail(new AnnealError('stale', staleMessage))
       this.#atLeast = null
       this.#answer(versions)
@@ -441,8 +441,8 @@ export class ReadOperation {
   }
 
   /** Whether replicas that had some version have it no more, so that the others are asked before it is shown. */
-  #settleGhosts(): boolean {
-    const found = this.#findGhosts()
+  #resolveResurrected(): boolean {
+    const found = this.#findResurrected()
     if (found === null || !this.#matters(found)) return false
     this.#goOnAfter(this.#judge(found), (conclusions) => this.#judged(conclusions))
     return true
@@ -460,11 +460,11 @@ export class ReadOperation {
     return this.#tally.differing().some((answer) => answer.versions.some(isOfValue))
   }
 
-  #findGhosts(): Ghosts | null {
+  #findResurrected(): Ghosts | null {
     const { selfId, local } = this.#context
     const answers = this.#tally.differing()
     if (answers.length === 0) return null
-    return this.#coordinator.options.ghosts.find(
+    return this.#coordinator.options.resurrections.find(
       answers.map((answer) => {
         const own = answer.replica === selfId ? local.watermarkName(this.#key) : noBytes
         return { ...answer, watermark: answer.watermark ?? own }
@@ -476,7 +476,7 @@ export class ReadOperation {
   async #judge(found: Ghosts): Promise<Conclusions> {
     const known = this.#conclusions ?? new Map<string, Conclusion>()
     this.#conclusions = known
-    const conclusions = await this.#coordinator.options.ghosts.judge(this.#key, found)
+    const conclusions = await this.#coordinator.options.resurrections.judge(this.#key, found)
     for (const [dot, conclusion] of conclusions) known.set(dot, conclusion)
     return conclusions
   }
@@ -532,7 +532,7 @@ export class ReadOperation {
       onStale(stale.length)
       repair.repair(this.#key, versions, stale, done)
     }
-    const found = this.#findGhosts()
+    const found = this.#findResurrected()
     if (found === null) return push(true)
     this.#mayPassOn(found).then(push, () => push(false))
   }

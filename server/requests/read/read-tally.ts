@@ -145,10 +145,10 @@ export class ReadTally {
     return this.complete ? this.#askOneMore() : []
   }
 
-  /** `byStandIn`: another node has answered in place of the replica; it counts, and is not to be repaired. */
-  add(replica: string, answer: ReadAnswer, byStandIn = false): ReadDecision {
+  /** `byFallback`: another node has answered in place of the replica; it counts, and is not to be repaired. */
+  add(replica: string, answer: ReadAnswer, byFallback = false): ReadDecision {
     if (!this.#asked.has(replica) || this.#answers.has(replica)) return wait
-    if (byStandIn) this.#stoodInFor.push(replica)
+    if (byFallback) this.#stoodInFor.push(replica)
     this.#answers.set(replica, answer)
     if (answer.kind === 'versions') this.#found.push(answer)
     return this.#decided ? wait : this.#decide()
@@ -171,8 +171,8 @@ export class ReadTally {
     const answers = [...this.#answers].flatMap(([replica, answer]) => {
       if (answer.kind !== 'versions') return []
       const { versions, watermark = null } = answer
-      const isStandIn = this.#stoodInFor.includes(replica)
-      return [{ replica, versions: shown(versions), watermark: isStandIn ? noBytes : watermark }]
+      const isFallback = this.#stoodInFor.includes(replica)
+      return [{ replica, versions: shown(versions), watermark: isFallback ? noBytes : watermark }]
     })
     const hints = this.#hints.map(({ replica, answer: { versions } }) => ({
       replica,

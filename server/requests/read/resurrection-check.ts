@@ -1,5 +1,5 @@
 import { toHex } from '../../../core/bytes.ts'
-import type { Reception } from '../../../repair/ingest/ingest.ts'
+import type { Ingest } from '../../../repair/ingest/ingest.ts'
 import {
   type Conclusion,
   type Conclusions,
@@ -7,7 +7,7 @@ import {
   concludeUnheld,
   isKnown
 } from '../../../repair/ingest/ingest-rule.ts'
-import type { Consultation } from '../../../repair/ingest/peer-check.ts'
+import type { PeerCheck } from '../../../repair/ingest/peer-check.ts'
 import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { partitionOf } from '../../../ring/token.ts'
@@ -38,12 +38,12 @@ export interface Ghosts {
   readonly versions: readonly Version[]
 }
 
-export interface GhostCheckOptions {
+export interface ResurrectionCheckOptions {
   readonly selfId: string
   readonly partitions: number
   readonly watermarks: Watermarks
-  readonly reception: Reception
-  readonly consultation: Consultation
+  readonly ingest: Ingest
+  readonly peerCheck: PeerCheck
   readonly replicasOf: (key: ObjectKey) => readonly string[]
 }
 
@@ -51,10 +51,10 @@ export interface GhostCheckOptions {
  * The rule of arrival for reads: where one replica shows a version that another had and has no more, the other replicas
  * decide whether it was lost there or has come up from an old disk here.
  */
-export class GhostCheck {
-  readonly #options: GhostCheckOptions
+export class ResurrectionCheck {
+  readonly #options: ResurrectionCheckOptions
 
-  constructor(options: GhostCheckOptions) {
+  constructor(options: ResurrectionCheckOptions) {
     this.#options = options
   }
 
@@ -103,26 +103,26 @@ export class GhostCheck {
     required: WatermarkVector | null,
     decide: typeof conclude = conclude
   ): Promise<Conclusions> {
-    const { selfId, partitions, consultation, reception, replicasOf, watermarks } = this.#options
+    const { selfId, partitions, peerCheck, ingest, replicasOf, watermarks } = this.#options
     const counts = sender !== selfId && replicasOf(key).includes(selfId)
-    const own = counts ? (await reception.opinions(key, dots)).opinions : null
+    const own = counts ? (await ingest.votes(key, dots)).votes : null
     const watermark = required ?? watermarks.vector(partitionOf(key.token, partitions))
-    return consultation.ask(key, dots, sender, watermark, own, decide)
+    return peerCheck.ask(key, dots, sender, watermark, own, decide)
   }
 
   /** Deniers whose watermarks are not known here say themselves which of the versions they have let go. */
   async #denied(key: ObjectKey, doubts: readonly Doubt[]): Promise<readonly Doubt[]> {
-    const { consultation } = this.#options
+    const { peerCheck } = this.#options
     const open = doubts.filter(({ watermark }) => watermark === null)
     if (open.length === 0) return doubts
     const denied = doubts.filter(({ watermark }) => watermark !== null)
     const ask = async (denier: string) => {
       const own = open.filter((doubt) => doubt.denier === denier)
       const dots = own.map(({ version }) => version.dot)
-      const heard = await consultation.askOne(denier, key, dots)
+      const heard = await peerCheck.askOne(denier, key, dots)
       for (const [i, doubt] of own.entries()) {
-        const opinion = heard?.opinions[i] ?? 'lacks'
-        if (opinion !== 'lacks' && opinion !== 'unsure') continue
+        const vote = heard?.votes[i] ?? 'lacks'
+        if (vote !== 'lacks' && vote !== 'unsure') continue
         denied.push({ ...doubt, watermark: heard?.floor ?? null })
       }
     }

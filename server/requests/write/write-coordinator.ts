@@ -238,7 +238,7 @@ export class WriteCoordinator {
       if (outcome.kind === 'failure' && outcome.code === 'epoch') {
         // Refused before anything was done: the views are exchanged and the write is passed on by the new ring.
         const { promise, resolve } = Promise.withResolvers<void>()
-        peers.exchangeDocuments(target, leftMs(), resolve)
+        peers.gossipMetadata(target, leftMs(), resolve)
         await promise
         candidates = replicasOf(this.#context, key)
         const isOwn = candidates.includes(selfId) && this.#mayCoordinate(key, kind, options)

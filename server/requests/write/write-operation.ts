@@ -12,12 +12,12 @@ import { decodeDetails } from '../../peers/wire/failure-details.ts'
 import type { Failure, ReplicateRequest, Request } from '../../peers/wire/frames.ts'
 import {
   type CoordinatorContext,
+  fallbacksFor,
   quorumContext,
-  replicasOf,
-  standInsFor
+  replicasOf
 } from '../coordinator-context.ts'
 import type { Deadline, Deadlines } from '../deadlines.ts'
-import { planStandIns, type StandInPlan, type StandIns } from '../fallbacks.ts'
+import { type FallbackPlan, type Fallbacks, planFallbacks } from '../fallbacks.ts'
 import {
   anyReplica,
   canBeMet,
@@ -31,7 +31,7 @@ import { writeUnavailable } from './write-shortage.ts'
 import { type WriteDecision, WriteTally } from './write-tally.ts'
 
 const epochRetriesMax = 3
-const standInsTriedMax = 2
+const fallbacksTriedMax = 2
 
 export interface WriteContext extends CoordinatorContext {
   /** Of the writes that are under way. */
@@ -57,11 +57,11 @@ export class WriteOperation {
   readonly #refusedFull = new Map<string, ErrorDetails>()
   #kind: WriteKind = 'value'
   /** Null where all replicas can be reached, as nearly always. */
-  #plan: StandInPlan | null = null
+  #plan: FallbackPlan | null = null
   /** Who is left to stand in; null before anybody had to. */
-  #standIns: StandIns | null = null
+  #fallbacks: Fallbacks | null = null
   /** By replica, once for each node that was to stand in for it. */
-  readonly #standInsTried: string[] = []
+  readonly #fallbacksTried: string[] = []
   #replicas: readonly string[] = []
   #quorum: Quorum = []
   #tally = new WriteTally([], [])
@@ -124,9 +124,9 @@ export class WriteOperation {
     this.#quorum = this.#quorumOf(this.#replicas)
     const isUp = (id: string) => id === selfId || peers.accepts(id, this.#kind)
     const allUp = this.#replicas.every(isUp)
-    if (this.#asFallback || !allUp) this.#planStandIns(isUp)
+    if (this.#asFallback || !allUp) this.#planFallbacks(isUp)
     const plan = this.#plan
-    const counts = (id: string) => isUp(id) || plan?.standIns.has(id) === true || id === plan?.own
+    const counts = (id: string) => isUp(id) || plan?.fallbacks.has(id) === true || id === plan?.own
     if (!canBeMet(this.#quorum, allUp ? anyReplica : counts)) {
       throw this.#unavailable(counts, shortfall(this.#quorum, counts, anyReplica), false)
     }
@@ -154,19 +154,19 @@ export class WriteOperation {
     return resolveQuorum(w, 'w', quorumContext(this.#context, replicas, localRegion))
   }
 
-  #planStandIns(acceptsWrites: (id: string) => boolean): void {
+  #planFallbacks(acceptsWrites: (id: string) => boolean): void {
     const { hints, selfId, peers } = this.#context
     if (hints === null) return
     const states = { acceptsWrites, isUp: (id: string) => id === selfId || peers.isUp(id) }
-    const free = this.#options.sloppy ? this.#freeStandIns() : null
-    this.#plan = planStandIns(this.#replicas, states, free, this.#asFallback ? selfId : null)
+    const free = this.#options.sloppy ? this.#freeFallbacks() : null
+    this.#plan = planFallbacks(this.#replicas, states, free, this.#asFallback ? selfId : null)
   }
 
-  #freeStandIns(): StandIns {
+  #freeFallbacks(): Fallbacks {
     const { selfId, peers } = this.#context
     const isHealthy = (id: string) => id === selfId || peers.accepts(id, this.#kind)
-    this.#standIns ??= standInsFor(this.#context, this.#key, isHealthy)
-    return this.#standIns
+    this.#fallbacks ??= fallbacksFor(this.#context, this.#key, isHealthy)
+    return this.#fallbacks
   }
 
   #coordinate(write: Write): void {
@@ -247,7 +247,7 @@ export class WriteOperation {
       durable,
       () => {
         this.#carryOut(this.#tally.kept())
-        if (own !== null) this.#carryOut(this.#tally.addStandIn(own, selfId))
+        if (own !== null) this.#carryOut(this.#tally.addFallback(own, selfId))
       },
       () => {
         if (own !== null) this.#failed(own, false)
@@ -256,25 +256,25 @@ export class WriteOperation {
   }
 
   /** What this node keeps for the replica lies beside the row already, or beside the hint. */
-  #sendElsewhere(replica: string, { standIns, own }: StandInPlan): void {
-    const standIn = standIns.get(replica)
-    if (standIn !== undefined) this.#sendHint(replica, standIn)
+  #sendElsewhere(replica: string, { fallbacks, own }: FallbackPlan): void {
+    const fallback = fallbacks.get(replica)
+    if (fallback !== undefined) this.#sendHint(replica, fallback)
     else if (replica !== own) this.#failed(replica, false)
   }
 
-  #sendHint(replica: string, standIn: string): void {
+  #sendHint(replica: string, fallback: string): void {
     const { bucket, key } = this.#key
     const body = { kind: 'storeHint', bucket, key, object: this.#object, target: replica } as const
     const heard = (outcome: Outcome) => {
-      if (outcome.kind === 'acknowledged' || isUnknown(outcome)) this.#keptBy(standIn)
+      if (outcome.kind === 'acknowledged' || isUnknown(outcome)) this.#keptBy(fallback)
       if (outcome.kind !== 'acknowledged') return this.#missed(replica, outcome)
-      this.#carryOut(this.#tally.addStandIn(replica, standIn))
+      this.#carryOut(this.#tally.addFallback(replica, fallback))
     }
-    this.#standInsTried.push(replica)
+    this.#fallbacksTried.push(replica)
     this.#pending++
     this.#ownCopy.then(
       () => {
-        this.#request(standIn, body, heard)
+        this.#request(fallback, body, heard)
         this.#told()
       },
       () => {
@@ -284,11 +284,11 @@ export class WriteOperation {
     )
   }
 
-  #keptBy(standIn: string): void {
+  #keptBy(fallback: string): void {
     if (this.#coordinated === null) return
     const { cluster, elsewhere } = this.#context
     const partition = partitionOf(this.#key.token, cluster.ring.partitions)
-    elsewhere.kept(standIn, partition, this.#coordinated.version.dot)
+    elsewhere.kept(fallback, partition, this.#coordinated.version.dot)
   }
 
   #send(replica: string): void {
@@ -320,7 +320,7 @@ export class WriteOperation {
       if (this.#epochRetries.filter((id) => id === replica).length < epochRetriesMax) {
         this.#epochRetries.push(replica)
         this.#pending++
-        return this.#context.peers.exchangeDocuments(replica, this.#leftMs(), () => {
+        return this.#context.peers.gossipMetadata(replica, this.#leftMs(), () => {
           this.#sendByNewRing(replica)
           this.#told()
         })
@@ -341,12 +341,13 @@ export class WriteOperation {
     if (hints === null || (outcome.kind === 'failure' && outcome.code === 'bad_request')) {
       return this.#failed(replica, unknown)
     }
-    const tried = this.#standInsTried.filter((id) => id === replica).length
+    const tried = this.#fallbacksTried.filter((id) => id === replica).length
     // A replica that only takes no writes now is still asked by reads, which would not find what a stand-in has.
     const isAsked = tried === 0 && (isFull(outcome) || isOverloaded(outcome))
     const isOpen = this.#options.sloppy && !unknown && !isAsked && !this.#tally.decided
-    const standIn = isOpen && tried < standInsTriedMax ? this.#freeStandIns().take(replica) : null
-    if (standIn !== null) return this.#sendHint(replica, standIn)
+    const fallback =
+      isOpen && tried < fallbacksTriedMax ? this.#freeFallbacks().take(replica) : null
+    if (fallback !== null) return this.#sendHint(replica, fallback)
     hints.keep(replica, this.#key, this.#versions)
     this.#failed(replica, unknown)
   }
@@ -362,7 +363,7 @@ export class WriteOperation {
     const added = this.#tally.changeReplicas(replicas, quorum)
     this.#replicas = replicas
     this.#quorum = quorum
-    this.#standIns = null
+    this.#fallbacks = null
     if (replicas.includes(replica) && !added.includes(replica)) this.#send(replica)
     for (const id of added) if (id !== this.#context.selfId) this.#send(id)
   }

@@ -21,7 +21,7 @@ export class WriteTally {
   #replicas: readonly string[]
   readonly #answers = new Map<string, WriteAnswer>()
   /** Who has acknowledged in place of which replica; nearly always nobody. */
-  readonly #standIns: { readonly replica: string; readonly node: string }[] = []
+  readonly #fallbacks: { readonly replica: string; readonly node: string }[] = []
   #decided = false
   #isKept = false
 
@@ -39,7 +39,7 @@ export class WriteTally {
   /** How many of the acknowledgements are those of stand-ins. */
   get hinted(): number {
     let count = 0
-    for (const { replica } of this.#standIns) if (this.#hasStandIn(replica)) count++
+    for (const { replica } of this.#fallbacks) if (this.#hasFallback(replica)) count++
     return count
   }
 
@@ -59,7 +59,7 @@ export class WriteTally {
 
   /** Whether the replica has not failed, or a fallback has taken the write in its place. */
   mayCount(replica: string): boolean {
-    return this.#answers.get(replica)?.kind !== 'failed' || this.#hasStandIn(replica)
+    return this.#answers.get(replica)?.kind !== 'failed' || this.#hasFallback(replica)
   }
 
   /** The ring changed meanwhile: only these replicas count from now on. Answers with those that were not asked yet. */
@@ -77,10 +77,10 @@ export class WriteTally {
   }
 
   /** A stand-in has stored the write for the replica. Whoever stands in for another one already counts there. */
-  addStandIn(replica: string, node: string): WriteDecision {
-    const isIn = this.#standIns.some((other) => other.node === node || other.replica === replica)
+  addFallback(replica: string, node: string): WriteDecision {
+    const isIn = this.#fallbacks.some((other) => other.node === node || other.replica === replica)
     if (isIn || this.#isAcknowledged(replica)) return wait
-    this.#standIns.push({ replica, node })
+    this.#fallbacks.push({ replica, node })
     return this.#decide()
   }
 
@@ -115,24 +115,24 @@ export class WriteTally {
    * having reached some replica (its last incarnation reports no bound), and a late hint would be taken for a ghost.
    */
   #isFounded(): boolean {
-    if (this.#standIns.length === 0 || this.#isKept) return true
+    if (this.#fallbacks.length === 0 || this.#isKept) return true
     return this.#replicas.some((id) => this.#answers.get(id)?.kind === 'acknowledged')
   }
 
   // Nearly always the coordinator's own copy will come, unless by a ring that changed meanwhile it is no replica any more.
   #isAnyOutstanding(): boolean {
-    return this.#replicas.some((id) => !this.#answers.has(id) && !this.#hasStandIn(id))
+    return this.#replicas.some((id) => !this.#answers.has(id) && !this.#hasFallback(id))
   }
 
   #isAcknowledged(replica: string): boolean {
-    return this.#answers.get(replica)?.kind === 'acknowledged' || this.#hasStandIn(replica)
+    return this.#answers.get(replica)?.kind === 'acknowledged' || this.#hasFallback(replica)
   }
 
   // By a ring that changed meanwhile a stand-in may be a replica itself, and counts as that one only.
-  #hasStandIn(replica: string): boolean {
-    if (this.#standIns.length === 0 || !this.#replicas.includes(replica)) return false
-    const standIn = this.#standIns.find((other) => other.replica === replica)
-    return standIn !== undefined && !this.#replicas.includes(standIn.node)
+  #hasFallback(replica: string): boolean {
+    if (this.#fallbacks.length === 0 || !this.#replicas.includes(replica)) return false
+    const fallback = this.#fallbacks.find((other) => other.replica === replica)
+    return fallback !== undefined && !this.#replicas.includes(fallback.node)
   }
 
   #someUnknown(): boolean {

@@ -89,11 +89,11 @@ export class Population {
     const second = i + 1 + this.size
     const later = { actor: makeActor(node, second), counter: second }
     const dot = generation === 0 ? first : later
-    const past = new Map(generation === 0 ? [] : [[first.actor, first.counter]])
+    const causalContext = new Map(generation === 0 ? [] : [[first.actor, first.counter]])
     const value = Buffer.alloc(256, i)
     const version: Version = {
       dot,
-      past,
+      causalContext,
       tombstone: false,
       contentType: 'application/octet-stream',
       meta: [],

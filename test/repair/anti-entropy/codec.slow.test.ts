@@ -167,7 +167,7 @@ describe('what the largest clusters and the fullest messages say is read', () =>
     .slice(0, 13_000)
     .map((request) => ({ ...request, content: Buffer.alloc(10) }))
   const rows = Array.from({ length: 12_000 }, () => ({ key, object: Buffer.alloc(30) }))
-  const versions = [{ dot, past: new Map([[dot.actor, 3]]), timeMs: null }]
+  const versions = [{ dot, causalContext: new Map([[dot.actor, 3]]), timeMs: null }]
 
   const fullest: Readonly<Record<string, Question>> = {
     'an opening': {

@@ -110,7 +110,7 @@ describe('messages of another session or snapshot', () => {
     pair.onRequest = () => {
       if (pair.requests !== 3) return
       forgotten = true
-      pair.time.atEndOfTurn(() => pair.responder.close())
+      pair.time.atEndOfTick(() => pair.responder.close())
     }
     const first = await pair.run({ partitions })
     assert.ok(forgotten)

@@ -191,7 +191,10 @@ const headerRows = fc.boolean().chain((timed) =>
       keyDigest: fc.nat({ max: 2 ** 40 - 1 }),
       youngMs: fc.nat({ max: 2000 }),
       versions: fc.array(
-        fc.record({ dot: dots, past: vectors, timeMs: timed ? counts : fc.constant(null) }, plain),
+        fc.record(
+          { dot: dots, causalContext: vectors, timeMs: timed ? counts : fc.constant(null) },
+          plain
+        ),
         { minLength: 1, maxLength: 3 }
       )
     },

@@ -1,14 +1,14 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
 import {
+  Initiator,
+  type InitiatorOptions,
   type ReconcileOrder,
-  ReconcileRunner,
-  type ReconcileRunnerOptions,
   type RequestOutcome,
   type RunningSession
 } from '../../../repair/anti-entropy/initiator.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 import type { RangeSide } from '../../../repair/anti-entropy/range-side.ts'
-import { ReconcileResponder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
+import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import { WorkShare } from '../../../repair/pacing/work-share.ts'
 import {
@@ -51,7 +51,7 @@ export class StillTime implements Clock, Timers {
     for (const known of this.#timers) if (known === timer) this.#timers.delete(known)
   }
 
-  atEndOfTurn(callback: () => void): void {
+  atEndOfTick(callback: () => void): void {
     this.soon(callback)
   }
 
@@ -115,15 +115,15 @@ export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
 
 type Body = ReconcileRequest | Reconciled | Failure
 
-type Budget = ReconcileRunnerOptions['budget']
+type Budget = InitiatorOptions['budget']
 
 /** Two sides, and between them a network that counts bytes and does what a test wants of it. */
 export class Pair {
   readonly time = new StillTime()
   readonly ourLocks = new PartitionLocks()
   readonly theirLocks = new PartitionLocks()
-  readonly responder: ReconcileResponder
-  readonly runner: ReconcileRunner
+  readonly responder: Responder
+  readonly runner: Initiator
   readonly reports: ResponderReport[] = []
   /** Bytes of all messages that were sent and answered, in both directions. */
   bytes = 0
@@ -148,7 +148,7 @@ export class Pair {
     const requestsPerSecond = () => this.requestsPerSecond
     const share = () => new WorkShare({ clock: time, timers: time, requestsPerSecond })
     const ports = { clock: time, timers: time }
-    this.responder = new ReconcileResponder({
+    this.responder = new Responder({
       ...ports,
       share: share(),
       budget: (...claim) => {
@@ -159,7 +159,7 @@ export class Pair {
       locks: this.theirLocks,
       onEnd: (report) => this.reports.push(report)
     })
-    this.runner = new ReconcileRunner({
+    this.runner = new Initiator({
       ...ports,
       share: share(),
       budget: (...claim) => {

@@ -22,7 +22,7 @@ const notAsked = () => {
 
 async function openSide(more: Partial<NodeRangeSideOptions> = {}) {
   const replica = await openReplica(await memoryDatabase())
-  const { store, reception } = replica
+  const { store, ingest } = replica
   const modeOf = () => 'siblings' as const
   const side = new NodeRangeSide({
     clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
@@ -31,11 +31,11 @@ async function openSide(more: Partial<NodeRangeSideOptions> = {}) {
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
     local: new LocalReplica({
       store,
-      reception,
+      ingest,
       modeOf,
       beforeWrite: () => {}
     }),
-    reception,
+    ingest,
     facts: new WatermarkFacts(replica.watermarks),
     isReplica: () => true,
     writesRefused: () => null,
@@ -80,8 +80,8 @@ describe('rows of an exchange that was ended meanwhile', () => {
     const { row, versions } = await rowFrom('ghost')
     for (const { dot } of versions) prove(replica, incarnationOf(dot.actor))
     const floor = replica.watermarks.vector(0)
-    for (const opinion of ['lacks', 'has'] as const) {
-      replica.answers.set('n3', { opinion, floor })
+    for (const vote of ['lacks', 'has'] as const) {
+      replica.answers.set('n3', { vote, floor })
       let isWanted = true
       const received = side.receive([row], 'n2', () => isWanted)
       isWanted = false
@@ -105,7 +105,7 @@ test('a row that cannot be taken leaves no other behind that fails unheard', asy
     if (rows++ === 0) return asked.promise
     throw broken
   }
-  const { side } = await openSide({ local: { takeBytes, kindOfArrival: () => 'value' } })
+  const { side } = await openSide({ local: { takeBytes, kindOfIngest: () => 'value' } })
   const unheard: unknown[] = []
   const note = (reason: unknown) => unheard.push(reason)
   process.on('unhandledRejection', note)

@@ -50,10 +50,10 @@ export function version(
   overwrites: Versions = [],
   more: Partial<Version> = {}
 ): Version {
-  const past = new Map<string, number>()
-  for (const { dot, past: older } of overwrites) {
+  const causalContext = new Map<string, number>()
+  for (const { dot, causalContext: older } of overwrites) {
     for (const [actor, n] of [...older, [dot.actor, dot.counter] as const]) {
-      past.set(actor, Math.max(past.get(actor) ?? 0, n))
+      causalContext.set(actor, Math.max(causalContext.get(actor) ?? 0, n))
     }
   }
   const dot = { actor: makeActor(node.padEnd(8, '.'), 1), counter: ++counter }
@@ -68,7 +68,7 @@ export function version(
     size: value?.length ?? 0,
     value
   }
-  return { ...payload, dot, past, contentHash: hashContent(dot, payload) }
+  return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
 }
 
 interface HeldRow {

@@ -22,7 +22,7 @@ function writtenAt(timeMs: number): Version {
     size: 0,
     value: null
   }
-  return { ...payload, dot, past: emptyVector, contentHash: hashContent(dot, payload) }
+  return { ...payload, dot, causalContext: emptyVector, contentHash: hashContent(dot, payload) }
 }
 
 const youngFor = (...agesMs: number[]) =>
@@ -51,8 +51,12 @@ describe('a difference is young', () => {
   })
 
   const foundFor = (theirsMs: number, connectedSinceMs = 0) => {
-    const { dot, past } = writtenAt(nowMs)
-    const header = { keyDigest: 7, youngMs: theirsMs, versions: [{ dot, past, timeMs: null }] }
+    const { dot, causalContext } = writtenAt(nowMs)
+    const header = {
+      keyDigest: 7,
+      youngMs: theirsMs,
+      versions: [{ dot, causalContext, timeMs: null }]
+    }
     const reply = { lacking: [], rows: [header] }
     const absence = { watermark: null, nowMs, graceMs: 0 }
     const side = new MemorySide(1)

@@ -45,11 +45,15 @@ class Bench {
   answer: (sent: Sent) => DeliveryOutcome = () => acknowledged
   readonly hints: HintStore
   readonly delivery: HintDelivery
-  readonly #mint: (name: string) => Versions
+  readonly #generateDot: (name: string) => Versions
 
-  private constructor(hints: HintStore, mint: (name: string) => Versions, time: VirtualTime) {
+  private constructor(
+    hints: HintStore,
+    generateDot: (name: string) => Versions,
+    time: VirtualTime
+  ) {
     this.hints = hints
-    this.#mint = mint
+    this.#generateDot = generateDot
     this.time = time
     const options: HintDeliveryOptions = {
       selfId: 'n1',
@@ -99,14 +103,15 @@ class Bench {
       onRangeMissed() {},
       followDamage() {}
     })
-    const mint = (name: string) => put(other.store, keyOf(name), writeOf(name)).result.versions
-    const bench = new Bench(hints, mint, time)
+    const generateDot = (name: string) =>
+      put(other.store, keyOf(name), writeOf(name)).result.versions
+    const bench = new Bench(hints, generateDot, time)
     bench.delivery.start()
     return bench
   }
 
   keep(target: string, name: string): Versions {
-    const versions = this.#mint(name)
+    const versions = this.#generateDot(name)
     this.hints.put(target, keyOf(name), versions)
     return versions
   }

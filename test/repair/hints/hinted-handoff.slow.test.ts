@@ -68,7 +68,7 @@ async function back({ cluster }: Ready, gone: readonly SimNode[]): Promise<void>
 /** Waits until the nodes have heard what the other now reports on itself. */
 async function heardOf({ cluster }: Ready, other: SimNode, nodes: readonly SimNode[]) {
   const { watermarks } = up(other).arriving
-  const incarnation = up(other).store.minter.incarnation
+  const incarnation = up(other).store.dotGenerator.incarnation
   const reportedTo = (node: SimNode) =>
     up(node).arriving.watermarks.table.get(incarnation)?.upTo === reported?.upTo
   const reported = watermarks.table.get(incarnation)
@@ -122,11 +122,11 @@ describe('hinted handoff', () => {
     const receipt: WriteReceipt = await write(at, first, 'meanwhile', seen.context ?? undefined)
     assert.ok(receipt.hinted >= 1 && receipt.answered >= 2)
     assert.equal(receipt.coordinator, first?.id)
-    const standIns = () => at.others.flatMap(backlogOf).sort()
+    const fallbacks = () => at.others.flatMap(backlogOf).sort()
     // The write is confirmed before the last of them has it.
-    await cluster.time.runUntil(() => standIns().length === 2, 1000)
+    await cluster.time.runUntil(() => fallbacks().length === 2, 1000)
     assert.deepEqual(
-      standIns(),
+      fallbacks(),
       [
         [second?.id, 1],
         [third?.id, 1]
@@ -376,9 +376,9 @@ describe('hinted handoff', () => {
     assert.ok(first && second)
     await down(at, [second])
     const walk = up(first).cluster.ring.walk((objectKey.token[0] ?? 0) >> 4)
-    const standIn = at.others.find(({ id }) => id === walk.find((other) => !isReplica(at, other)))
-    assert.ok(standIn)
-    Object.defineProperty(standIn.disk, 'isFull', { value: true })
+    const fallback = at.others.find(({ id }) => id === walk.find((other) => !isReplica(at, other)))
+    assert.ok(fallback)
+    Object.defineProperty(fallback.disk, 'isFull', { value: true })
     const request = { ...put, value: Buffer.from('x'), w: 'all' } as const
     for (let i = 0; i < 50; i++) {
       await at.cluster.settle(up(first).data.put('b', 'k', request))
@@ -462,9 +462,9 @@ describe('hinted handoff', () => {
     await write(at, first, 'new')
     const keeps = () => at.others.find((node) => backlogOf(node).length > 0)
     await cluster.time.runUntil(() => keeps() !== undefined, 1000)
-    const standIn = keeps()
-    assert.ok(standIn)
-    cluster.network.cut(standIn.id, third.id)
+    const fallback = keeps()
+    assert.ok(fallback)
+    cluster.network.cut(fallback.id, third.id)
     void third.start()
     await cluster.time.advance(20_000)
     const remove = { context: context ?? undefined, w: 'all', sloppy: false } as const
@@ -486,9 +486,9 @@ describe('hinted handoff', () => {
     await down(at, [third])
     await write(at, first, 'deleted later')
     await cluster.time.advance(2000)
-    const standIn = at.others.find((node) => backlogOf(node).length > 0)
-    assert.ok(standIn)
-    const before = standIn.disk.copy()
+    const fallback = at.others.find((node) => backlogOf(node).length > 0)
+    assert.ok(fallback)
+    const before = fallback.disk.copy()
     await back(at, [third])
     await drained(at)
     const { context } = await read(at, first)
@@ -496,10 +496,10 @@ describe('hinted handoff', () => {
     await cluster.settle(up(first).data.delete('b', 'k', remove))
     const isCollected = () => held(at).every((values) => values === '')
     assert.equal(await cluster.time.runUntil(isCollected, 600_000), true)
-    await cluster.settle(standIn.stop())
-    standIn.replaceDisk(before)
+    await cluster.settle(fallback.stop())
+    fallback.replaceDisk(before)
     await down(at, [third])
-    await back(at, [standIn])
+    await back(at, [fallback])
     await cluster.time.advance(20_000)
     assert.equal((await read(at, first, { r: 'all' })).state, 'none')
     await down(at, [second])

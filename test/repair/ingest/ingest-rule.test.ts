@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import {
-  type ArrivalRules,
   type Conclusion,
   conclude,
   concludeInDoubt,
-  judgeArrival,
-  type Opinion,
-  opinionOn
+  decideIngest,
+  type IngestRules,
+  type Vote,
+  voteOn
 } from '../../../repair/ingest/ingest-rule.ts'
 import type { ConflictMode, Version } from '../../../storage/versions/version.ts'
 import { type Actor, formatDot, makeActor } from '../../../storage/versions/version-vector.ts'
@@ -21,7 +21,7 @@ const nowMs = 1_000_000
 function version(counter: number, fields: Partial<Version> = {}): Version {
   return {
     dot: { actor, counter },
-    past: new Map<Actor, number>(),
+    causalContext: new Map<Actor, number>(),
     tombstone: false,
     contentType: '',
     meta: [],
@@ -34,49 +34,49 @@ function version(counter: number, fields: Partial<Version> = {}): Version {
   }
 }
 
-const siblings: ArrivalRules = { mode: 'siblings', watermark, nowMs, graceMs: 0 }
-const lww: ArrivalRules = { ...siblings, mode: 'lww' }
+const siblings: IngestRules = { mode: 'siblings', watermark, nowMs, graceMs: 0 }
+const lww: IngestRules = { ...siblings, mode: 'lww' }
 const judged = (what: Version, conclusion: Conclusion) =>
   new Map([[formatDot(what.dot), conclusion]])
 
 describe('what arrives', () => {
   test('is taken at once where it is new, or where nothing is proven', () => {
-    assert.equal(judgeArrival([], [version(6)], siblings).kind, 'take')
-    assert.equal(judgeArrival([], [version(3)], { ...siblings, watermark: new Map() }).kind, 'take')
+    assert.equal(decideIngest([], [version(6)], siblings).kind, 'take')
+    assert.equal(decideIngest([], [version(3)], { ...siblings, watermark: new Map() }).kind, 'take')
   })
 
   test('is in doubt where it was here once, and nothing here tells of it', () => {
-    const arrival = judgeArrival([version(4)], [version(3), version(6)], siblings)
+    const arrival = decideIngest([version(4)], [version(3), version(6)], siblings)
     assert.deepEqual(arrival, { kind: 'consult', suspects: [version(3)] })
   })
 
   test('is known where it is held, or overwritten by what is held', () => {
-    const over = version(4, { past: new Map([[actor, 3]]) })
-    assert.equal(judgeArrival([version(3)], [version(3)], siblings).kind, 'take')
-    assert.equal(judgeArrival([over], [version(3)], siblings).kind, 'take')
+    const over = version(4, { causalContext: new Map([[actor, 3]]) })
+    assert.equal(decideIngest([version(3)], [version(3)], siblings).kind, 'take')
+    assert.equal(decideIngest([over], [version(3)], siblings).kind, 'take')
   })
 
   test('has lost against a later write where the latest wins, and raises no alarm', () => {
-    assert.equal(judgeArrival([version(4)], [version(3)], lww).kind, 'take')
-    assert.equal(judgeArrival([version(3)], [version(4)], lww).kind, 'consult')
+    assert.equal(decideIngest([version(4)], [version(3)], lww).kind, 'take')
+    assert.equal(decideIngest([version(3)], [version(4)], lww).kind, 'consult')
   })
 
   test('is taken whole or not at all', () => {
     const both = [version(3), version(6)]
-    const refused = judgeArrival([], both, siblings, judged(version(3), 'refuse'))
+    const refused = decideIngest([], both, siblings, judged(version(3), 'refuse'))
     assert.equal(refused.kind, 'refuse')
-    const regained = judgeArrival([], both, siblings, judged(version(3), 'take'))
+    const regained = decideIngest([], both, siblings, judged(version(3), 'take'))
     assert.deepEqual(regained, { kind: 'take', versions: both, quarantined: [] })
-    const parted = judgeArrival([], both, siblings, judged(version(3), 'quarantine'))
+    const parted = decideIngest([], both, siblings, judged(version(3), 'quarantine'))
     assert.deepEqual(parted, { kind: 'take', versions: [version(6)], quarantined: [version(3)] })
   })
 
   test('is in doubt only where it lives, for a node that has found damage', () => {
     const doubting = { ...siblings, inDoubt: true }
     const buried = version(3, { tombstone: true, value: null, size: 0 })
-    const taken = judgeArrival([], [buried], doubting)
+    const taken = decideIngest([], [buried], doubting)
     assert.deepEqual(taken, { kind: 'take', versions: [buried], quarantined: [] })
-    assert.equal(judgeArrival([], [version(3)], doubting).kind, 'consult')
+    assert.equal(decideIngest([], [version(3)], doubting).kind, 'consult')
   })
 
   test('is taken by a node that has found damage, unless all others know better than its sender', () => {
@@ -91,46 +91,46 @@ describe('what arrives', () => {
 
   test('is let go, if it is a late delete with nothing left to bury', () => {
     const spent = version(3, { tombstone: true, value: null, size: 0 })
-    const taken = judgeArrival([version(4)], [spent], siblings)
+    const taken = decideIngest([version(4)], [spent], siblings)
     assert.deepEqual(taken, { kind: 'take', versions: [], quarantined: [] })
-    const burying = { ...spent, past: new Map([[actor, 2]]) }
-    assert.equal(judgeArrival([version(2)], [burying], siblings).kind, 'consult')
-    const unproven = { ...spent, past: new Map([[makeActor('incarn.2', 1), 1]]) }
-    assert.equal(judgeArrival([], [unproven], siblings).kind, 'consult')
+    const burying = { ...spent, causalContext: new Map([[actor, 2]]) }
+    assert.equal(decideIngest([version(2)], [burying], siblings).kind, 'consult')
+    const unproven = { ...spent, causalContext: new Map([[makeActor('incarn.2', 1), 1]]) }
+    assert.equal(decideIngest([], [unproven], siblings).kind, 'consult')
   })
 
   test('is taken, if it is a delete that the others keep for a while yet', () => {
     const young = version(3, { tombstone: true, value: null, size: 0, timeMs: nowMs - 99 })
     const rules = { ...siblings, graceMs: 100 }
-    const taken = judgeArrival([version(4)], [young], rules)
+    const taken = decideIngest([version(4)], [young], rules)
     assert.deepEqual(taken, { kind: 'take', versions: [young], quarantined: [] })
-    const old = judgeArrival([version(4)], [young], { ...rules, nowMs: nowMs + 1 })
+    const old = decideIngest([version(4)], [young], { ...rules, nowMs: nowMs + 1 })
     assert.deepEqual(old, { kind: 'take', versions: [], quarantined: [] })
   })
 
   test('is asked about, if it has expired lately, and set aside where nobody has it, lest it be offered again', () => {
     const expired = version(3, { expiresAtMs: nowMs - 99 })
     const rules = { ...siblings, graceMs: 100 }
-    assert.equal(judgeArrival([], [expired], rules).kind, 'consult')
-    const lost = judgeArrival([], [expired], rules, judged(expired, 'take'))
+    assert.equal(decideIngest([], [expired], rules).kind, 'consult')
+    const lost = decideIngest([], [expired], rules, judged(expired, 'take'))
     assert.deepEqual(lost, { kind: 'take', versions: [expired], quarantined: [] })
-    const gone = judgeArrival([], [expired], rules, judged(expired, 'quarantine'))
+    const gone = decideIngest([], [expired], rules, judged(expired, 'quarantine'))
     assert.deepEqual(gone, { kind: 'take', versions: [], quarantined: [expired] })
   })
 
   test('counts as a delete once it has expired', () => {
     const expiring = version(3, { expiresAtMs: nowMs })
-    assert.equal(judgeArrival([], [expiring], siblings).kind, 'take')
-    assert.equal(judgeArrival([], [expiring], { ...siblings, nowMs: nowMs - 1 }).kind, 'consult')
+    assert.equal(decideIngest([], [expiring], siblings).kind, 'take')
+    assert.equal(decideIngest([], [expiring], { ...siblings, nowMs: nowMs - 1 }).kind, 'consult')
   })
 })
 
 describe('the other replicas', () => {
-  const opinions = fc.array(fc.constantFrom<Opinion>('has', 'lacks', 'unknown'), { maxLength: 4 })
+  const votes = fc.array(fc.constantFrom<Vote>('has', 'lacks', 'unknown'), { maxLength: 4 })
 
   test('are believed: one that has it is enough, and only all that lack it are', () => {
     fc.assert(
-      fc.property(opinions, (all) => {
+      fc.property(votes, (all) => {
         const expected = all.includes('has')
           ? 'take'
           : all.length > 0 && !all.includes('unknown')
@@ -171,19 +171,19 @@ describe('the other replicas', () => {
 
   test('say what they hold, and that they lack only what they once had', () => {
     const held = [version(4)]
-    assert.equal(opinionOn(version(4).dot, held, watermark, false, 'siblings'), 'has')
-    assert.equal(opinionOn(version(3).dot, held, watermark, false, 'siblings'), 'lacks')
-    assert.equal(opinionOn(version(6).dot, held, watermark, false, 'siblings'), 'unknown')
-    assert.equal(opinionOn(version(3).dot, held, watermark, true, 'siblings'), 'unknown')
-    assert.equal(opinionOn(version(4).dot, held, watermark, true, 'siblings'), 'has')
+    assert.equal(voteOn(version(4).dot, held, watermark, false, 'siblings'), 'has')
+    assert.equal(voteOn(version(3).dot, held, watermark, false, 'siblings'), 'lacks')
+    assert.equal(voteOn(version(6).dot, held, watermark, false, 'siblings'), 'unknown')
+    assert.equal(voteOn(version(3).dot, held, watermark, true, 'siblings'), 'unknown')
+    assert.equal(voteOn(version(4).dot, held, watermark, true, 'siblings'), 'has')
   })
 
   test('speak against nobody for what they have overwritten, until all have what took its place', () => {
-    const past = new Map([[actor, 3]])
+    const causalContext = new Map([[actor, 3]])
     const says = (held: Version, mode: ConflictMode = 'siblings') =>
-      opinionOn(version(3).dot, [held], watermark, false, mode)
-    assert.equal(says(version(6, { past })), 'unsure')
-    assert.equal(says(version(5, { past })), 'lacks')
+      voteOn(version(3).dot, [held], watermark, false, mode)
+    assert.equal(says(version(6, { causalContext })), 'unsure')
+    assert.equal(says(version(5, { causalContext })), 'lacks')
     assert.equal(says(version(6), 'lww'), 'unsure', 'it need not have seen what it replaced')
     assert.equal(says(version(5), 'lww'), 'lacks')
   })

@@ -55,46 +55,46 @@ describe('a version that comes up again', () => {
 
   test('is set aside where the others lack it too, and the sender is told', async () => {
     const { replica, versions, floor } = await prepared()
-    replica.answers.set('n3', { opinion: 'lacks', floor })
-    const outcome = await replica.reception.receive(key, versions, 'n2')
+    replica.answers.set('n3', { vote: 'lacks', floor })
+    const outcome = await replica.ingest.receive(key, versions, 'n2')
     assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
     assert.equal(replica.store.read(key), null)
     const [entry] = await replica.quarantine.list(10)
     assert.equal(String(replica.quarantine.get(entry?.id ?? '')?.version.value), 'ghost')
     assert.equal(entry?.from, 'n2')
-    assert.equal(replica.reception.counters.resurrections, 1)
+    assert.equal(replica.ingest.counters.resurrections, 1)
   })
 
   test('is one alarm, however often its sender brings it', async () => {
     const { replica, versions, floor } = await prepared()
-    replica.answers.set('n3', { opinion: 'lacks', floor })
+    replica.answers.set('n3', { vote: 'lacks', floor })
     for (let i = 0; i < 3; i++) {
-      const { kind } = await replica.reception.receive(key, versions, 'n2')
+      const { kind } = await replica.ingest.receive(key, versions, 'n2')
       assert.equal(kind, 'quarantined')
     }
-    assert.equal(replica.reception.counters.resurrections, 1)
+    assert.equal(replica.ingest.counters.resurrections, 1)
   })
 
   test('is taken where another replica has it: it was lost here', async () => {
     const { replica, versions, floor } = await prepared()
-    replica.answers.set('n3', { opinion: 'has', floor })
-    assert.deepEqual(await replica.reception.receive(key, versions, 'n2'), { kind: 'taken' })
+    replica.answers.set('n3', { vote: 'has', floor })
+    assert.deepEqual(await replica.ingest.receive(key, versions, 'n2'), { kind: 'taken' })
     assert.deepEqual(valuesOf(replica.store, key), ['ghost'])
-    assert.equal(replica.reception.counters.regained, 1)
+    assert.equal(replica.ingest.counters.regained, 1)
   })
 
   test('is not taken on the word of a replica whose disk is older', async () => {
     const { replica, versions } = await prepared()
-    replica.answers.set('n3', { opinion: 'has', floor: new Map() })
-    const outcome = await replica.reception.receive(key, versions, 'n2')
+    replica.answers.set('n3', { vote: 'has', floor: new Map() })
+    const outcome = await replica.ingest.receive(key, versions, 'n2')
     assert.equal(outcome.kind, 'refused')
     assert.equal(replica.store.read(key), null)
   })
 
   test('is refused while not all can be asked', async () => {
     const { replica, versions, floor } = await prepared()
-    replica.answers.set('n3', { opinion: 'lacks', floor })
-    assert.equal((await replica.reception.receive(key, versions, null)).kind, 'refused')
+    replica.answers.set('n3', { vote: 'lacks', floor })
+    assert.equal((await replica.ingest.receive(key, versions, null)).kind, 'refused')
     assert.equal(replica.quarantine.count, 0)
   })
 
@@ -102,8 +102,8 @@ describe('a version that comes up again', () => {
     const replica = await openReplica(await memoryDatabase(), 10)
     const versions = await writtenElsewhere('ghost')
     prove(replica, versions)
-    replica.answers.set('n3', { opinion: 'lacks', floor: replica.watermarks.vector(0) })
-    const outcome = await replica.reception.receive(key, versions, 'n2')
+    replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
+    const outcome = await replica.ingest.receive(key, versions, 'n2')
     assert.equal(outcome.kind, 'refused')
     assert.match(outcome.kind === 'refused' ? outcome.reason : '', /quarantine is full/)
   })
@@ -112,10 +112,10 @@ describe('a version that comes up again', () => {
     const replica = await openReplica(await memoryDatabase(), 400)
     const versions = await writtenElsewhere('ghost')
     prove(replica, versions)
-    replica.answers.set('n3', { opinion: 'lacks', floor: replica.watermarks.vector(0) })
+    replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
     // The sender may have ended before it heard the first answer.
     for (let i = 0; i < 2; i++) {
-      const outcome = await replica.reception.receive(key, versions, 'n2')
+      const outcome = await replica.ingest.receive(key, versions, 'n2')
       assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
     }
   })
@@ -123,10 +123,10 @@ describe('a version that comes up again', () => {
   test('leaves the row of the sender, and the rest stays', async () => {
     const replica = await openReplica(await memoryDatabase())
     const versions = await writtenElsewhere('ghost', 'sibling')
-    await replica.reception.receive(key, versions, null)
-    const ghosts = versions.filter(({ value }) => String(value) === 'ghost')
-    const dots = ghosts.map(({ dot }) => dot)
-    await replica.reception.setAside(key, dots)
+    await replica.ingest.receive(key, versions, null)
+    const resurrections = versions.filter(({ value }) => String(value) === 'ghost')
+    const dots = resurrections.map(({ dot }) => dot)
+    await replica.ingest.setAside(key, dots)
     assert.deepEqual(valuesOf(replica.store, key), ['sibling'])
     const [aside] = await replica.quarantine.list(10, '')
     assert.equal(aside?.from, 'n1', 'this node is the one that still had it')
@@ -135,10 +135,10 @@ describe('a version that comes up again', () => {
 
 describe('the row of an object that arrives in bytes', () => {
   const rowOf = async (objects: readonly Versions[], inBytes: boolean): Promise<Row | null> => {
-    const { reception, store, settle } = await openReplica(await memoryDatabase())
+    const { ingest, store, settle } = await openReplica(await memoryDatabase())
     for (const versions of objects) {
       const bytes = inBytes ? encodeObject(versions, 'whole') : null
-      await reception.receive(key, bytes === null ? versions : decodeObject(bytes), 'n2', bytes)
+      await ingest.receive(key, bytes === null ? versions : decodeObject(bytes), 'n2', bytes)
     }
     await settle()
     return store.read(key)
@@ -171,7 +171,7 @@ describe('a node that is asked about a version that it lacks', () => {
     const versions = await writtenElsewhere('ghost')
     prove(replica, versions)
     const dots = versions.map(({ dot }) => dot)
-    return (await replica.reception.opinions(key, dots)).opinions
+    return (await replica.ingest.votes(key, dots)).votes
   }
 
   const forgetting = async (watermarks: OpenedReplica['watermarks']) => {
@@ -225,8 +225,8 @@ describe('a node that starts again', () => {
     const before = await openReplica(database)
     const versions = await writtenElsewhere('ghost')
     const table = prove(before, versions)
-    before.answers.set('n3', { opinion: 'lacks', floor: before.watermarks.vector(0) })
-    await before.reception.receive(key, versions, 'n2')
+    before.answers.set('n3', { vote: 'lacks', floor: before.watermarks.vector(0) })
+    await before.ingest.receive(key, versions, 'n2')
     await before.settle()
     const after = await openReplica(database)
     const [version] = versions
@@ -263,7 +263,7 @@ describe('collection', () => {
     const { replica, collection } = await open()
     const versions = await writtenElsewhere('value', null)
     assert.equal(versions.length, 2, 'a blind delete stands beside the value')
-    await replica.reception.receive(key, versions, null)
+    await replica.ingest.receive(key, versions, null)
     await collection.collectAll()
     const { held, notProven, waitingForGrace } = collection.counts
     assert.deepEqual([held, notProven, waitingForGrace], [1, 0, 1])
@@ -287,15 +287,15 @@ describe('collection', () => {
           : database.slice(from, to, limit)
     })
     const versions = await writtenElsewhere(null)
-    await replica.reception.receive(key, versions, null)
+    await replica.ingest.receive(key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
     put(replica.store, keyOf('another'), writeOf('minted'))
     await replica.settle()
-    const { incarnation } = replica.store.minter
+    const { incarnation } = replica.store.dotGenerator
     await collection.collectAll()
     assert.equal(replica.store.read(key), null)
-    assert.notEqual(replica.store.minter.incarnation, incarnation, 'it may have minted there')
+    assert.notEqual(replica.store.dotGenerator.incarnation, incarnation, 'it may have minted there')
   })
 
   test('counts a row once, also where the disk is too slow for the one after it', async ({
@@ -303,7 +303,7 @@ describe('collection', () => {
   }) => {
     const { replica, collection } = await open()
     for (const name of ['one', 'two', 'three']) {
-      await replica.reception.receive(keyOf(name), await writtenElsewhere(null), null)
+      await replica.ingest.receive(keyOf(name), await writtenElsewhere(null), null)
     }
     const mutate = mock.method(replica.store, 'mutate')
     const overloaded = new AnnealError('overloaded', 'the disk is slower than the writes')
@@ -318,7 +318,7 @@ describe('collection', () => {
   test('a row goes with its last version', async () => {
     const { replica, collection } = await open()
     const versions = await writtenElsewhere(null)
-    await replica.reception.receive(key, versions, null)
+    await replica.ingest.receive(key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
     await collection.collectAll()

@@ -6,9 +6,9 @@ import type { Log } from '../../../core/ports.ts'
 import { Ledger, type LedgerStorage } from '../../../repair/schedule/ledger.ts'
 import {
   decodeLedger,
-  earlyReasons,
   encodeLedger,
-  type LedgerRecord
+  type LedgerRecord,
+  priorityReasons
 } from '../../../repair/schedule/ledger-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { partitionOutcome } from './outcomes.ts'
@@ -102,7 +102,7 @@ describe('the codec of the ledger', () => {
     {
       partition: fc.nat(65_535),
       lastEqualMs: fc.option(fc.maxSafeNat()).map((ms) => ms && Math.min(ms, 2 ** 47)),
-      early: fc.option(fc.constantFrom(...earlyReasons))
+      early: fc.option(fc.constantFrom(...priorityReasons))
     },
     { noNullPrototype: true }
   )

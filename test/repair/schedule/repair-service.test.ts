@@ -5,7 +5,7 @@ import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcom
 import type { Pace } from '../../../repair/pacing/governor.ts'
 import { pairReports, summarizePairs } from '../../../repair/schedule/repair-report.ts'
 import { RepairService } from '../../../repair/schedule/repair-service.ts'
-import type { ExchangeRequest } from '../../../repair/schedule/session.ts'
+import type { SessionRequest } from '../../../repair/schedule/session.ts'
 import { buildRing } from '../../../ring/ring.ts'
 import { memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
@@ -16,7 +16,7 @@ const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: ()
 const partitions = 8
 const intervalMs = 10_000
 
-interface Begun extends ExchangeRequest {
+interface Begun extends SessionRequest {
   readonly atMs: number
   cancelled: string
   end(outcome: SessionOutcome): void
@@ -166,7 +166,7 @@ describe('the repair of a node', () => {
     service.start()
     await time.advance(2500)
     begun.length = 0
-    service.markEarly(5, 'damage was found')
+    service.markPriority(5, 'damage was found')
     assert.equal(pairReports(service, time.clock.now())[5]?.state, 'waiting')
     await time.advance(1500)
     assert.deepEqual(begun.map(({ peer }) => peer).sort(), ['n2', 'n3'])
@@ -334,7 +334,7 @@ describe('a repair that was asked for', () => {
     const { time, service } = setUp()
     await service.pause()
     service.start()
-    service.markEarly(3, 'damage was found')
+    service.markPriority(3, 'damage was found')
     const { id } = service.runs.start({ ...everything, dryRun: true })
     await time.advance(1000)
     assert.equal(service.runs.status(id).state, 'done')

@@ -10,7 +10,7 @@ it('writes outlive a peer that reports more of their node than it has written', 
   const { data, store } = cluster.nodeAt(1)
   const report = { member: 'n2', upTo: ended, lower: new Map() }
   const { watermarks } = cluster.nodeAt(0).arriving
-  watermarks.learnReports(new Map([[store.minter.incarnation, report]]))
+  watermarks.learnReports(new Map([[store.dotGenerator.incarnation, report]]))
   await cluster.time.advance(20_000)
   const value = Buffer.from('x')
   await cluster.settle(data.put('b', 'k', { contentType: 'text/plain', meta: [], value }))

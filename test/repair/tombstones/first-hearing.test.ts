@@ -22,7 +22,7 @@ function openHearing(): Opened {
         return {}
       },
       clear() {},
-      atEndOfTurn: queueMicrotask
+      atEndOfTick: queueMicrotask
     }
   })
   return { hearing, reachable, timers }

@@ -2,18 +2,18 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { FirstHearing } from '../../../repair/tombstones/first-hearing.ts'
 import { HintsElsewhere } from '../../../repair/tombstones/hints-elsewhere.ts'
-import { ReportExchange } from '../../../repair/tombstones/report-gossip.ts'
+import { ReportGossip } from '../../../repair/tombstones/report-gossip.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import type { ReportRequest } from '../../../server/peers/wire/frames.ts'
 
 const partitions = 1000
 const replicas = ['n1', 'n2']
-const timers = { set: () => ({}), clear() {}, atEndOfTurn: queueMicrotask }
+const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 
 interface Node {
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
-  readonly exchange: ReportExchange
+  readonly exchange: ReportGossip
   readonly asked: ReportRequest[]
 }
 
@@ -32,7 +32,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     isReachable: () => true,
     timers
   })
-  const exchange = new ReportExchange({
+  const exchange = new ReportGossip({
     watermarks,
     hearing,
     partitions,

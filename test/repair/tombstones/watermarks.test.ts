@@ -43,9 +43,9 @@ function proveAll(watermarks: Watermarks, table: ReportTable): void {
   watermarks.hearProof({ pair: makePair('n3', 'n2'), table, partitions: all })
 }
 
-const versionOf = (counter: number, past: readonly [Actor, number][] = []): Version => ({
+const versionOf = (counter: number, causalContext: readonly [Actor, number][] = []): Version => ({
   dot: { actor, counter },
-  past: new Map(past),
+  causalContext: new Map(causalContext),
   tombstone: true,
   contentType: '',
   meta: [],

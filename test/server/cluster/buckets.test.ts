@@ -30,7 +30,7 @@ async function clusterWithBuckets({
 }
 
 function agree({ nodes }: SimCluster): boolean {
-  const digests = nodes.map(({ node }) => String(node?.cluster.document.buckets.digest))
+  const digests = nodes.map(({ node }) => String(node?.cluster.metadata.buckets.digest))
   return new Set(digests).size === 1
 }
 
@@ -64,7 +64,7 @@ it('a node with a new disk knows all buckets before it is ready, from messages o
   }
   void third.start()
   assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 60_000))
-  assert.equal(third.node?.cluster.document.buckets.size, count)
+  assert.equal(third.node?.cluster.metadata.buckets.size, count)
   assert.ok(largest < 100_000, `${largest} bytes`)
 })
 

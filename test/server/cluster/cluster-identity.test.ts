@@ -20,7 +20,7 @@ async function assertWhole(cluster: SimCluster): Promise<void> {
   const ids = new Set<string>()
   for (const [index, { id }] of cluster.nodes.entries()) {
     const node = cluster.nodeAt(index)
-    const members = [...node.cluster.document.members.values()]
+    const members = [...node.cluster.metadata.members.values()]
     assert.deepEqual(members.map(({ peer }) => peer).sort(), addresses.toSorted(), id)
     assert.ok(node.isReady, `${id}: ${node.unreadiness}`)
     const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { toBinary } from '@bufbuild/protobuf'
-import { ClusterDocumentSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { ClusterMetadataSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { BucketRecord } from '../../../ring/bucket-record.ts'
 import { BucketTable } from '../../../ring/bucket-table.ts'
-import { type ClusterDocument, emptyDocument } from '../../../ring/cluster-metadata.ts'
+import { type ClusterMetadata, emptyMetadata } from '../../../ring/cluster-metadata.ts'
 import { readCluster, writeCluster } from '../../../server/cluster/cluster-rows.ts'
-import { encodeDocument } from '../../../server/peers/wire/metadata-codec.ts'
+import { encodeMetadata } from '../../../server/peers/wire/metadata-codec.ts'
 import { bucketRowKey } from '../../../storage/rows/keys.ts'
 import { memberOf } from '../../ring/arbitraries.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../../storage/open-store.ts'
@@ -14,13 +14,13 @@ import { memoryDatabase, type OpenedStore, openStore } from '../../storage/open-
 const record = (version: number): BucketRecord => ({ version, writer: 'n1', properties: null })
 const bucketsOf = (count: number, version = 1) =>
   BucketTable.of(Array.from({ length: count }, (_, i) => [`bucket/${i}`, record(version)]))
-const document: ClusterDocument = {
-  ...emptyDocument,
+const metadata: ClusterMetadata = {
+  ...emptyMetadata,
   members: new Map([['n1', memberOf('n1')]]),
   buckets: bucketsOf(1000),
   sealed: true
 }
-const everything = { document, buckets: document.buckets.changesSince(BucketTable.empty) }
+const everything = { metadata, buckets: metadata.buckets.changesSince(BucketTable.empty) }
 
 async function settled<T>({ settle }: OpenedStore, work: Promise<T>): Promise<T> {
   await settle()
@@ -30,20 +30,20 @@ async function settled<T>({ settle }: OpenedStore, work: Promise<T>): Promise<T>
 test('what was written of a cluster is read again, and a changed bucket is written alone', async () => {
   const opened = await openStore(await memoryDatabase())
   const { store, told } = opened
-  assert.deepEqual(await readCluster(store), emptyDocument)
+  assert.deepEqual(await readCluster(store), emptyMetadata)
   await settled(opened, writeCluster(store, everything))
-  assert.deepEqual(await readCluster(store), document)
+  assert.deepEqual(await readCluster(store), metadata)
   told.batches.length = 0
-  const buckets = document.buckets.merge(BucketTable.of([['bucket/7', record(2)]]))
-  const change = { document: null, buckets: buckets.changesSince(document.buckets) }
+  const buckets = metadata.buckets.merge(BucketTable.of([['bucket/7', record(2)]]))
+  const change = { metadata: null, buckets: buckets.changesSince(metadata.buckets) }
   await settled(opened, writeCluster(store, change))
   assert.deepEqual(
     told.batches.map(({ operations }) => operations),
     [1]
   )
   assert.ok((told.batches[0]?.bytes ?? 0) < 100)
-  assert.deepEqual(await readCluster(store), { ...document, buckets })
-  const gone = { document: null, buckets: BucketTable.empty.changesSince(buckets) }
+  assert.deepEqual(await readCluster(store), { ...metadata, buckets })
+  const gone = { metadata: null, buckets: BucketTable.empty.changesSince(buckets) }
   await settled(opened, writeCluster(store, gone))
   assert.equal((await readCluster(store)).buckets.size, 0)
 })
@@ -51,14 +51,14 @@ test('what was written of a cluster is read again, and a changed bucket is writt
 test('buckets that release 0.1 has kept in the row of the document get rows of their own', async () => {
   const opened = await openStore(await memoryDatabase())
   const { store } = opened
-  const whole = toBinary(ClusterDocumentSchema, encodeDocument(document))
+  const whole = toBinary(ClusterMetadataSchema, encodeMetadata(metadata))
   await settled(opened, store.writeMeta('cluster-document', whole))
   const reading = readCluster(store)
   while (store.aside(bucketRowKey('bucket/999')) === null) await opened.settle()
   await opened.settle()
-  assert.deepEqual(await reading, document)
+  assert.deepEqual(await reading, metadata)
   assert.ok((store.readMeta('cluster-document')?.length ?? 0) < 100)
-  assert.deepEqual(await readCluster(store), document)
+  assert.deepEqual(await readCluster(store), metadata)
 })
 
 test('a damaged row costs its own bucket and no other', async () => {
@@ -69,7 +69,7 @@ test('a damaged row costs its own bucket and no other', async () => {
   await database.batch([{ type: 'put', key, value: Buffer.from('rotten') }], { sync: true })
   const { store, told } = await openStore(database)
   const { buckets } = await readCluster(store)
-  const lost = [...document.buckets].filter(([name]) => buckets.get(name) === undefined)
+  const lost = [...metadata.buckets].filter(([name]) => buckets.get(name) === undefined)
   assert.deepEqual(lost, [['bucket/7', record(1)]])
-  assert.deepEqual(told.asideDamage, [key])
+  assert.deepEqual(told.systemRowDamage, [key])
 })

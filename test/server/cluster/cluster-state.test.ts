@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { emptyDocument } from '../../../ring/cluster-metadata.ts'
+import { emptyMetadata } from '../../../ring/cluster-metadata.ts'
 import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import { foundersOf } from '../../ring/arbitraries.ts'
 
@@ -9,7 +9,7 @@ const founders = foundersOf(3)
 /** Each with what release 0.1 has left on its disk: data, and no id. */
 function upgradedMembers(): ClusterState[] {
   const members = new Map(founders.map((member) => [member.id, member]))
-  const stored = { ...emptyDocument, members, sealed: true }
+  const stored = { ...emptyMetadata, members, sealed: true }
   return founders.map((self, index) => {
     const log = { debug() {}, info() {}, warn() {}, error() {} }
     const ring = { partitions: 16, replication: { n: 3 } }
@@ -35,7 +35,7 @@ describe('a cluster whose data was written by release 0.1', () => {
       'one is not upgraded yet'
     )
     assert.deepEqual(giveAll(areEqual), [1, 0, 0])
-    for (const member of members) assert.ok(member.merge(lowest.document))
+    for (const member of members) assert.ok(member.merge(lowest.metadata))
     assert.deepEqual(giveAll(areEqual), [1, 1, 1])
     for (const { identity } of members) assert.deepEqual(identity, lowest.identity)
   })

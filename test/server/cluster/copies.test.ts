@@ -23,7 +23,7 @@ function copyOf(cluster: SimCluster, settings: readonly string[] = []): SimClust
 function assertMembers(cluster: SimCluster, addresses = cluster): void {
   const expected = addresses.nodes.map(({ address }) => address)
   for (const { id, node } of cluster.nodes) {
-    const members = [...(node?.cluster.document.members.values() ?? [])]
+    const members = [...(node?.cluster.metadata.members.values() ?? [])]
     assert.deepEqual(members.map(({ peer }) => peer).sort(), expected.toSorted(), id)
     assert.ok(node?.isReady, `${id}: ${node?.unreadiness}`)
   }

@@ -114,7 +114,7 @@ describe('nodes that each give a bucket properties at once, where there is room 
     const cluster = new SimCluster({ seed: 1, nodes: 3 })
     assert.ok(await cluster.start(60_000))
     const { cluster: first } = cluster.nodeAt(0)
-    first.merge({ ...first.document, buckets })
+    first.merge({ ...first.metadata, buckets })
     await later(cluster)
     return cluster
   }
@@ -134,7 +134,7 @@ describe('nodes that each give a bucket properties at once, where there is room 
       await later(cluster)
       for (const { id, node } of cluster.nodes) {
         assert.ok(node !== null, `${id} runs`)
-        assert.equal(node.cluster.document.buckets.size, buckets.size + 2)
+        assert.equal(node.cluster.metadata.buckets.size, buckets.size + 2)
         const others = cluster.nodes.filter((other) => other.id !== id)
         assert.ok(others.every((other) => node.peers.isUp(other.id)))
         const add = () => node.cluster.setBucket('one more', properties)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import { hash128 } from '../../../core/hash.ts'
-import { emptyDocument } from '../../../ring/cluster-metadata.ts'
+import { emptyMetadata } from '../../../ring/cluster-metadata.ts'
 import type { Member } from '../../../ring/member.ts'
 import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
@@ -50,7 +50,7 @@ function newState(id: string, zone: string, peer = `${id}:9801`): ClusterState {
       persist: async () => {},
       onChange() {}
     },
-    emptyDocument
+    emptyMetadata
   )
 }
 
@@ -112,8 +112,8 @@ test('nodes that have founded a cluster while one with data was down do not ente
 
 /** As if a peer had told of the member. */
 function hearOf(cluster: ClusterState, member: Member): void {
-  const { document } = cluster
-  cluster.merge({ ...document, members: new Map(document.members).set(member.id, member) })
+  const { metadata } = cluster
+  cluster.merge({ ...metadata, members: new Map(metadata.members).set(member.id, member) })
 }
 
 test('nodes that founded a cluster beside a member that had not heard of the data do not enter it', async () => {
@@ -180,15 +180,15 @@ test('a member that comes back empty, in another zone and under another address,
   const members = ['n1', 'n2', 'n3', 'n4'].map((id) => newState(id, 'a'))
   const [first = assert.fail()] = members
   for (const member of members) member.announceSelf()
-  for (const member of members) first.merge(member.document)
+  for (const member of members) first.merge(member.metadata)
   first.seal()
   const { epoch } = first.ring
   const back = newState('n4', 'b', 'elsewhere:9801')
   back.announceSelf()
-  first.merge(back.document)
+  first.merge(back.metadata)
   assert.equal(first.ring.epoch, epoch)
-  back.merge(first.document)
-  first.merge(back.document)
+  back.merge(first.metadata)
+  first.merge(back.metadata)
   assert.equal(first.ring.epoch, epoch)
   assert.equal(first.member('n4')?.peer, 'elsewhere:9801')
   assert.equal(first.member('n4')?.zone, 'a')
@@ -215,7 +215,7 @@ test('a node that was started once under another id does not keep the others fro
   assert.ok(await cluster.start())
   // What is left of it in the cluster is a member at the address of the third node.
   const { cluster: first } = cluster.nodeAt(0)
-  const known = first.document.members.get('n3')
+  const known = first.metadata.members.get('n3')
   assert.ok(known !== undefined)
   hearOf(first, { ...known, id: 'n4', state: 'joining' })
   await cluster.time.run(cluster.time.nowMs + 10_000)
@@ -247,7 +247,7 @@ test('a member whose record says that it has changed as often as can be counted 
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
   const { cluster: second } = cluster.nodeAt(1)
-  const known = second.document.members.get('n1')
+  const known = second.metadata.members.get('n1')
   assert.ok(known !== undefined)
   hearOf(second, { ...known, version: Number.MAX_SAFE_INTEGER, http: '10.9.9.9:1' })
   await cluster.time.run(cluster.time.nowMs + 10_000)

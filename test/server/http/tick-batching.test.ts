@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { arrived } from '../../../server/http/tick-batching.ts'
 import { systemTimers } from '../../../server/process/system-ports.ts'
 
@@ -11,11 +11,11 @@ async function orderOf(requests: number, bytes?: number): Promise<string[]> {
   const carryOut = async () => {
     await arrived.end(bytes)
     order.push('begun')
-    systemTimers.atEndOfTurn(send)
+    systemTimers.atEndOfTick(send)
   }
   const ended = Array.from({ length: requests }, carryOut)
   for (let turn = 1; turn <= 3; turn++) {
-    await nextTurn()
+    await nextTick()
     order.push(`turn ${turn}`)
   }
   await Promise.all(ended)

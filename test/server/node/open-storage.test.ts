@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deriveKeys } from '../../../core/secrets.ts'
-import { EarlyMarks } from '../../../repair/schedule/priority-marks.ts'
+import { PriorityMarks } from '../../../repair/schedule/priority-marks.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { NodeMetrics } from '../../../server/node/metrics/node-metrics.ts'
 import { type NodeStorage, openNodeStorage } from '../../../server/node/open-storage.ts'
@@ -12,7 +12,7 @@ import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/op
 
 function open(
   database: Database,
-  { early = new EarlyMarks(), metrics = new NodeMetrics(), isSalvaged = false }
+  { early = new PriorityMarks(), metrics = new NodeMetrics(), isSalvaged = false }
 ): Promise<NodeStorage> {
   return openNodeStorage(
     {
@@ -20,7 +20,7 @@ function open(
       timers: {
         set: (callback) => ({ timer: setImmediate(callback) }),
         clear() {},
-        atEndOfTurn: (callback) => void setImmediate(callback)
+        atEndOfTick: (callback) => void setImmediate(callback)
       },
       random: seededRandom(1),
       database,
@@ -47,11 +47,11 @@ test('what cannot be read of a partition is damage of it, also where its leaves 
         ? Promise.reject(new Error('Corruption: bad block contents'))
         : memory.slice(from, to, limit)
   }
-  const early = new EarlyMarks()
+  const early = new PriorityMarks()
   const marked: number[] = []
   const forgotten: number[] = []
   early.connect({
-    service: { markEarly: (partition) => marked.push(partition) },
+    service: { markPriority: (partition) => marked.push(partition) },
     watermarks: { forget: (partition) => forgotten.push(partition) }
   })
   const { store, keeper } = await open(database, { early })
@@ -66,7 +66,7 @@ test('damaged rows are counted, whether they are objects or what the node itself
   const metrics = new NodeMetrics()
   const { store } = await open(database, { metrics })
   const row = Buffer.from('t a row of the index')
-  await store.changeAside([{ type: 'put', key: row, content: Buffer.from('content') }])
+  await store.changeSystemRows([{ type: 'put', key: row, content: Buffer.from('content') }])
   await store.written()
   await database.batch([{ type: 'put', key: row, value: Buffer.from('rotten') }], { sync: true })
   assert.equal(store.aside(row), null)

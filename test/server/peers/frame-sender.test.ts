@@ -4,7 +4,7 @@ import type { Connection, Timers } from '../../../core/ports.ts'
 import { FrameSender } from '../../../server/peers/frame-sender.ts'
 import { decodeLinkMessage, encodeFrame } from '../../../server/peers/wire/frame-codec.ts'
 
-const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTurn: (callback) => callback() }
+const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 
 test('what nobody waits for any more when the other side takes more is not sent', () => {
   const sent: number[] = []
@@ -21,7 +21,7 @@ test('what nobody waits for any more when the other side takes more is not sent'
   const sender = new FrameSender(connection, timers, (id) => awaited.has(id))
   const object = Buffer.alloc(40 * 1024 * 1024)
   const body = { kind: 'replicate', bucket: object, key: object, object, synced: false } as const
-  const gossip = { kind: 'gossip', document: null } as const
+  const gossip = { kind: 'gossip', metadata: null } as const
   for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
   for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: gossip }))
   assert.deepEqual(sent, [1])

@@ -11,14 +11,14 @@ import {
 import type { Frame, Request, Response } from '../../../server/peers/wire/frames.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
 
-const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTurn: (callback) => callback() }
+const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 const nothing = new Uint8Array()
 const request: Request = {
   kind: 'read',
   bucket: Buffer.from('b'),
   key: Buffer.from('k'),
   objectHash: nothing,
-  standIn: false
+  fallback: false
 }
 
 /** A connection whose other side sends requests, and takes no responses until it is told to. */

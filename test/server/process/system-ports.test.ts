@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { describe, test } from 'node:test'
 import { promisify } from 'node:util'
 import {
-  endTurn,
+  endTick,
   systemClock,
   systemRandom,
   systemTimers
@@ -44,15 +44,15 @@ describe('system timers', () => {
   test('ends of one turn run in order, after continuations, in one immediate', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
-      systemTimers.atEndOfTurn(() => {
+      systemTimers.atEndOfTick(() => {
         log.push('first')
-        systemTimers.atEndOfTurn(() => {
+        systemTimers.atEndOfTick(() => {
           log.push('next turn')
           resolve()
         })
         void Promise.resolve().then(() => log.push('after the turn'))
       })
-      systemTimers.atEndOfTurn(() => log.push('second'))
+      systemTimers.atEndOfTick(() => log.push('second'))
       void Promise.resolve().then(() => log.push('continuation'))
     })
     assert.deepEqual(log, ['continuation', 'first', 'second', 'after the turn', 'next turn'])
@@ -60,10 +60,10 @@ describe('system timers', () => {
 
   test('where somebody ends a turn, what waits for its end is done there, and once', async () => {
     const log: string[] = []
-    systemTimers.atEndOfTurn(() => log.push('waited'))
-    endTurn()
+    systemTimers.atEndOfTick(() => log.push('waited'))
+    endTick()
     log.push('ended')
-    endTurn()
+    endTick()
     await new Promise((resolve) => setImmediate(resolve))
     assert.deepEqual(log, ['waited', 'ended'])
   })
@@ -73,13 +73,13 @@ describe('system timers', () => {
     const program = `
       import { systemTimers } from '${url}'
       process.on('uncaughtException', (error) => console.log(error.message))
-      systemTimers.atEndOfTurn(() => { throw new Error('thrown') })
-      systemTimers.atEndOfTurn(() => {
+      systemTimers.atEndOfTick(() => { throw new Error('thrown') })
+      systemTimers.atEndOfTick(() => {
         console.log('second')
-        systemTimers.atEndOfTurn(() => console.log('third'))
+        systemTimers.atEndOfTick(() => console.log('third'))
         throw new Error('thrown again')
       })
-      systemTimers.atEndOfTurn(() => console.log('last'))`
+      systemTimers.atEndOfTick(() => console.log('last'))`
     const { stdout } = await promisify(execFile)(process.execPath, [
       '--input-type=module',
       '-e',

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { nothingHash } from '../../../server/replica/local-replica.ts'
-import { planStandIns, StandIns } from '../../../server/requests/fallbacks.ts'
+import { Fallbacks, planFallbacks } from '../../../server/requests/fallbacks.ts'
 import { type Quorum, resolveQuorum } from '../../../server/requests/quorum.ts'
 import { ReadTally } from '../../../server/requests/read/read-tally.ts'
 import { WriteTally } from '../../../server/requests/write/write-tally.ts'
@@ -24,7 +24,7 @@ const quorumOf = (needed: number): Quorum =>
 /** What happens to one write: who acknowledges or fails, for itself or in place of a replica. */
 const events = fc.array(
   fc.record({
-    kind: fc.constantFrom('acknowledged', 'failed', 'standIn'),
+    kind: fc.constantFrom('acknowledged', 'failed', 'fallback'),
     replica: fc.constantFrom(...replicas),
     node: fc.constantFrom(...others)
   }),
@@ -38,14 +38,14 @@ describe('a write with stand-ins', () => {
       const acknowledging = new Set<string>()
       for (const { kind, replica, node } of list) {
         const decision =
-          kind === 'standIn'
-            ? tally.addStandIn(replica, node)
+          kind === 'fallback'
+            ? tally.addFallback(replica, node)
             : tally.add(
                 replica,
                 kind === 'failed' ? { kind, unknown: false } : { kind: 'acknowledged' }
               )
         if (kind === 'acknowledged') acknowledging.add(replica)
-        if (kind === 'standIn') acknowledging.add(node)
+        if (kind === 'fallback') acknowledging.add(node)
         assert.ok(tally.acknowledged <= acknowledging.size, 'no node counts twice')
         assert.ok(tally.acknowledged <= replicas.length && tally.hinted <= tally.acknowledged)
         if (decision.kind === 'done') assert.ok(tally.acknowledged >= needed)
@@ -57,27 +57,27 @@ describe('a write with stand-ins', () => {
   it('is done with one replica and one stand-in, and says so', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     assert.equal(tally.add('a', { kind: 'acknowledged' }).kind, 'wait')
-    assert.equal(tally.addStandIn('b', 'd').kind, 'done')
+    assert.equal(tally.addFallback('b', 'd').kind, 'done')
     assert.deepEqual([tally.acknowledged, tally.hinted], [2, 1])
   })
 
   it('is not done by one node in place of two replicas', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     tally.kept()
-    tally.addStandIn('a', 'd')
-    assert.equal(tally.addStandIn('b', 'd').kind, 'wait')
-    assert.equal(tally.addStandIn('a', 'e').kind, 'wait')
-    assert.equal(tally.addStandIn('b', 'e').kind, 'done')
+    tally.addFallback('a', 'd')
+    assert.equal(tally.addFallback('b', 'd').kind, 'wait')
+    assert.equal(tally.addFallback('a', 'e').kind, 'wait')
+    assert.equal(tally.addFallback('b', 'e').kind, 'done')
   })
 
   it('waits for a replica, or for what its coordinator keeps, besides the hints of others', () => {
     const standsOnReplica = new WriteTally(replicas, quorumOf(2))
-    standsOnReplica.addStandIn('a', 'd')
-    assert.equal(standsOnReplica.addStandIn('b', 'e').kind, 'wait')
+    standsOnReplica.addFallback('a', 'd')
+    assert.equal(standsOnReplica.addFallback('b', 'e').kind, 'wait')
     assert.equal(standsOnReplica.add('c', { kind: 'acknowledged' }).kind, 'done')
     const standsOnCoordinator = new WriteTally(replicas, quorumOf(2))
-    standsOnCoordinator.addStandIn('a', 'd')
-    standsOnCoordinator.addStandIn('b', 'e')
+    standsOnCoordinator.addFallback('a', 'd')
+    standsOnCoordinator.addFallback('b', 'e')
     assert.equal(standsOnCoordinator.kept().kind, 'done')
   })
 
@@ -86,8 +86,8 @@ describe('a write with stand-ins', () => {
     assert.equal(tally.add('a', { kind: 'acknowledged' }).kind, 'wait')
     const now = ['b', 'c', 'd']
     tally.changeReplicas(now, [{ replicas: now, needed: 2 }])
-    assert.equal(tally.addStandIn('b', 'x').kind, 'wait')
-    assert.equal(tally.addStandIn('c', 'y').kind, 'wait')
+    assert.equal(tally.addFallback('b', 'x').kind, 'wait')
+    assert.equal(tally.addFallback('c', 'y').kind, 'wait')
     const last = tally.add('d', { kind: 'failed', unknown: false })
     assert.deepEqual(last, { kind: 'fail', timedOut: false })
     assert.ok(tally.decided)
@@ -95,7 +95,7 @@ describe('a write with stand-ins', () => {
 
   it('counts a stand-in that became a replica meanwhile as that one only', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
-    tally.addStandIn('b', 'd')
+    tally.addFallback('b', 'd')
     const now = ['a', 'b', 'd']
     tally.changeReplicas(now, [{ replicas: now, needed: 2 }])
     assert.equal(tally.add('d', { kind: 'acknowledged' }).kind, 'wait')
@@ -141,13 +141,13 @@ describe('a read with stand-ins', () => {
   })
 
   it('does not take a damaged row for nothing as long as a replica was not heard', () => {
-    for (const byStandIn of [true, false]) {
+    for (const byFallback of [true, false]) {
       const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
       tally.start(true)
       tally.add('a', { kind: 'damaged' })
       tally.add('b', nothing)
-      tally.add('c', nothing, byStandIn)
-      assert.deepEqual(tally.stale([]), byStandIn ? [] : ['a'])
+      tally.add('c', nothing, byFallback)
+      assert.deepEqual(tally.stale([]), byFallback ? [] : ['a'])
     }
   })
 })
@@ -165,20 +165,20 @@ describe('a plan for replicas that are down', () => {
     const law = fc.property(plans, ({ up, full, healthy, asFallback, sloppy }) => {
       const self = 'self'
       const candidates = asFallback ? [...healthy, self] : healthy
-      const free = sloppy ? new StandIns(candidates, () => true) : null
+      const free = sloppy ? new Fallbacks(candidates, () => true) : null
       const isUp = (id: string) => up.includes(id)
       const acceptsWrites = (id: string) => isUp(id) && !full.includes(id)
       const states = { isUp, acceptsWrites }
-      const plan = planStandIns(replicas, states, free, asFallback ? self : null)
-      const nodes = [...plan.standIns.values()]
+      const plan = planFallbacks(replicas, states, free, asFallback ? self : null)
+      const nodes = [...plan.fallbacks.values()]
       assert.equal(new Set(nodes).size, nodes.length)
       for (const node of nodes) assert.ok(healthy.includes(node))
       const own = plan.own === null ? [] : [plan.own]
-      const cared = [...plan.standIns.keys(), ...plan.kept, ...own]
+      const cared = [...plan.fallbacks.keys(), ...plan.kept, ...own]
       assert.equal(new Set(cared).size, cared.length)
       for (const replica of replicas) {
         if (!acceptsWrites(replica)) assert.ok(cared.includes(replica))
-        if (isUp(replica)) assert.ok(!plan.standIns.has(replica), 'reads ask the replica itself')
+        if (isUp(replica)) assert.ok(!plan.fallbacks.has(replica), 'reads ask the replica itself')
       }
       if (asFallback) assert.ok(own.length + plan.kept.length > 0, 'it keeps what it has minted')
       if (!sloppy) assert.equal(nodes.length + own.length, 0)
@@ -188,11 +188,11 @@ describe('a plan for replicas that are down', () => {
 
   it('asks nobody of another region', () => {
     const region = (id: string) => (['a', 'd'].includes(id) ? 'eu' : 'us')
-    const free = new StandIns(others, (node, replica) => region(node) === region(replica))
+    const free = new Fallbacks(others, (node, replica) => region(node) === region(replica))
     const states = { isUp: () => false, acceptsWrites: () => false }
-    const plan = planStandIns(replicas, states, free, null)
-    assert.deepEqual(Object.fromEntries(plan.standIns), { a: 'd', b: 'e', c: 'f' })
-    const few = new StandIns(['e', 'f'], (node, replica) => region(node) === region(replica))
-    assert.deepEqual(planStandIns(replicas, states, few, null).kept, ['a'])
+    const plan = planFallbacks(replicas, states, free, null)
+    assert.deepEqual(Object.fromEntries(plan.fallbacks), { a: 'd', b: 'e', c: 'f' })
+    const few = new Fallbacks(['e', 'f'], (node, replica) => region(node) === region(replica))
+    assert.deepEqual(planFallbacks(replicas, states, few, null).kept, ['a'])
   })
 })

@@ -68,7 +68,7 @@ describe('nobody stands in for a replica that is up and has too much to do', () 
     await cluster.settle(up(first).data.put('b', 'k', { ...put, w: 'all' }))
     const { store, peers, data } = up(second)
     // As if it had missed the write.
-    store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     for (const busy of [first, third]) {
       for (let i = 0; i < linkRequestsInFlightMax; i++) {
         peers.request(up(busy).id, 'small', { kind: 'survey' }, 5000, () => {})

@@ -25,7 +25,7 @@ interface Opened {
   readonly hints: HintStore
   readonly missed: string[]
   readonly settle: () => Promise<void>
-  readonly endTurn: () => void
+  readonly endTick: () => void
   nowMs: number
 }
 
@@ -42,11 +42,11 @@ async function open(
       onDamage() {},
       onIncarnation() {},
       onFailure() {},
-      onAsideDamage: (row, reason) => noteDamage(row, reason)
+      onSystemRowDamage: (row, reason) => noteDamage(row, reason)
     }
   })
-  const { store, settle, endTurn } = opened
-  const state = { store, settle, endTurn, missed, nowMs: 1000 }
+  const { store, settle, endTick } = opened
+  const state = { store, settle, endTick, missed, nowMs: 1000 }
   const hints = await HintStore.open({
     store,
     clock: { now: () => state.nowMs, monotonic: () => 0 },
@@ -111,7 +111,8 @@ const idOf = (target: string, key: ObjectKey) => `${target} ${key.id}`
 
 function isKnownTo(held: Versions, version: Versions[number]): boolean {
   return held.some(
-    ({ dot, past }) => formatDot(dot) === formatDot(version.dot) || covers(past, version.dot)
+    ({ dot, causalContext }) =>
+      formatDot(dot) === formatDot(version.dot) || covers(causalContext, version.dot)
   )
 }
 
@@ -134,10 +135,10 @@ test('hints in files that cannot be read are told of, wherever they are met', as
   const hints = await HintStore.open({
     store: {
       aside: (row) => store.aside(row),
-      changeAside: (changes) => store.changeAside(changes),
+      changeSystemRows: (changes) => store.changeSystemRows(changes),
       checkRoom: () => {},
-      walkAside: (range, limit) =>
-        isDamaged ? Promise.reject(corrupt) : store.walkAside(range, limit)
+      scanSystemRows: (range, limit) =>
+        isDamaged ? Promise.reject(corrupt) : store.scanSystemRows(range, limit)
     },
     clock: { now: () => 1000, monotonic: () => 0 },
     log: silent,
@@ -188,13 +189,13 @@ describe('hints', () => {
           if (same) owed.delete(id)
           if (same) acknowledgedAt.set(id, now)
         } else if (step.kind === 'write') {
-          at.endTurn()
+          at.endTick()
           await database.held.shift()?.release()
           await Promise.resolve()
         } else {
           database.holding = false
           if (step.kind === 'reopen') {
-            at.endTurn()
+            at.endTick()
             for (const batch of database.held.splice(0)) await batch.release()
             await at.settle()
           }
@@ -236,7 +237,7 @@ describe('hints', () => {
       const half = list.length >> 1
       apply(before.hints, 0, half)
       await before.settle()
-      const { store, endTurn } = await openStore(disk)
+      const { store, endTick } = await openStore(disk)
       const hints = await HintStore.open({
         store,
         clock: { now: () => 0, monotonic: () => 0 },
@@ -250,7 +251,7 @@ describe('hints', () => {
       })
       for (let at = half; at < list.length; at++) {
         apply(hints, at, at + 1)
-        if (at % 3 === 0) endTurn()
+        if (at % 3 === 0) endTick()
         await Promise.resolve()
       }
       await hints.ready
@@ -272,10 +273,10 @@ describe('hints', () => {
     const options: HintStoreOptions = {
       store: {
         aside: (row) => store.aside(row),
-        changeAside: (changes) => store.changeAside(changes),
+        changeSystemRows: (changes) => store.changeSystemRows(changes),
         checkRoom: () => store.checkRoom(),
-        walkAside: async (range, limit) => {
-          const slice = await store.walkAside(range, limit)
+        scanSystemRows: async (range, limit) => {
+          const slice = await store.scanSystemRows(range, limit)
           if (hints !== null && !changed) {
             changed = true
             const held = hints.get('n1', keyOf('a'))

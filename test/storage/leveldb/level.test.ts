@@ -157,7 +157,7 @@ describe('a LevelDB', () => {
 test('a store on LevelDB holds what it acknowledged over a clean stop', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
-  const timers = { set: () => ({}), clear() {}, atEndOfTurn: setImmediate }
+  const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
   const first = await openStore(await openLevel(directory, options), { timers })
   const key = keyOf('key')
   await put(first.store, key, writeOf('x'.repeat(5000))).durable
@@ -173,7 +173,7 @@ test('a store on LevelDB holds what it acknowledged over a clean stop', async (t
 test('a walk to the end of objects, or of tombstones, meets a row before the values that were deleted', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
-  const timers = { set: () => ({}), clear() {}, atEndOfTurn: setImmediate }
+  const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
   const ends = [objectsRange, tombstoneRange(0, 1)].map(({ to }) => to)
   // The second time in a directory from before there were such rows.
   for (const name of ['new', 'existing']) {

@@ -48,7 +48,7 @@ test(`${overwrites} overwrites beside a walk: every read gives what was last wri
     const key = keys[i]
     if (key === undefined) return
     if (random.below(20) === 0) {
-      store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
       lastWritten[i] = -1
       return
     }

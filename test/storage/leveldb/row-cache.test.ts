@@ -67,9 +67,9 @@ describe('a row cache', () => {
     const cache = new RowCache(64 * 1024)
     const keys = Array.from({ length: 135 }, (_, i) => spreadKey(i))
     for (const key of keys) cache.set(key, Buffer.alloc(380))
-    const mintActorBytes = 14
+    const localActorBytes = 14
     for (const writers of [1, 2, 3]) {
-      for (const key of keys) cache.set(key, Buffer.alloc(380 + mintActorBytes + 18 * writers))
+      for (const key of keys) cache.set(key, Buffer.alloc(380 + localActorBytes + 18 * writers))
     }
     assert.deepEqual(
       keys.filter((key) => cache.get(key) === undefined),

@@ -52,7 +52,7 @@ describe('blocks of a table that cannot be read', () => {
     // What an exchange with another replica does.
     for (const key of lost) {
       const versions = objects.get(key.id) ?? []
-      store.mutate(key, () => ({ next: { versions, mintActor: null }, result: null }))
+      store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
     }
     await store.drained()
     for (const key of keys) assert.ok(isReadable(store, key))

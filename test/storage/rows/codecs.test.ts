@@ -51,9 +51,9 @@ function vectorOf(bytes: Buffer): VersionVector {
   return vector
 }
 
-function rowOf(versions: Versions, mintActor: string | null): Row {
+function rowOf(versions: Versions, localActor: string | null): Row {
   const objectBytes = encodeObject(versions, 'row')
-  return { versions, mintActor, objectHash: hashObject(versions), objectBytes }
+  return { versions, localActor, objectHash: hashObject(versions), objectBytes }
 }
 
 /** Spoilt bytes are refused with a DecodeError, or they say something that is written in just these bytes. */
@@ -99,11 +99,11 @@ describe('what is encoded comes back', () => {
 
   test('rows', () => {
     fc.assert(
-      fc.property(objects, fc.option(actors), (versions, mintActor) => {
-        const row = rowOf(versions, mintActor)
+      fc.property(objects, fc.option(actors), (versions, localActor) => {
+        const row = rowOf(versions, localActor)
         for (const decode of [decodeRow, decodePassedRow]) {
           const decoded = decode(rowKey, encodeRow(rowKey, row))
-          assert.equal(decoded.mintActor, mintActor)
+          assert.equal(decoded.localActor, localActor)
           assert.ok(equalBytes(decoded.objectHash, row.objectHash))
           assert.ok(equalBytes(decoded.objectBytes, row.objectBytes))
           assert.deepEqual(plain(decoded.versions), plain(decodeObject(row.objectBytes)))
@@ -172,8 +172,8 @@ describe('what is encoded comes back', () => {
 describe('spoilt bytes', () => {
   test('of a row are always noticed', () => {
     fc.assert(
-      fc.property(objects, fc.option(actors), mutations, (versions, mintActor, spoil) => {
-        const bytes = encodeRow(rowKey, rowOf(versions, mintActor))
+      fc.property(objects, fc.option(actors), mutations, (versions, localActor, spoil) => {
+        const bytes = encodeRow(rowKey, rowOf(versions, localActor))
         const spoilt = mutate(bytes, spoil)
         if (equalBytes(spoilt, bytes)) return
         assert.throws(() => decodeRow(rowKey, spoilt), DecodeError)
@@ -224,7 +224,10 @@ describe('spoilt bytes', () => {
         for (const version of decoded) {
           const original = known.get(toHex(version.contentHash))
           assert.ok(original !== undefined, 'a version that nobody wrote')
-          assert.deepEqual(plain([{ ...version, past: original.past }]), plain([original]))
+          assert.deepEqual(
+            plain([{ ...version, causalContext: original.causalContext }]),
+            plain([original])
+          )
         }
       }),
       lawRuns(2000)
@@ -300,7 +303,7 @@ test('a counter that no node can have minted is refused', () => {
   const content = { tombstone: true, contentType: '', meta: [], timeMs: 1, expiresAtMs: 0 }
   const payload = { ...content, size: 0, value: null }
   const contentHash = hashContent(dot, payload)
-  const forged: Version = { ...payload, dot, past: new Map(), contentHash }
+  const forged: Version = { ...payload, dot, causalContext: new Map(), contentHash }
   assert.throws(() => decodeForeignObject(encodeObject([forged], 'whole')), DecodeError)
 })
 

@@ -84,10 +84,10 @@ describe('a key in which bits have flipped', () => {
       for (const partition of [0, 1]) {
         await keeper.verify(partition)
         await keeper.snapshot(partition)
-        tombstones += (await store.walkAside(tombstoneRange(partition, 2), 100)).rows.length
+        tombstones += (await store.scanSystemRows(tombstoneRange(partition, 2), 100)).rows.length
       }
       assert.equal(tombstones, 14)
-      await store.walkAside({ from: Buffer.from('h'), to: Buffer.from('i') }, 100)
+      await store.scanSystemRows({ from: Buffer.from('h'), to: Buffer.from('i') }, 100)
       await settle()
       assert.deepEqual(leavesOfTrees(trees), await leavesOfRows(store, trees))
       assert.equal(await holds(database, row), false)

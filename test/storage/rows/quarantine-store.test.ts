@@ -12,7 +12,7 @@ test('a quarantine is listed in whole pages, however large the values in it are'
     const key = keyOf(`key ${i}`)
     const { version } = put(store, key, writeOf('x'.repeat(500_000))).result
     const entry = { key, version, reason: 'r', from: 'n2', sinceMs: 1 }
-    void store.changeAside(quarantine.add([entry]))
+    void store.changeSystemRows(quarantine.add([entry]))
     await settle()
   }
   const idOf = ({ id }: { readonly id: string }) => id
@@ -31,7 +31,7 @@ test('an entry that is damaged is gone, for the count as well, and no later star
   for (const name of ['listed', 'loaded']) {
     const { version } = put(store, keyOf(name), writeOf(name)).result
     const entry = { key: keyOf(name), version, reason: 'r', from: 'n2', sinceMs: 1 }
-    void store.changeAside(quarantine.add([entry]))
+    void store.changeSystemRows(quarantine.add([entry]))
   }
   await settle()
   const damage = async (at: number) => {
@@ -43,7 +43,7 @@ test('an entry that is damaged is gone, for the count as well, and no later star
   await damage(0)
   assert.equal((await quarantine.list(20)).length, 1)
   assert.equal(quarantine.count, 1)
-  assert.equal(told.asideDamage.length, 1)
+  assert.equal(told.systemRowDamage.length, 1)
   await settle()
   await damage(0)
   await store.close()
@@ -52,7 +52,7 @@ test('an entry that is damaged is gone, for the count as well, and no later star
     const again = new QuarantineStore(opened.store, 1e9)
     await again.load()
     assert.deepEqual([again.count, again.bytes], [0, 0])
-    assert.equal(opened.told.asideDamage.length, found)
+    assert.equal(opened.told.systemRowDamage.length, found)
     await opened.settle()
     await opened.store.close()
   }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { AnnealError } from '../../../core/errors.ts'
 import { HeldDatabase } from '../held-database.ts'
 import {
@@ -36,13 +36,13 @@ function watch(...promises: Promise<void>[]): string[] {
 
 describe('group commit', () => {
   test('two mutations of a key in one turn see each other and are one batch', async () => {
-    const { store, database, endTurn, told } = await openHeld()
+    const { store, database, endTick, told } = await openHeld()
     const first = put(store, key, writeOf('one'))
     const second = put(store, key, writeOf('two'))
     assert.equal(second.result.versions.length, 2)
     assert.deepEqual(valuesOf(store, key), ['one', 'two'])
     assert.equal(database.held.length, 0, 'nothing is written before the turn ends')
-    endTurn()
+    endTick()
     assert.equal(database.held.length, 1)
     await database.next().release()
     await Promise.all([first.durable, second.durable])
@@ -52,45 +52,45 @@ describe('group commit', () => {
   })
 
   test('durable resolves after the batch is written, and not before', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     const settled = watch(put(store, key, writeOf('one')).durable)
-    endTurn()
-    await nextTurn()
+    endTick()
+    await nextTick()
     assert.deepEqual(settled, [])
     assert.equal((await rowsUnder(database, 'o')).length, 0)
     assert.deepEqual(valuesOf(store, key), ['one'], 'a staged row shadows the database')
     await database.next().release()
-    await nextTurn()
+    await nextTick()
     assert.deepEqual(settled, ['0 resolved'])
     assert.equal((await rowsUnder(database, 'o')).length, 1)
   })
 
   test('what comes while a batch is being written forms the next one', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     const settled = watch(put(store, key, writeOf('one')).durable)
-    endTurn()
+    endTick()
     const later = ['two', 'three', 'four'].map((value) => put(store, keyOf(value), writeOf(value)))
-    endTurn()
+    endTick()
     assert.equal(database.held.length, 1, 'one batch at a time')
     const settledLater = watch(...later.map(({ durable }) => durable))
     await database.next().release()
-    await nextTurn()
+    await nextTick()
     assert.deepEqual(settled, ['0 resolved'])
     assert.deepEqual(settledLater, [])
     const second = database.next()
     assert.equal(second.operations.length, 3)
     await second.release()
-    await nextTurn()
+    await nextTick()
     assert.deepEqual(settledLater, ['0 resolved', '1 resolved', '2 resolved'])
   })
 
   test('a row staged again while its batch is written stays staged until its own batch', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
-    endTurn()
+    endTick()
     put(store, key, writeOf('two'))
     await database.next().release()
-    await nextTurn()
+    await nextTick()
     assert.deepEqual(valuesOf(store, key), ['one', 'two'])
     await database.next().release()
     await store.drained()
@@ -98,18 +98,18 @@ describe('group commit', () => {
   })
 
   test('a removed row is gone at once, and from the database with its batch', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
-    endTurn()
+    endTick()
     await database.next().release()
     const removed = store.mutate(key, () => ({
-      next: { versions: [], mintActor: null },
+      next: { versions: [], localActor: null },
       result: 'handed off'
     }))
     assert.equal(removed.result, 'handed off')
     assert.equal(removed.row, null)
     assert.equal(store.read(key), null)
-    endTurn()
+    endTick()
     await database.next().release()
     await removed.durable
     assert.equal(store.read(key), null)
@@ -117,30 +117,30 @@ describe('group commit', () => {
   })
 
   test('a mutation that changes nothing is durable when what it saw is', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
     const settled = watch(store.mutate(key, () => ({ next: null, result: null })).durable)
-    endTurn()
-    await nextTurn()
+    endTick()
+    await nextTick()
     assert.deepEqual(settled, [])
     const batch = database.next()
     assert.equal(batch.operations.length, 1)
     await batch.release()
-    await nextTurn()
+    await nextTick()
     assert.deepEqual(settled, ['0 resolved'])
   })
 
   test('batches are synced with `fsync` and only with it', async () => {
     for (const durability of ['fsync', 'os'] as const) {
-      const { store, database, endTurn } = await openHeld(durability)
+      const { store, database, endTick } = await openHeld(durability)
       put(store, key, writeOf('one'))
-      endTurn()
+      endTick()
       assert.equal(database.next().sync, durability === 'fsync')
     }
   })
 
   test('what `change` throws is thrown, and nothing has changed', async () => {
-    const { store, database, endTurn } = await openHeld()
+    const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
     assert.throws(
       () =>
@@ -150,7 +150,7 @@ describe('group commit', () => {
       RangeError
     )
     assert.deepEqual(valuesOf(store, key), ['one'])
-    endTurn()
+    endTick()
     assert.equal(database.next().operations.length, 1)
   })
 })
@@ -162,38 +162,38 @@ describe('a batch that fails', () => {
     'IO error: /data/n1/db/000032.ldb: No such file or directory'
   ]) {
     test(`says that files are damaged where the database says ${reason}`, async () => {
-      const { store, database, endTurn } = await openHeld()
+      const { store, database, endTick } = await openHeld()
       const settled = watch(put(store, key, writeOf('one')).durable)
-      endTurn()
+      endTick()
       database.next().fail(new Error(reason))
-      await nextTurn()
+      await nextTick()
       assert.match(settled.join(), /files are damaged: .*salvages.*move the data directory away/)
     })
   }
 
   test('fails all who wait, stops the store once, and is not tried again', async () => {
-    const { store, database, endTurn, told } = await openHeld()
+    const { store, database, endTick, told } = await openHeld()
     const writing = put(store, key, writeOf('one')).durable
-    endTurn()
+    endTick()
     const gathering = put(store, key, writeOf('two')).durable
     const meta = store.writeMeta('name', Buffer.from('content'))
     const settled = watch(writing, gathering, meta)
     database.next().fail(new Error('EIO: i/o error, fdatasync'))
-    await nextTurn()
+    await nextTick()
     assert.equal(settled.length, 3)
     for (const outcome of settled) assert.match(outcome, /rejected: .*fdatasync.*Check the disk/)
     assert.equal(told.failures.length, 1)
-    endTurn()
-    await nextTurn()
+    endTick()
+    await nextTick()
     assert.equal(database.held.length, 0, 'nothing is written any more')
   })
 
   test('leaves a store that refuses everything', async () => {
-    const { store, database, endTurn, told } = await openHeld()
+    const { store, database, endTick, told } = await openHeld()
     put(store, key, writeOf('one'))
-    endTurn()
+    endTick()
     database.next().fail(new Error('EIO'))
-    await nextTurn()
+    await nextTick()
     const failure = (error: unknown) => error instanceof AnnealError && error === told.failures[0]
     assert.throws(() => put(store, key, writeOf('two')), failure)
     assert.throws(() => store.read(key), failure)
@@ -207,7 +207,7 @@ describe('a batch that fails', () => {
 })
 
 test('writes that outrun the disk are refused as overloaded, and taken again later', async () => {
-  const { store, database, endTurn } = await openHeld('fsync', 10_000)
+  const { store, database, endTick } = await openHeld('fsync', 10_000)
   let taken = 0
   const write = () => put(store, keyOf(`${taken}`), writeOf('x'.repeat(1000)))
   assert.throws(
@@ -219,7 +219,7 @@ test('writes that outrun the disk are refused as overloaded, and taken again lat
   assert.ok(taken > 5 && taken < 11, `${taken} writes were taken`)
   assert.ok(store.pendingBytes >= 10_000)
   assert.equal(store.read(keyOf('99')), null, 'reads go on')
-  endTurn()
+  endTick()
   await database.next().release()
   await store.drained()
   assert.equal(store.pendingBytes, 0)

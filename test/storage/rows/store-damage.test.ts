@@ -26,7 +26,7 @@ async function openDamaged() {
   const row = Buffer.from(database.getSync(key.row) ?? [])
   row.writeUInt8(row.readUInt8(row.length - 1) ^ 1, row.length - 1)
   await database.batch([{ type: 'put', key: key.row, value: row }], { sync: true })
-  return { database, ...opened, version, incarnation: opened.store.minter.incarnation }
+  return { database, ...opened, version, incarnation: opened.store.dotGenerator.incarnation }
 }
 
 describe('a damaged row', () => {
@@ -38,7 +38,7 @@ describe('a damaged row', () => {
       [key.id]
     )
     assert.match(told.damage[0]?.reason ?? '', /checksum/)
-    assert.notEqual(store.minter.incarnation, incarnation)
+    assert.notEqual(store.dotGenerator.incarnation, incarnation)
     assert.deepEqual(valuesOf(store, keyOf('other')), ['intact'])
   })
 
@@ -46,7 +46,7 @@ describe('a damaged row', () => {
     const { store, settle, version, told } = await openDamaged()
     const { row } = take(store, key, [version])
     assert.deepEqual(row?.versions, [version])
-    assert.equal(row?.mintActor, null, 'this node may have forgotten what it minted here')
+    assert.equal(row?.localActor, null, 'this node may have forgotten what it minted here')
     assert.equal(told.damage.length, 1)
     await settle()
     assert.deepEqual(valuesOf(store, key), ['one'])
@@ -75,7 +75,7 @@ describe('a damaged row', () => {
   test('that is read again and again does not draw an incarnation each time', async () => {
     const { store } = await openDamaged()
     for (let i = 0; i < 100; i++) assert.throws(() => store.read(key), DamagedRowError)
-    const { ended } = store.minter.identity(false)
+    const { ended } = store.dotGenerator.identity(false)
     assert.ok(ended.length <= 2, `${ended.length} incarnations have ended over one damaged row`)
   })
 

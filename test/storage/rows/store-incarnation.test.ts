@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import type { Database } from '../../../storage/rows/database.ts'
 import { metaRowKey } from '../../../storage/rows/keys.ts'
 import { decodeSealed } from '../../../storage/rows/row-codec.ts'
@@ -33,13 +33,13 @@ describe('an incarnation', () => {
       opened = true
       return result
     })
-    await nextTurn()
+    await nextTick()
     assert.equal(opened, false)
     const batch = held.next()
     assert.equal(batch.sync, true)
     await batch.release()
     const { store } = await opening
-    assert.equal(identityOn(held).incarnation, store.minter.incarnation)
+    assert.equal(identityOn(held).incarnation, store.dotGenerator.incarnation)
     assert.equal(identityOn(held).clean, false)
   })
 
@@ -47,7 +47,7 @@ describe('an incarnation', () => {
     const held = new HeldDatabase(await memoryDatabase())
     held.holding = true
     const opening = openStore(held, { durability: 'os' })
-    await nextTurn()
+    await nextTick()
     const batch = held.next()
     assert.equal(batch.sync, true)
     await batch.release()
@@ -63,8 +63,8 @@ describe('an incarnation', () => {
     assert.equal(identityOn(database).clean, true)
 
     const { store } = await openStore(database)
-    assert.notEqual(store.minter.incarnation, first.store.minter.incarnation)
-    assert.deepEqual(identityOn(database).ended, [first.store.minter.incarnation])
+    assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
+    assert.deepEqual(identityOn(database).ended, [first.store.dotGenerator.incarnation])
     assert.equal(identityOn(database).clean, false, 'running: a crash now is no stop in order')
   })
 
@@ -74,10 +74,10 @@ describe('an incarnation', () => {
     put(first.store, key, writeOf('one'))
     await first.settle()
     const { store } = await openStore(database)
-    assert.notEqual(store.minter.incarnation, first.store.minter.incarnation)
-    assert.deepEqual(identityOn(database).ended, [first.store.minter.incarnation])
+    assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
+    assert.deepEqual(identityOn(database).ended, [first.store.dotGenerator.incarnation])
     const { dot } = put(store, key, writeOf('two')).result.version
-    assert.ok(isOfIncarnation(dot.actor, store.minter.incarnation))
+    assert.ok(isOfIncarnation(dot.actor, store.dotGenerator.incarnation))
   })
 
   test('ends where what the node knew of itself is damaged', async () => {
@@ -88,26 +88,26 @@ describe('an incarnation', () => {
     row.writeUInt8(row.readUInt8(12) ^ 1, 12)
     await database.batch([{ type: 'put', key: identityKey, value: row }], { sync: true })
     const { store } = await openStore(database)
-    assert.notEqual(store.minter.incarnation, first.store.minter.incarnation)
+    assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
   })
 
   test('of an empty directory is one that no other has', async () => {
     const incarnations = new Set<string>()
     for (let i = 0; i < 20; i++) {
-      incarnations.add((await openStore(await memoryDatabase())).store.minter.incarnation)
+      incarnations.add((await openStore(await memoryDatabase())).store.dotGenerator.incarnation)
     }
     assert.equal(incarnations.size, 20)
   })
 
   test('ends when its own actor is met above its own counter', async () => {
     const { store } = await openStore(await memoryDatabase())
-    const { incarnation } = store.minter
+    const { incarnation } = store.dotGenerator
     put(store, key, writeOf('one'))
     const actor = makeActor(incarnation, 1)
-    assert.equal(store.minter.isAheadOfMe(new Map([[actor, 1]])), false)
+    assert.equal(store.dotGenerator.isAheadOfMe(new Map([[actor, 1]])), false)
     put(store, key, writeOf('two', { context: new Map([[actor, 900]]) }))
-    assert.notEqual(store.minter.incarnation, incarnation)
-    assert.deepEqual(store.minter.identity(false).ended, [incarnation])
+    assert.notEqual(store.dotGenerator.incarnation, incarnation)
+    assert.deepEqual(store.dotGenerator.identity(false).ended, [incarnation])
   })
 
   test('ends once for all the damage that is found before it mints again', async () => {
@@ -125,22 +125,22 @@ describe('an incarnation', () => {
       })
     }
     read(0, 50)
-    assert.equal(store.minter.ended.length, 1)
+    assert.equal(store.dotGenerator.ended.length, 1)
     put(store, key, writeOf('another'))
     read(50, 100)
-    assert.equal(store.minter.ended.length, 2)
+    assert.equal(store.dotGenerator.ended.length, 2)
   })
 
   test('that was renewed is on disk with the batch of the next write', async () => {
     const database = await memoryDatabase()
     const { store, settle, told } = await openStore(database)
-    const before = store.minter.incarnation
+    const before = store.dotGenerator.incarnation
     store.renewIncarnation('a test asks for it')
     assert.equal(told.incarnations, 1)
     const { durable } = put(store, key, writeOf('one'))
     await settle()
     await durable
-    assert.equal(identityOn(database).incarnation, store.minter.incarnation)
+    assert.equal(identityOn(database).incarnation, store.dotGenerator.incarnation)
     assert.deepEqual(identityOn(database).ended, [before])
   })
 })
@@ -148,14 +148,14 @@ describe('an incarnation', () => {
 describe('a store that is closing', () => {
   test('writes out what is staged, then the mark of a clean stop', async () => {
     const database = await lastingDatabase()
-    const { store, endTurn } = await openStore(database)
+    const { store, endTick } = await openStore(database)
     const { durable } = put(store, key, writeOf('one'))
     const closing = store.close()
-    endTurn()
+    endTick()
     await closing
     await durable
     assert.notEqual(database.getSync(key.row), undefined)
-    assert.deepEqual(identityOn(database), { ...store.minter.identity(true) })
+    assert.deepEqual(identityOn(database), { ...store.dotGenerator.identity(true) })
   })
 
   test('mints no dot that the mark of a clean stop does not know of', async () => {
@@ -164,20 +164,20 @@ describe('a store that is closing', () => {
     const { store } = await openStore(held)
     held.holding = true
     const closing = store.close()
-    await nextTurn()
+    await nextTick()
     // The mark is being written; a request that was already under way comes to its write only now.
-    let minted = 0
+    let generated = 0
     try {
-      minted = put(store, key, writeOf('late')).result.version.dot.counter
+      generated = put(store, key, writeOf('late')).result.version.dot.counter
     } catch {
-      minted = 0
+      generated = 0
     }
     await held.next().release()
     await closing
     const next = await openStore(database)
     const { counter } = put(next.store, key, writeOf('next')).result.version.dot
-    const sameIncarnation = next.store.minter.incarnation === store.minter.incarnation
-    assert.ok(!sameIncarnation || counter > minted, `${counter} was minted before the stop, too`)
+    const sameIncarnation = next.store.dotGenerator.incarnation === store.dotGenerator.incarnation
+    assert.ok(!sameIncarnation || counter > generated, `${counter} was minted before the stop, too`)
   })
 
   test('calls no row damaged because the database is closed', async () => {
@@ -214,8 +214,8 @@ describe('the actor of a row', () => {
     const first = put(store, key, writeOf('one')).result
     const second = put(store, key, writeOf('two', { context: first.context })).result
     const writeOn = (versions: Versions) => {
-      store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
-      store.mutate(key, () => ({ next: { versions, mintActor: null }, result: null }))
+      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
       return put(store, key, writeOf('next', { context: contextOf(versions) })).result.version.dot
     }
     assert.equal(writeOn(second.versions).actor, first.version.dot.actor)
@@ -226,7 +226,7 @@ describe('the actor of a row', () => {
     const { store } = await openStore(await memoryDatabase())
     const actors = Array.from({ length: 50 }, (_, i) => {
       if (i % 10 === 9) store.renewIncarnation('a test asks for it')
-      return store.minter.mint(key, newRow).dot.actor
+      return store.dotGenerator.generateDot(key, newRow).dot.actor
     })
     assert.equal(new Set(actors).size, 50)
   })

@@ -14,7 +14,7 @@ const numbered = (i: number) => keyOf(`k${String(i).padStart(4, '0')}`)
 const keyAt = (first: number, rest: number) =>
   makeObjectKey(Buffer.alloc(8, rest).fill(first, 0, 1), Buffer.from('b'), Buffer.from('k'))
 const remove = (store: Store, key: ObjectKey) =>
-  store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+  store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
 
 /** All that a walk in slices of `limit` rows meets; `between` is called after each slice. */
 async function walkAll(
@@ -68,13 +68,13 @@ describe('a walk', () => {
 
   test('shows rows as they are now, changes that are not yet written included', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, settle, endTurn } = await openStore(database)
+    const { store, settle, endTick } = await openStore(database)
     for (let i = 0; i < 4; i++) put(store, numbered(i), writeOf('old'))
     await settle()
     database.holding = true
     put(store, numbered(1), writeOf('new'))
     remove(store, numbered(2))
-    endTurn()
+    endTick()
     const { rows } = await store.walk(everything, 10)
     assert.deepEqual(
       rows.map(({ key, row }) => [nameOf(key), row?.versions.length]),
@@ -88,12 +88,12 @@ describe('a walk', () => {
 
   test('meets rows that are new and not yet written', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, settle, endTurn } = await openStore(database)
+    const { store, settle, endTick } = await openStore(database)
     for (const i of [1, 4, 7]) put(store, numbered(i), writeOf('old'))
     await settle()
     database.holding = true
     for (const i of [0, 2, 9]) put(store, numbered(i), writeOf('new'))
-    endTurn()
+    endTick()
     for (const limit of [1, 2, 3, 10]) {
       assert.deepEqual(
         await walkAll(store, limit),
@@ -128,7 +128,7 @@ describe('a walk under concurrent writes', () => {
 
   test('is complete and in order in memory', async () => {
     const { store, settle } = await openStore(await memoryDatabase(), {
-      timers: { set: () => ({}), clear() {}, atEndOfTurn: (callback) => setImmediate(callback) }
+      timers: { set: () => ({}), clear() {}, atEndOfTick: (callback) => setImmediate(callback) }
     })
     await walkWhileWriting(store, async () => {
       await store.drained()

@@ -70,7 +70,7 @@ describe('values above the inline limit', () => {
     await settle()
     assert.equal(await valueRowCount(database), 1)
     assert.deepEqual(valuesOf(store, key), [larger])
-    store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     await settle()
     assert.equal(await valueRowCount(database), 0)
   })
@@ -99,12 +99,12 @@ describe('damage in a value that is kept apart', () => {
 
   test('is noticed: told to the owner, and the incarnation ends', async () => {
     const { database, store, told } = await openWith(large)
-    const { incarnation } = store.minter
+    const { incarnation } = store.dotGenerator
     await damageValueRows(database)
     assert.throws(() => readValue(store), DamagedRowError)
     assert.equal(told.damage.length, 1)
     assert.equal(told.damage[0]?.key.id, key.id)
-    assert.notEqual(store.minter.incarnation, incarnation)
+    assert.notEqual(store.dotGenerator.incarnation, incarnation)
   })
 
   test('a value that is missing is damage, too', async () => {
@@ -151,11 +151,11 @@ describe('damage in a value that is kept apart', () => {
     const { store, settle, told, context } = await openWith(large)
     const old = store.read(key)
     assert.ok(old !== null)
-    const { incarnation } = store.minter
+    const { incarnation } = store.dotGenerator
     put(store, key, writeOf('small', { context }))
     await settle()
     assert.throws(() => store.withValues(key, old.versions), 'the value is gone')
     assert.equal(told.damage.length, 0, 'the value went away with its version')
-    assert.equal(store.minter.incarnation, incarnation)
+    assert.equal(store.dotGenerator.incarnation, incarnation)
   })
 })

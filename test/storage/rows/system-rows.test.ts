@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { tombstoneRange, tombstoneRowKey } from '../../../storage/rows/keys.ts'
-import type { AsideSlice } from '../../../storage/rows/store.ts'
-import type { AsideChange } from '../../../storage/rows/system-rows.ts'
+import type { SystemRowSlice } from '../../../storage/rows/store.ts'
+import type { SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { HeldDatabase } from '../held-database.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 const rowKey = (name: string) => Buffer.from(`x${name}`)
-const putAside = (name: string, content: string): AsideChange => ({
+const putAside = (name: string, content: string): SystemRowChange => ({
   type: 'put',
   key: rowKey(name),
   content: Buffer.from(content)
 })
-const del = (name: string): AsideChange => ({ type: 'del', key: rowKey(name) })
+const del = (name: string): SystemRowChange => ({ type: 'del', key: rowKey(name) })
 const range = { from: Buffer.from('x'), to: Buffer.from('y') }
 const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer | null }[]) =>
   rows.map(({ key, content }) => [key.toString(), content?.toString() ?? null])
@@ -23,12 +23,12 @@ describe('a row that is no object', () => {
     const { store, settle } = await openStore(await memoryDatabase())
     assert.equal(store.aside(rowKey('a')), null)
     const content = Buffer.from('one')
-    void store.changeAside([{ type: 'put', key: rowKey('a'), content }])
+    void store.changeSystemRows([{ type: 'put', key: rowKey('a'), content }])
     content.fill(0)
     assert.equal(store.aside(rowKey('a'))?.toString(), 'one')
     await settle()
     assert.equal(store.aside(rowKey('a'))?.toString(), 'one')
-    void store.changeAside([del('a')])
+    void store.changeSystemRows([del('a')])
     assert.equal(store.aside(rowKey('a')), null)
     await settle()
     assert.equal(store.aside(rowKey('a')), null)
@@ -36,16 +36,16 @@ describe('a row that is no object', () => {
 
   test('is compared and changed without anybody in between', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, settle, endTurn } = await openStore(database)
-    void store.changeAside([putAside('a', 'old')])
+    const { store, settle, endTick } = await openStore(database)
+    void store.changeSystemRows([putAside('a', 'old')])
     await settle()
     database.holding = true
-    const isWritten = store.changeAside([putAside('a', 'new')])
-    endTurn()
+    const isWritten = store.changeSystemRows([putAside('a', 'new')])
+    endTick()
     // The batch is under way: what it writes counts already.
     assert.equal(store.aside(rowKey('a'))?.toString(), 'new')
     assert.equal(database.getSync(rowKey('a'))?.toString().includes('old'), true)
-    void store.changeAside([putAside('a', 'newer')])
+    void store.changeSystemRows([putAside('a', 'newer')])
     await database.next().release()
     await isWritten
     assert.equal(store.aside(rowKey('a'))?.toString(), 'newer')
@@ -53,7 +53,7 @@ describe('a row that is no object', () => {
 
   test('goes into one batch with the row that it belongs to', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, endTurn } = await openStore(database)
+    const { store, endTick } = await openStore(database)
     database.holding = true
     const seen: unknown[] = []
     const { durable } = store.mutate(
@@ -64,7 +64,7 @@ describe('a row that is no object', () => {
         return [putAside('a', 'alongside')]
       }
     )
-    endTurn()
+    endTick()
     assert.deepEqual(seen, [null, 'unchanged'])
     let isDurable = false
     void durable.then(() => {
@@ -85,7 +85,7 @@ describe('a row that is no object', () => {
     assert.throws(() =>
       store.mutate(
         keyOf('key'),
-        () => ({ next: { versions: [], mintActor: null }, result: null }),
+        () => ({ next: { versions: [], localActor: null }, result: null }),
         () => {
           throw new Error('no')
         }
@@ -97,16 +97,16 @@ describe('a row that is no object', () => {
 
   test('is met by walks in order, with what is staged and without what is deleted', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, settle, endTurn } = await openStore(database)
-    for (const name of ['b', 'd', 'f']) void store.changeAside([putAside(name, 'old')])
+    const { store, settle, endTick } = await openStore(database)
+    for (const name of ['b', 'd', 'f']) void store.changeSystemRows([putAside(name, 'old')])
     await settle()
     database.holding = true
-    void store.changeAside([putAside('a', 'new'), del('b'), putAside('d', 'new')])
-    endTurn()
+    void store.changeSystemRows([putAside('a', 'new'), del('b'), putAside('d', 'new')])
+    endTick()
     const names: unknown[] = []
     let from: Buffer | null = range.from
     while (from !== null) {
-      const slice: AsideSlice = await store.walkAside({ from, to: range.to }, 1)
+      const slice: SystemRowSlice = await store.scanSystemRows({ from, to: range.to }, 1)
       names.push(...shown(slice.rows))
       from = slice.next
     }
@@ -119,18 +119,18 @@ describe('a row that is no object', () => {
 
   test('is met by walks in order where slices end because of large rows', async (t) => {
     const database = new HeldDatabase((await temporaryLevel(t)).database)
-    const { store, settle, endTurn } = await openStore(database)
+    const { store, settle, endTick } = await openStore(database)
     const large = 'x'.repeat(3 * 1024 * 1024)
-    for (const name of ['b', 'd', 'f', 'h']) void store.changeAside([putAside(name, large)])
+    for (const name of ['b', 'd', 'f', 'h']) void store.changeSystemRows([putAside(name, large)])
     await settle()
     database.holding = true
-    void store.changeAside([putAside('a', 'new'), del('b'), putAside('g', 'new'), del('h')])
-    void store.changeAside([putAside('i', 'new')])
-    endTurn()
+    void store.changeSystemRows([putAside('a', 'new'), del('b'), putAside('g', 'new'), del('h')])
+    void store.changeSystemRows([putAside('i', 'new')])
+    endTick()
     const names: unknown[] = []
     let slices = 0
     for (let from: Buffer | null = range.from; from !== null; slices++) {
-      const slice: AsideSlice = await store.walkAside({ from, to: range.to }, 100)
+      const slice: SystemRowSlice = await store.scanSystemRows({ from, to: range.to }, 100)
       names.push(...slice.rows.map(({ key, content }) => [String(key), content?.length]))
       from = slice.next
     }
@@ -148,19 +148,19 @@ describe('a row that is no object', () => {
     const database = await memoryDatabase()
     const { store, settle, told } = await openStore(database)
     put(store, keyOf('key'), writeOf('minted'))
-    void store.changeAside([putAside('a', 'one'), putAside('b', 'two')])
+    void store.changeSystemRows([putAside('a', 'one'), putAside('b', 'two')])
     await settle()
     const bytes = Buffer.from(database.getSync(rowKey('a')) ?? [])
     bytes.writeUInt8(bytes.readUInt8(9) ^ 1, 9)
     await database.batch([{ type: 'put', key: rowKey('a'), value: bytes }], { sync: true })
     const before = told.incarnations
     assert.equal(store.aside(rowKey('a')), null)
-    assert.deepEqual(shown((await store.walkAside(range, 10)).rows), [
+    assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
       ['xa', null],
       ['xb', 'two']
     ])
     assert.equal(told.incarnations, before + 1)
-    void store.changeAside([putAside('a', 'again')])
+    void store.changeSystemRows([putAside('a', 'again')])
     await settle()
     assert.equal(store.aside(rowKey('a'))?.toString(), 'again')
   })
@@ -184,7 +184,7 @@ describe('the tombstone index', () => {
   test('has exactly the rows with a tombstone or an expiry', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
     const indexed = async () =>
-      (await store.walkAside(tombstoneRange(0, 1), 10)).rows.map((r) => r.key)
+      (await store.scanSystemRows(tombstoneRange(0, 1), 10)).rows.map((r) => r.key)
     put(store, keyOf('a'), writeOf('value'))
     put(store, keyOf('b'), writeOf('sibling'))
     put(store, keyOf('b'), writeOf(null))
@@ -195,7 +195,7 @@ describe('the tombstone index', () => {
     put(store, keyOf('c'), writeOf('lasting', { context, coversAllHeld: true }))
     await settle()
     assert.deepEqual(await indexed(), [keyOf('b')].map(tombstoneRowKey))
-    store.mutate(keyOf('b'), () => ({ next: { versions: [], mintActor: null }, result: null }))
+    store.mutate(keyOf('b'), () => ({ next: { versions: [], localActor: null }, result: null }))
     assert.deepEqual(await indexed(), [])
   })
 })
@@ -203,10 +203,10 @@ describe('the tombstone index', () => {
 describe('sync', () => {
   test('under `os` comes after all that was staged, in a batch that is synced', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, endTurn } = await openStore(database, { durability: 'os' })
+    const { store, endTick } = await openStore(database, { durability: 'os' })
     database.holding = true
     put(store, keyOf('a'), writeOf('one'))
-    endTurn()
+    endTick()
     let isSynced = false
     const synced = store.sync().then(() => {
       isSynced = true
@@ -225,10 +225,10 @@ describe('sync', () => {
 
   test('under `fsync` waits for what was staged, and for nothing later', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, endTurn } = await openStore(database)
+    const { store, endTick } = await openStore(database)
     database.holding = true
     put(store, keyOf('a'), writeOf('one'))
-    endTurn()
+    endTick()
     const synced = store.sync()
     put(store, keyOf('b'), writeOf('later'))
     await database.next().release()

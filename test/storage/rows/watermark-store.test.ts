@@ -41,7 +41,7 @@ test('damage is found once, and not by each start', async () => {
     const opened = await openStore(database)
     const { contents, lists } = await new WatermarkStore(opened.store, partitions).load()
     assert.deepEqual([contents.size, lists.size], [0, 0])
-    found.push(opened.told.asideDamage.length)
+    found.push(opened.told.systemRowDamage.length)
     await opened.settle()
     await opened.store.close()
   }

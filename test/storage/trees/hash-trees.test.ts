@@ -86,8 +86,11 @@ describe('the root of a hash tree', () => {
     take(b.store, key, second.versions)
     assert.deepEqual(b.trees.root(0), a.trees.root(0))
     b.store.mutate(key, (row) => {
-      const versions = (row?.versions ?? []).map((version) => ({ ...version, past: new Map() }))
-      return { next: { versions, mintActor: null }, result: null }
+      const versions = (row?.versions ?? []).map((version) => ({
+        ...version,
+        causalContext: new Map()
+      }))
+      return { next: { versions, localActor: null }, result: null }
     })
     assert.deepEqual(b.trees.root(0), a.trees.root(0))
   })
@@ -204,4 +207,4 @@ describe('a listing', () => {
   })
 })
 
-const none = { versions: [], mintActor: null }
+const none = { versions: [], localActor: null }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import {
@@ -62,11 +62,11 @@ describe('a scrub', () => {
   test('finds a row that vanished, sets the leaf right and ends the incarnation', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    const { incarnation } = world.store.minter
+    const { incarnation } = world.store.dotGenerator
     await database.batch([{ type: 'del', key: key(5).row }], { sync: true })
     assert.equal(await scrubRound(world), 1)
     assert.deepEqual(world.mismatches, [placeOf(world, 5)])
-    assert.notEqual(world.store.minter.incarnation, incarnation)
+    assert.notEqual(world.store.dotGenerator.incarnation, incarnation)
     await assertExact(world)
     assert.equal(await scrubRound(world), 0)
   })
@@ -132,7 +132,7 @@ describe('a scrub', () => {
     const world = await filledWorld(slowSlices(await memoryDatabase()))
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
     await atRest(world)
-    const { incarnation } = world.store.minter
+    const { incarnation } = world.store.dotGenerator
     let scrubbing = true
     const scrubbed = Promise.all([scrubRound(world, 50), world.keeper.verify(0)]).finally(() => {
       scrubbing = false
@@ -140,12 +140,12 @@ describe('a scrub', () => {
     for (let i = 0; scrubbing; i++) {
       put(world.store, keyWithToken((i * 37) % 600, `many ${(i * 37) % 600}`), writeOf(`${i}`))
       const gone = keyWithToken((i * 11) % 600, `many ${(i * 11) % 600}`)
-      world.store.mutate(gone, () => ({ next: { versions: [], mintActor: null }, result: null }))
-      await nextTurn()
+      world.store.mutate(gone, () => ({ next: { versions: [], localActor: null }, result: null }))
+      await nextTick()
     }
     assert.deepEqual(await scrubbed, [0, []])
     assert.deepEqual(world.mismatches, [])
-    assert.equal(world.store.minter.incarnation, incarnation)
+    assert.equal(world.store.dotGenerator.incarnation, incarnation)
     await assertExact(world)
   })
 
@@ -193,7 +193,7 @@ describe('a scrub', () => {
         turns++
         return { timer: setImmediate(callback) }
       }
-      const timers = { set, clear() {}, atEndOfTurn() {} }
+      const timers = { set, clear() {}, atEndOfTick() {} }
       const scrub = new RowScrub(world.store, { clock: { now: () => 0, monotonic }, timers })
       scrub.visit(rows)
       await scrub.afterSlice()
@@ -212,7 +212,7 @@ describe('a check of the rows around a key', () => {
       return memory.slice(from, to, limit)
     }
     const world = await filledWorld({ ...memory, slice })
-    world.store.mutate(key(4), () => ({ next: { versions: [], mintActor: null }, result: null }))
+    world.store.mutate(key(4), () => ({ next: { versions: [], localActor: null }, result: null }))
     await atRest(world)
     slices = 0
     assert.equal(await world.keeper.check(key(4)), true)
@@ -336,7 +336,7 @@ describe('damage', () => {
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
     await atRest(world)
     const verified = world.keeper.verify(0)
-    for (let turns = 0; turns < 4; turns++) await nextTurn()
+    for (let turns = 0; turns < 4; turns++) await nextTick()
     await flip(database, keyWithToken(0, 'many 0').row)
     assert.throws(() => world.store.read(keyWithToken(0, 'many 0')))
     assert.deepEqual(await verified, [0])
@@ -459,7 +459,7 @@ describe('checkpoints', () => {
     next.trees.confirm(partition)
     assert.equal(await next.keeper.checkpointSome(), partition)
     assert.equal(await next.keeper.checkpointSome(), null)
-    assert.equal((await next.store.walkAside(dirtyRange, 10)).rows.length, 0)
+    assert.equal((await next.store.scanSystemRows(dirtyRange, 10)).rows.length, 0)
   })
 
   test('that are missing leave all leaves in doubt, but in a new database', async () => {
@@ -491,7 +491,7 @@ describe('checkpoints', () => {
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
     const { partition } = next.trees.leafOf(key(9))
-    next.store.mutate(key(9), () => ({ next: { versions: [], mintActor: null }, result: null }))
+    next.store.mutate(key(9), () => ({ next: { versions: [], localActor: null }, result: null }))
     await atRest(next)
     const counted = [...leavesOfTrees(next.trees)].filter(([leaf]) =>
       leaf.startsWith(`${partition}/`)
@@ -582,7 +582,7 @@ test('trees are counted again where no file could be opened for a while, with da
     isFlooded = true
     const places = [1, 5, 9, 14].map((i) => world.trees.leafOf(key(i)))
     for (const { partition, leaf } of places) world.keeper.invalidate(partition, leaf)
-    for (let i = 0; i < 20; i++) await nextTurn()
+    for (let i = 0; i < 20; i++) await nextTick()
     isFlooded = false
     await assertExact(world)
     for (const { partition } of places) await world.keeper.ready(partition)

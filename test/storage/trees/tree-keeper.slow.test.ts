@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import fc from 'fast-check'
 import { tombstoneRange, tombstoneRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
 import { isIndexed } from '../../../storage/rows/row-operations.ts'
@@ -83,7 +83,7 @@ class Life {
     const { store, keeper, trees } = this.world
     switch (step.kind) {
       case 'turns':
-        for (let i = 0; i < step.count; i++) await nextTurn()
+        for (let i = 0; i < step.count; i++) await nextTick()
         return
       case 'settle':
         return store.drained()
@@ -113,7 +113,7 @@ class Life {
     if (kind === 'large') put(store, key, writeOf('x'.repeat(5000), { coversAllHeld: true }))
     if (kind === 'delete') put(store, key, writeOf(null, { coversAllHeld: true }))
     if (kind === 'remove') {
-      store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     }
     if (kind === 'invalidate') keeper.invalidate(partition, leaf)
     if (kind === 'verify') this.#beside(keeper.verify(partition))
@@ -184,7 +184,7 @@ async function checkTrees({ world }: Life): Promise<void> {
 
 async function checkIndex({ world: { store, trees } }: Life): Promise<void> {
   const { from, to } = tombstoneRange(0, 1)
-  const { rows } = await store.walkAside({ from, to }, 1000)
+  const { rows } = await store.scanSystemRows({ from, to }, 1000)
   const wanted = keys.filter((key) => isIndexed(store.read(key))).map(tombstoneRowKey)
   assert.deepEqual(
     rows.map(({ key }) => key.toString('hex')),

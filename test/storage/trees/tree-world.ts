@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/rows/keys.ts'
@@ -28,7 +28,7 @@ export async function openWorld(
   const timers = {
     set: (callback: () => void) => ({ timer: setImmediate(callback) }),
     clear() {},
-    atEndOfTurn: (callback: () => void) => void setImmediate(callback)
+    atEndOfTick: (callback: () => void) => void setImmediate(callback)
   }
   const clock = { now: () => 0, monotonic: () => 0 }
   const opened = await openStore(database, { trees, timers, durability: 'os' })
@@ -105,10 +105,10 @@ export function slowSlices(database: Database): Database {
     getSync: (key) => database.getSync(key),
     batch: (operations, options) => database.batch(operations, options),
     slice: async (from, to, limit) => {
-      await nextTurn()
+      await nextTick()
       const rows = await database.slice(from, to, limit)
-      await nextTurn()
-      await nextTurn()
+      await nextTick()
+      await nextTick()
       return rows
     },
     close: () => database.close()

@@ -193,7 +193,7 @@ describe('the past of a key', () => {
           nowMs,
           expiryMs: () => nowMs
         } as const
-        const made = coordinate(key, row, writeOf('value', { context }), store.minter, rules)
+        const made = coordinate(key, row, writeOf('value', { context }), store.dotGenerator, rules)
         return { next: made, result: made.versions }
       }).result
     let latest: Versions = []
@@ -204,7 +204,7 @@ describe('the past of a key', () => {
       for (const store of stores) {
         store.mutate(key, (row) => {
           const versions = merge(row?.versions ?? [], latest, 'lww')
-          return { next: { versions, mintActor: row?.mintActor ?? null }, result: null }
+          return { next: { versions, localActor: row?.localActor ?? null }, result: null }
         })
       }
       assert.ok(contextOf(latest).size <= 2)
@@ -216,8 +216,8 @@ describe('the past of a key', () => {
     const first = put(store, key, writeOf('first')).result
     const second = put(store, key, writeOf('second', { context: first.context })).result
     const blind = put(store, key, writeOf('blind')).result
-    assert.ok(covers(blind.version.past, first.version.dot))
-    assert.ok(!covers(blind.version.past, second.version.dot))
+    assert.ok(covers(blind.version.causalContext, first.version.dot))
+    assert.ok(!covers(blind.version.causalContext, second.version.dot))
     assert.ok(!covers(blind.context, first.version.dot), 'the writer has not seen what did that')
   })
 
@@ -239,11 +239,11 @@ describe('a context that would be too long', () => {
   const openLong = async (incarnations: number) => {
     const store = await open()
     const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
-    const past = new Map(
+    const causalContext = new Map(
       Array.from({ length: incarnations }, (_, node) => [dotOf(node).actor, 1] as const)
     )
     const dot = dotOf(incarnations)
-    take(store, key, [{ ...version, dot, past, contentHash: hashContent(dot, version) }])
+    take(store, key, [{ ...version, dot, causalContext, contentHash: hashContent(dot, version) }])
     return store
   }
   const shownBy = (store: Store) =>
@@ -255,7 +255,7 @@ describe('a context that would be too long', () => {
     assert.deepEqual([shown.headsOnly, shown.context.size], [true, 1])
     const { context, headsOnly, version } = put(store, key, writeOf('next', shown)).result
     assert.deepEqual([headsOnly, context.size], [true, 1])
-    assert.equal(version.past.size, contextEntriesMax + 1)
+    assert.equal(version.causalContext.size, contextEntriesMax + 1)
     put(store, key, writeOf('and next', { context, headsOnly }))
     assert.deepEqual(valuesOf(store, key), ['and next'])
   })
@@ -283,7 +283,7 @@ describe('a context that would be too long', () => {
     assert.deepEqual(valuesOf(store, key), [null])
     put(store, key, writeOf('again', shownBy(store)))
     const { objectBytes = Buffer.alloc(0) } = store.read(key) ?? {}
-    assert.equal(decodeObject(objectBytes)[0]?.past.size, 70_002)
+    assert.equal(decodeObject(objectBytes)[0]?.causalContext.size, 70_002)
   })
 
   test('leaves out of more nodes than it has room for, and claims nothing of them', async () => {
@@ -291,7 +291,7 @@ describe('a context that would be too long', () => {
     const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
     const siblings = Array.from({ length: contextEntriesMax + 5 }, (_, node) => {
       const dot = dotOf(node)
-      return { ...version, dot, past: emptyVector, contentHash: hashContent(dot, version) }
+      return { ...version, dot, causalContext: emptyVector, contentHash: hashContent(dot, version) }
     })
     take(store, key, siblings)
     put(store, key, writeOf('settled in part', shownBy(store)))

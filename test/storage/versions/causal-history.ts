@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
 import { coordinate } from '../../../storage/versions/apply-write.ts'
-import { Minter } from '../../../storage/versions/dot-generator.ts'
-import { MintedRows } from '../../../storage/versions/recent-dots.ts'
+import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
+import { RecentDots } from '../../../storage/versions/recent-dots.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -52,15 +52,19 @@ export function causalHistories(mode: ConflictMode): fc.Arbitrary<CausalHistory>
 }
 
 interface Replica {
-  readonly minter: Minter
+  readonly dotGenerator: DotGenerator
   versions: Versions
-  mintActor: Actor | null
+  localActor: Actor | null
 }
 
 function unfold(mode: ConflictMode, seed: number, happened: readonly Event[]): CausalHistory {
   const random = seededRandom(seed)
   const nodes = replicas.map((): Replica => {
-    return { minter: new Minter(random, null, new MintedRows(1)), versions: [], mintActor: null }
+    return {
+      dotGenerator: new DotGenerator(random, null, new RecentDots(1)),
+      versions: [],
+      localActor: null
+    }
   })
   const states: Versions[] = [[]]
   const seen = new Map<string, Set<string>>()
@@ -68,7 +72,7 @@ function unfold(mode: ConflictMode, seed: number, happened: readonly Event[]): C
     const node = nodes[event.at]
     const other = nodes[event.from]
     if (node === undefined || other === undefined) continue
-    if (event.kind === 'forget') Object.assign(node, { versions: [], mintActor: null })
+    if (event.kind === 'forget') Object.assign(node, { versions: [], localActor: null })
     else if (event.kind === 'sync') node.versions = merge(node.versions, other.versions, mode)
     else write(node, states[event.shown % states.length] ?? [], event.kind, index, mode, seen)
     states.push(node.versions)
@@ -104,7 +108,7 @@ function write(
       contextTimeMs: latestTimeOf(shown),
       coversAllHeld: false
     },
-    node.minter,
+    node.dotGenerator,
     {
       mode,
       siblingsMax: 1000,
@@ -116,7 +120,7 @@ function write(
   )
   seen.set(formatDot(made.version.dot), allSeen(covered, seen))
   node.versions = made.versions
-  node.mintActor = made.mintActor
+  node.localActor = made.localActor
 }
 
 function allSeen(shown: Versions, seen: ReadonlyMap<string, ReadonlySet<string>>): Set<string> {

@@ -5,8 +5,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import { contextEntriesMax } from '../../../core/limits.ts'
 import { type Coordinated, coordinate } from '../../../storage/versions/apply-write.ts'
 import { type CausalContext, contextOfShown } from '../../../storage/versions/causal-context.ts'
-import { Minter } from '../../../storage/versions/dot-generator.ts'
-import { MintedRows } from '../../../storage/versions/recent-dots.ts'
+import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
+import { RecentDots } from '../../../storage/versions/recent-dots.ts'
 import { contextOf, merge, type Versions } from '../../../storage/versions/version.ts'
 import { type Actor, condensed, emptyVector } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
@@ -18,9 +18,9 @@ const writers = 5
 const nothing: CausalContext = { context: emptyVector, headsOnly: false }
 
 interface Replica {
-  minter: Minter
+  dotGenerator: DotGenerator
   versions: Versions
-  mintActor: Actor | null
+  localActor: Actor | null
 }
 
 /** What one client does next: numbers that are taken modulo what there is to choose from. */
@@ -55,7 +55,11 @@ class Key {
   incarnations = 3
 
   #started(versions: Versions): Replica {
-    return { minter: new Minter(this.#random, null, new MintedRows(1)), versions, mintActor: null }
+    return {
+      dotGenerator: new DotGenerator(this.#random, null, new RecentDots(1)),
+      versions,
+      localActor: null
+    }
   }
 
   restart(node: number): void {
@@ -66,7 +70,7 @@ class Key {
   write(node: number, seen: CausalContext, reachesAll: boolean): Coordinated {
     const replica = this.#at(node)
     const made = this.#coordinated(replica, seen)
-    Object.assign(replica, { versions: made.versions, mintActor: made.mintActor })
+    Object.assign(replica, { versions: made.versions, localActor: made.localActor })
     for (const other of reachesAll ? [1, 2] : [1]) this.#give(node + other, made.versions)
     return made
   }
@@ -75,7 +79,7 @@ class Key {
   #coordinated(replica: Replica, seen: CausalContext): Coordinated {
     const rules = { contextEntriesMax, siblingsMax: 64, objectBytesMax: 1e9, nowMs: 1 }
     const attempt = () =>
-      coordinate(key, replica, writeOf('x', seen), replica.minter, {
+      coordinate(key, replica, writeOf('x', seen), replica.dotGenerator, {
         ...rules,
         mode: 'siblings',
         expiryMs: () => 1

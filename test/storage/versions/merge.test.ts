@@ -90,26 +90,31 @@ test('a lone replica in `lww` keeps one of several versions, too', () => {
 })
 
 /** As many versions as no cluster should have of one key, all of one incarnation, with every other counter. */
-function manyVersions(count: number, pastOf: (i: number) => Map<Actor, number>): Versions {
+function manyVersions(count: number, causalContextOf: (i: number) => Map<Actor, number>): Versions {
   return Array.from({ length: count }, (_, i) => {
     const counter = 2 * i + 2
     const dot = { actor: makeActor('incarn.1', counter), counter }
     const fields = { contentType: '', meta: [], timeMs: 1, expiresAtMs: 0, size: 0, value: null }
     const contentHash = hashContent(dot, { ...fields, tombstone: true })
-    return { ...fields, tombstone: true, dot, past: pastOf(i), contentHash }
+    return { ...fields, tombstone: true, dot, causalContext: causalContextOf(i), contentHash }
   })
 }
 
 test('many versions are merged as few are', () => {
   const count = 60
   const run = fc.tuple(fc.integer({ min: 1, max: 2 * count + 2 }), fc.nat({ max: 12 }))
-  const pasts = fc.array(fc.array(run, { maxLength: 2 }), { minLength: count, maxLength: count })
-  const law = fc.property(pasts, fc.nat(count), (runs, middle) => {
+  const causalContexts = fc.array(fc.array(run, { maxLength: 2 }), {
+    minLength: count,
+    maxLength: count
+  })
+  const law = fc.property(causalContexts, fc.nat(count), (runs, middle) => {
     const all = manyVersions(
       count,
       (i) => new Map(runs[i]?.map(([from, more]) => [makeActor('incarn.1', from), from + more]))
     )
-    const kept = all.filter((v) => !all.some((other) => other !== v && covers(other.past, v.dot)))
+    const kept = all.filter(
+      (v) => !all.some((other) => other !== v && covers(other.causalContext, v.dot))
+    )
     equal(merge(all.slice(0, middle), all.slice(middle), 'siblings'), middle % count ? kept : all)
   })
   fc.assert(law, lawRuns(100))

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { merge, type Versions } from '../../../storage/versions/version.ts'
-import { kindOfArrival } from '../../../storage/versions/write-kind.ts'
+import { kindOfIngest } from '../../../storage/versions/write-kind.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { causalHistories, statesOf } from './causal-history.ts'
 
@@ -16,7 +16,7 @@ describe('an object that arrives on a full disk', () => {
       const picks = fc.tuple(fc.nat({ max: 100 }), fc.nat({ max: 100 }))
       const law = fc.property(causalHistories(mode), picks, (history, picked) => {
         const [held = [], arriving = []] = statesOf(history, picked)
-        const kind = kindOfArrival(held, arriving, mode)
+        const kind = kindOfIngest(held, arriving, mode)
         const before = valuesIn(held)
         const isNew = valuesIn(merge(held, arriving, mode)).some((one) => !before.includes(one))
         assert.equal(kind, isNew ? 'value' : 'delete')

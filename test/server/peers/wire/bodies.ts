@@ -31,7 +31,7 @@ const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes
 /** What reads and writes send: encoded by hand. */
 export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
-    { kind: kind('read'), bucket: bytes, key: bytes, objectHash: bytes, standIn: bool },
+    { kind: kind('read'), bucket: bytes, key: bytes, objectHash: bytes, fallback: bool },
     plain
   ),
   fc.record(
@@ -99,7 +99,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
 )
 
 const heartbeat = {
-  documentDigest: text,
+  metadataDigest: text,
   bucketsDigest: bytes,
   acceptsWrites: bool,
   behind: bool,
@@ -141,10 +141,10 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('gossip'), document: fc.option(documents) }, plain),
-  fc.record({ kind: kind('gossiped'), document: documents }, plain),
+  fc.record({ kind: kind('gossip'), metadata: fc.option(documents) }, plain),
+  fc.record({ kind: kind('gossiped'), metadata: documents }, plain),
   fc.record({ kind: kind('consult'), bucket: bytes, key: bytes, dots: bytes }, plain),
-  fc.record({ kind: kind('consulted'), opinions: bytes, watermark: bytes }, plain),
+  fc.record({ kind: kind('consulted'), votes: bytes, watermark: bytes }, plain),
   fc.record(
     {
       kind: kind('report'),

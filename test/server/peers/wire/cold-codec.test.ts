@@ -4,18 +4,18 @@ import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../../../core/errors.ts'
 import { documentMembersMax } from '../../../../core/limits.ts'
 import {
-  type ClusterDocumentSchema,
+  type ClusterMetadataSchema,
   GossipedSchema,
   GossipSchema,
   PongSchema
 } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { BucketTable } from '../../../../ring/bucket-table.ts'
-import { documentDigest } from '../../../../ring/cluster-metadata.ts'
+import { metadataDigest } from '../../../../ring/cluster-metadata.ts'
 import { decodeColdBody, encodeColdBody } from '../../../../server/peers/wire/cold-codec.ts'
 import { memberOf } from '../../../ring/arbitraries.ts'
 
-function gossip(document: MessageInitShape<typeof ClusterDocumentSchema>): Uint8Array {
-  return toBinary(GossipSchema, create(GossipSchema, { document }))
+function gossip(metadata: MessageInitShape<typeof ClusterMetadataSchema>): Uint8Array {
+  return toBinary(GossipSchema, create(GossipSchema, { metadata }))
 }
 
 const member = {
@@ -32,12 +32,12 @@ const member = {
 describe('a cluster document from a peer', () => {
   test('that is valid is taken', () => {
     const body = decodeColdBody('gossip', gossip({ members: [member] }))
-    assert.ok(body.kind === 'gossip' && body.document !== null)
-    assert.equal(body.document.members.get('n1')?.weight, 1)
+    assert.ok(body.kind === 'gossip' && body.metadata !== null)
+    assert.equal(body.metadata.members.get('n1')?.weight, 1)
   })
 
   test('keeps its digest on the way', () => {
-    const document = {
+    const metadata = {
       members: new Map([['n1', memberOf('n1', { zone: 'größer', weight: 3 })]]),
       buckets: BucketTable.of([
         [
@@ -53,12 +53,12 @@ describe('a cluster document from a peer', () => {
       sealed: true,
       ids: ['0123456789abcdef0123456789abcdef']
     }
-    const body = decodeColdBody('gossiped', encodeColdBody({ kind: 'gossiped', document }))
+    const body = decodeColdBody('gossiped', encodeColdBody({ kind: 'gossiped', metadata }))
     assert.ok(body.kind === 'gossiped')
-    assert.equal(documentDigest(body.document), documentDigest(document))
+    assert.equal(metadataDigest(body.metadata), metadataDigest(metadata))
   })
 
-  const refused: readonly (readonly [string, MessageInitShape<typeof ClusterDocumentSchema>])[] = [
+  const refused: readonly (readonly [string, MessageInitShape<typeof ClusterMetadataSchema>])[] = [
     ['a state that does not exist', { members: [{ ...member, state: 'asleep' }] }],
     ['an id with a slash', { members: [{ ...member, id: '../n1' }] }],
     ['a version that no number holds', { members: [{ ...member, version: 2n ** 60n }] }],
@@ -84,9 +84,9 @@ describe('a cluster document from a peer', () => {
       { buckets: [{ name: 'b', version: 1n, writer: 'n1', properties: { conflict: 'coin' } }] }
     ]
   ]
-  for (const [what, document] of refused) {
+  for (const [what, metadata] of refused) {
     test(`with ${what} is refused`, () => {
-      assert.throws(() => decodeColdBody('gossip', gossip(document)), DecodeError)
+      assert.throws(() => decodeColdBody('gossip', gossip(metadata)), DecodeError)
     })
   }
 
@@ -97,7 +97,7 @@ describe('a cluster document from a peer', () => {
     )
     const asking = decodeColdBody('gossip', toBinary(GossipSchema, create(GossipSchema)))
     assert.ok(asking.kind === 'gossip')
-    assert.equal(asking.document, null)
+    assert.equal(asking.metadata, null)
   })
 })
 

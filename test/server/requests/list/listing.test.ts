@@ -6,7 +6,7 @@ import { SimCluster } from '../../../sim/sim-cluster.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
 const bucket = Buffer.from('bucket')
-const nothing = { versions: [], mintActor: null }
+const nothing = { versions: [], localActor: null }
 const start = { partition: 0, from: Buffer.alloc(0) }
 const everything: WalkRequest = {
   bucket,

@@ -43,7 +43,7 @@ function contradict({ store }: Node, key: ObjectKey): void {
     return { ...forged, contentHash: hashContent(version.dot, forged) }
   }
   store.mutate(key, (row) => {
-    const next = row && { versions: row.versions.map(forge), mintActor: null }
+    const next = row && { versions: row.versions.map(forge), localActor: null }
     return { next, result: null }
   })
 }
@@ -88,7 +88,7 @@ describe('reads in a simulated cluster', () => {
     const old = reader.store.read(key)?.versions ?? []
     await write('new', context)
     for (const stale of [reader, slow]) {
-      stale.store.mutate(key, () => ({ next: { versions: old, mintActor: null }, result: null }))
+      stale.store.mutate(key, () => ({ next: { versions: old, localActor: null }, result: null }))
       await cluster.settle(reader.data.get('bucket', 'key', {}))
       const held = stale.store.read(key)?.versions
       assert.equal(String(held?.[0]?.value), 'new', `${stale.id} was stale`)
@@ -115,7 +115,7 @@ describe('reads in a simulated cluster', () => {
       assert.ok(reader?.node && down)
       // As if it had been away while two others took the write.
       reader.node.store.mutate(key, () => ({
-        next: { versions: [], mintActor: null },
+        next: { versions: [], localActor: null },
         result: null
       }))
       down.crash()
@@ -174,7 +174,7 @@ describe('reads in a simulated cluster', () => {
       await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
       for (const node of nodesOf(cluster)) await compareAll(cluster, node)
       const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-      first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
       contradict(third, key)
       const read = first.data.get('bucket', 'key', { r: 2 }).then(({ state }) => state, String)
       assert.match(await cluster.settle(read), /^found$|two different payloads/)
@@ -189,10 +189,10 @@ describe('reads in a simulated cluster', () => {
     await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     const { peers } = first
     const request = peers.request.bind(peers)
-    peers.exchangeDocuments = (_id, _timeoutMs, done) => done()
+    peers.gossipMetadata = (_id, _timeoutMs, done) => done()
     let refuse = () => {}
     let reads = 0
     const askedAnew: (() => void)[] = []
@@ -263,7 +263,7 @@ describe('reads in a simulated cluster', () => {
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     for (const { repair } of nodesOf(cluster)) await cluster.settle(repair.service.pause())
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    first.store.mutate(key, () => ({ next: { versions: [], mintActor: null }, result: null }))
+    first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     const { state } = await cluster.settle(first.data.get('bucket', 'key', {}))
     assert.equal(state, 'found')
     await cluster.time.advance(1000)
@@ -286,7 +286,7 @@ describe('reads in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
     // A row that rotted into what it was before, which no checksum shows.
     third.store.mutate(key, () => ({
-      next: { versions: before.versions, mintActor: null },
+      next: { versions: before.versions, localActor: null },
       result: null
     }))
     const read = first.data.get('bucket', 'key', { r: 1, context: seen.context })
@@ -315,7 +315,7 @@ describe('reads in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
     for (const { data } of nodesOf(cluster)) {
       third.store.mutate(key, () => ({
-        next: { versions: before.versions, mintActor: null },
+        next: { versions: before.versions, localActor: null },
         result: null
       }))
       const { state } = await cluster.settle(data.get('bucket', 'key', { r: 2, context }))

@@ -5,8 +5,8 @@ import {
   type WatermarkVector
 } from '../../../../repair/tombstones/watermark-vector.ts'
 import {
-  GhostCheck,
-  type HeardAnswer
+  type HeardAnswer,
+  ResurrectionCheck
 } from '../../../../server/requests/read/resurrection-check.ts'
 import { formatDot, incarnationOf } from '../../../../storage/versions/version-vector.ts'
 import { consult, openReplica } from '../../../repair/open-replica.ts'
@@ -24,12 +24,12 @@ async function denied({ isNamed }: { isNamed: boolean }) {
   const watermark: WatermarkVector = new Map([[incarnationOf(version.dot.actor), 1 << 20]])
   if (isNamed) replica.watermarks.hear(0, watermark)
   const replicas = ['n2', 'n3', 'n4']
-  const ghosts = new GhostCheck({
+  const resurrections = new ResurrectionCheck({
     selfId: 'n1',
     partitions: 1,
     watermarks: replica.watermarks,
-    reception: replica.reception,
-    consultation: consult(replicas, replica.answers, replica.asked),
+    ingest: replica.ingest,
+    peerCheck: consult(replicas, replica.answers, replica.asked),
     replicasOf: () => replicas
   })
   const answers: HeardAnswer[] = [
@@ -37,8 +37,10 @@ async function denied({ isNamed }: { isNamed: boolean }) {
     { replica: 'n3', versions, watermark: Buffer.alloc(0) }
   ]
   const conclude = async () => {
-    const found = ghosts.find(answers, 'siblings')
-    return found === null ? null : (await ghosts.judge(key, found)).get(formatDot(version.dot))
+    const found = resurrections.find(answers, 'siblings')
+    return found === null
+      ? null
+      : (await resurrections.judge(key, found)).get(formatDot(version.dot))
   }
   return { replica, watermark, conclude }
 }
@@ -46,7 +48,7 @@ async function denied({ isNamed }: { isNamed: boolean }) {
 describe('a version that one replica shows and another lacks', () => {
   test('is shown where it is above what the other can have let go', async () => {
     const { replica, conclude } = await denied({ isNamed: false })
-    replica.answers.set('n2', { opinion: 'unknown', floor: new Map() })
+    replica.answers.set('n2', { vote: 'unknown', floor: new Map() })
     assert.equal(await conclude(), 'take')
     assert.deepEqual(replica.asked, ['n2'], 'only the one whose watermark is not known')
   })
@@ -55,27 +57,27 @@ describe('a version that one replica shows and another lacks', () => {
     const which = isNamed ? 'known' : 'not known'
     test(`is not shown while not all can be asked, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
-      replica.answers.set('n2', { opinion: 'lacks', floor: watermark })
+      replica.answers.set('n2', { vote: 'lacks', floor: watermark })
       assert.equal(await conclude(), 'refuse')
     })
 
     test(`is hidden where all others lack it, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
-      for (const id of ['n2', 'n4']) replica.answers.set(id, { opinion: 'lacks', floor: watermark })
+      for (const id of ['n2', 'n4']) replica.answers.set(id, { vote: 'lacks', floor: watermark })
       assert.equal(await conclude(), 'quarantine')
     })
 
     test(`is shown where a third has it, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
-      replica.answers.set('n2', { opinion: 'lacks', floor: watermark })
-      replica.answers.set('n4', { opinion: 'has', floor: watermark })
+      replica.answers.set('n2', { vote: 'lacks', floor: watermark })
+      replica.answers.set('n4', { vote: 'has', floor: watermark })
       assert.equal(await conclude(), 'take')
     })
   }
 
   test('is not shown where the one with the unknown watermark is gone', async () => {
     const { replica, conclude } = await denied({ isNamed: false })
-    replica.answers.set('n4', { opinion: 'unknown', floor: new Map() })
+    replica.answers.set('n4', { vote: 'unknown', floor: new Map() })
     assert.equal(await conclude(), 'refuse')
   })
 })

@@ -65,7 +65,7 @@ describe('a conditional write', () => {
     assert.equal(await cluster.start(), true, 'the cluster gets ready')
     const { data, store } = cluster.nodeAt(0)
     await cluster.settle(data.put('b', 'k', { ...put, w: 'all' }))
-    const nothing = { next: { versions: [], mintActor: null }, result: null }
+    const nothing = { next: { versions: [], localActor: null }, result: null }
     const row = keyOf(Buffer.from('b'), Buffer.from('k'))
     await cluster.settle(store.mutate(row, () => nothing).durable)
     await cluster.settle(data.delete('b', 'k', { precondition: () => {} }))

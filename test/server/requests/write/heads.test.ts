@@ -86,17 +86,17 @@ describe('a write whose context has the heads alone', () => {
     const { cluster, replicas, others } = await oldCluster(5, ['repair.enabled=false'])
     for (const replica of replicas) replica.crash()
     await cluster.time.advance(20_000)
-    const [standIn] = others
-    assert.ok(standIn)
+    const [fallback] = others
+    assert.ok(fallback)
     let context: string | undefined
     for (const text of ['one', 'two', 'three']) {
-      const writing = running(standIn).data.put('b', 'k', put(text, context))
+      const writing = running(fallback).data.put('b', 'k', put(text, context))
       context = (await cluster.settle(writing)).context
     }
     for (const replica of replicas) void replica.start()
     assert.ok(await cluster.untilReady(60_000))
     await cluster.time.advance(60_000)
-    assert.deepEqual(await valuesOf(cluster, standIn, 'all'), ['three'])
+    assert.deepEqual(await valuesOf(cluster, fallback, 'all'), ['three'])
   })
 
   it('is not asked of clients while there are nodes of release 0.1, which do not understand it', async () => {

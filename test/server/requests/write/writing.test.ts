@@ -48,8 +48,8 @@ function longSibling(name: string): Version {
   }
   const actor = (i: number) => makeActor(`${name}${String(i).padStart(7, '0')}`, 1)
   const dot = { actor: actor(900), counter: 1 }
-  const past = new Map(Array.from({ length: 900 }, (_, i) => [actor(i), 1] as const))
-  return { ...payload, dot, past, contentHash: hashContent(dot, payload) }
+  const causalContext = new Map(Array.from({ length: 900 }, (_, i) => [actor(i), 1] as const))
+  return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
 }
 
 it('a delete without a context takes also what has seen more than a context can say', async () => {
@@ -57,7 +57,7 @@ it('a delete without a context takes also what has seen more than a context can 
   assert.ok(await cluster.start())
   for (const { node } of cluster.nodes) {
     for (const name of ['x', 'y']) {
-      const received = node?.arriving.reception.receive(objectKey, [longSibling(name)], null)
+      const received = node?.arriving.ingest.receive(objectKey, [longSibling(name)], null)
       await cluster.settle(received ?? assert.fail())
     }
   }

@@ -100,7 +100,7 @@ describe('a salvage', () => {
       }))
     )
     const known = [checkpointRowKey(3), dirtyRowKey(3, 4)]
-    void store.changeAside(
+    void store.changeSystemRows(
       known.map((key) => ({ type: 'put', key, content: Buffer.from('known') }) as const)
     )
     void store.writeMeta('name', Buffer.from('kept'))
