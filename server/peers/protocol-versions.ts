@@ -4,14 +4,18 @@ import type { Greeting } from './wire/handshake-codec.ts'
  * The versions of the peer protocol that this program speaks. Two nodes speak the latest one that both know.
  *
  * - 3: release 0.1
- * - 4: release 0.2
+ * - 4: development builds of release 0.2
+ * - 5: release 0.2
  *
  * docs/internals/peer-protocol.md says when to raise which.
  */
-export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 4 } as const
+export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 5 } as const
 
 /** The first version with ids of clusters, with buckets apart from the cluster document, and with contexts of heads alone. */
 export const versionOfRelease02 = 4
+
+/** The first version whose anti-entropy messages are protobuf. Older peers cannot hold a session with this node. */
+export const protobufRepairVersion = 5
 
 /** From `protocolVersion` to `latestProtocolVersion`, which release 0.1 leaves out: it speaks one version. */
 export type VersionRange = Pick<Greeting, 'protocolVersion' | 'latestProtocolVersion'>
