@@ -1,13 +1,12 @@
-import type { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { type CoordinatorContext, keyOf, replicasOf } from './coordinator-context.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
-import { createReadRepair } from './read/repair-by-push.ts'
+import { createReadRepair, type ReadMetrics } from './read/repair-by-push.ts'
 import type { ResurrectionCheck } from './read/resurrection-check.ts'
 
 export interface KeyRepairOptions {
   readonly context: CoordinatorContext
   readonly resurrections: ResurrectionCheck
-  readonly metrics: NodeMetrics
+  readonly metrics: ReadMetrics
 }
 
 const timeoutMs = 5000

@@ -1,13 +1,12 @@
 import { ReadRepair } from '../../../repair/read-repair.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
-import type { NodeMetrics } from '../../node/metrics/node-metrics.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 const repairsInFlightMax = 1024
 const repairTimeoutMs = 5000
 
 /** Read repair over the peer links, and on this node itself. */
-export function createReadRepair(context: CoordinatorContext, metrics: NodeMetrics): ReadRepair {
+export function createReadRepair(context: CoordinatorContext, metrics: ReadMetrics): ReadRepair {
   const { selfId, local, peers } = context
   return new ReadRepair({
     keysInFlightMax: repairsInFlightMax,
@@ -26,4 +25,10 @@ export function createReadRepair(context: CoordinatorContext, metrics: NodeMetri
       })
     }
   })
+}
+
+export interface ReadMetrics {
+  readonly speculations: { inc(): void }
+  readonly staleReplicas: { inc(count: number): void }
+  readonly readRepairs: { inc(labels: { outcome: string }): void }
 }
