@@ -1,7 +1,7 @@
 import { ByteWriter, noBytes, varintRoom } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { RecurringString } from '../../../core/recurring-string.ts'
-import { decodeBody, encodeBody } from './body-codec.ts'
+import { decodeBody, encodeBody } from './hot-codec.ts'
 import type { Frame, Request, Response } from './frames.ts'
 import {
   FieldReader,
