@@ -1,10 +1,7 @@
 import type { ErrorDetails } from '../../../core/errors.ts'
 
-/**
- * The facts of an error that one node tells another: those of a write that it coordinates for it. They end up in the
- * answer to a client, next to the fields that every problem has, so nothing else that a peer may say is let through.
- */
-const kinds = {
+/** The error details that a coordinator may send. They reach the client, so all other details are dropped. */
+const validators = {
   needed: isCount,
   answered: isCount,
   asked: isCount,
@@ -22,27 +19,27 @@ const textCharactersMax = 16_384
 const nameCharactersMax = 256
 const namesMax = 64
 
-/** The facts among these that go to other nodes, as JSON; empty for none. */
+/** Returns the allowed details as JSON, or an empty string if there are none. */
 export function encodeDetails(details: ErrorDetails): string {
-  const known = knownOf(details)
+  const known = allowedOf(details)
   return Object.keys(known).length === 0 ? '' : JSON.stringify(known)
 }
 
-/** The facts in what a peer sent. What is unknown, ill-formed or too much is left out: the error is told without it. */
+/** Parses the details from a peer and ignores unknown, malformed and oversized ones. */
 export function decodeDetails(text: string): ErrorDetails {
   if (text === '' || text.length > textCharactersMax) return {}
   try {
-    const said: unknown = JSON.parse(text)
-    return typeof said === 'object' && said !== null ? knownOf(said) : {}
+    const details: unknown = JSON.parse(text)
+    return typeof details === 'object' && details !== null ? allowedOf(details) : {}
   } catch {
     return {}
   }
 }
 
-function knownOf(said: object): ErrorDetails {
+function allowedOf(details: object): ErrorDetails {
   const known: Record<string, ErrorDetails[string]> = {}
-  for (const [name, isValid] of Object.entries(kinds)) {
-    const value: unknown = Object.hasOwn(said, name) ? Reflect.get(said, name) : undefined
+  for (const [name, isValid] of Object.entries(validators)) {
+    const value: unknown = Object.hasOwn(details, name) ? Reflect.get(details, name) : undefined
     if (isValid(value)) known[name] = value
   }
   return known

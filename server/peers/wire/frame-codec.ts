@@ -1,8 +1,8 @@
 import { ByteWriter, noBytes, varintRoom } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { RecurringString } from '../../../core/recurring-string.ts'
-import { decodeBody, encodeBody } from './hot-codec.ts'
+import { FrameSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { Frame, Request, Response } from './frames.ts'
+import { decodeBody, encodeBody } from './hot-codec.ts'
 import {
   FieldReader,
   lengthOfBytes,
@@ -14,61 +14,28 @@ import {
   writeUint
 } from './wire-format.ts'
 
-/** The numbers of the fields of `Frame.body` in the schema. */
-export const bodyField = {
-  ping: 3,
-  read: 4,
-  replicate: 5,
-  coordinate: 6,
-  inspect: 7,
-  listKeys: 8,
-  gossip: 9,
-  reconcile: 10,
-  storeHint: 11,
-  consult: 12,
-  report: 13,
-  survey: 14,
-  fetchBuckets: 15,
-  pong: 20,
-  readReply: 21,
-  acknowledged: 22,
-  coordinated: 23,
-  inspected: 24,
-  keysListed: 25,
-  gossiped: 26,
-  reconciled: 27,
-  consulted: 28,
-  reported: 29,
-  failure: 30,
-  surveyed: 31,
-  bucketsFetched: 32
-} as const satisfies Record<(Request | Response)['kind'], number>
+type Kind = (Request | Response)['kind']
 
-type Kind = keyof typeof bodyField
-
-const kindOfField = new Map<number, Kind>()
-for (const [kind, field] of Object.entries(bodyField)) kindOfField.set(field, kind as Kind)
+const bodyFields = FrameSchema.fields.filter(({ oneof }) => oneof !== undefined)
+const kindOfField = new Map(bodyFields.map(({ number, localName }) => [number, localName as Kind]))
 
 const framesField = 1
 const idField = 1
 const epochField = 2
 
-// A write goes to several replicas with one and the same body, one right after the other. Bodies are immutable.
+// A write sends the same immutable body to several replicas in a row, and the ring epoch rarely changes.
 let lastBody: Request | Response | null = null
 let lastBodyBytes: Uint8Array = noBytes
+let lastEpoch = ''
+let epochBytes = noBytes
 
-const epochs = new RecurringString()
-
-/**
- * A frame whose body is bytes already. All frames of one body share them: what waits for several replicas is held once,
- * and put together with the rest of its frame only in the message that goes out.
- */
+/** A frame with an encoded body. Frames that wait for several replicas share the bytes of their body. */
 export interface EncodedFrame {
   readonly id: number
   readonly epoch: Uint8Array
   readonly field: number
   readonly body: Uint8Array
-  /** Bytes of the whole frame. */
+  /** The length of the whole frame. */
   readonly bytes: number
 }
 
@@ -77,8 +44,11 @@ export function encodeFrame({ id, epoch, body }: Frame): EncodedFrame {
     lastBodyBytes = encodeBody(body)
     lastBody = body
   }
-  const field = bodyField[body.kind]
-  const epochBytes = epochs.bytesOf(epoch)
+  if (epoch !== lastEpoch) {
+    epochBytes = Buffer.from(epoch)
+    lastEpoch = epoch
+  }
+  const field = FrameSchema.field[body.kind].number
   const bytes =
     lengthOfUint(idField, id) +
     lengthOfBytes(epochField, epochBytes) +
@@ -86,7 +56,7 @@ export function encodeFrame({ id, epoch, body }: Frame): EncodedFrame {
   return { id, epoch: epochBytes, field, body: lastBodyBytes, bytes }
 }
 
-/** Frames gathered into one message of the stream. */
+/** Batches frames into one message of the stream. */
 export function encodeLinkMessage(frames: readonly EncodedFrame[]): Buffer {
   let length = 0
   for (const { bytes } of frames) length += lengthOfMessage(framesField, bytes)
@@ -101,9 +71,9 @@ export function encodeLinkMessage(frames: readonly EncodedFrame[]): Buffer {
 }
 
 /**
- * `onUnknown` is told of frames whose body is of another release, by their ids, in place of an error.
+ * Decodes a batch of frames. `onUnknown` receives the id of each frame whose body belongs to a later release.
  *
- * Errors: DecodeError for anything that is not a message of frames.
+ * Errors: DecodeError if the message is malformed.
  */
 export function decodeLinkMessage(
   message: Uint8Array,
@@ -121,17 +91,17 @@ export function decodeLinkMessage(
 }
 
 function refuseUnknown(id: number): never {
-  throw new DecodeError(`frame ${id} has no body that is known here`)
+  throw new DecodeError(`frame ${id} has an unknown body`)
 }
 
-/** The id alone where the body is not known here. */
+/** Returns only the id if the body is unknown. */
 function decodeFrame(fields: FieldReader): Frame | number {
   let id = 0
   let epoch = ''
   let body: Request | Response | null = null
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === idField) id = fields.uint()
-    else if (field === epochField) epoch = fields.recurring(epochs)
+    else if (field === epochField) epoch = fields.string()
     else {
       const kind = kindOfField.get(field)
       if (kind !== undefined) body = decodeBody(kind, fields)

@@ -1,23 +1,14 @@
 import { ByteWriter, noBytes } from '../../../core/bytes.ts'
-import { type ErrorCode, errorStatus } from '../../../core/errors.ts'
-import {
-  decodeReconcile,
-  decodeReconciled,
-  encodeReconcile,
-  encodeReconciled
-} from './anti-entropy-codec.ts'
 import { decodeColdBody, encodeColdBody } from './cold-codec.ts'
 import type {
   Acknowledged,
   Coordinated,
   CoordinateRequest,
-  Failure,
   ReadReply,
   ReadRequest,
   ReplicateRequest,
   Request,
-  Response,
-  StoreHintRequest
+  Response
 } from './frames.ts'
 import {
   type FieldReader,
@@ -30,11 +21,8 @@ import {
   writeUint
 } from './wire-format.ts'
 
-/**
- * The bodies of frames as protobuf, written by hand for what every read and write sends: the generated code takes longer
- * over a small message than LevelDB takes to read a row. A test holds each of these against the generated code, byte for
- * byte.
- */
+// Hand-written protobuf for the frames of every put and get. The generated code takes longer to encode a small message
+// than LevelDB takes to read a row. A test compares each encoder with the generated code, byte for byte.
 
 type BodyKind = (Request | Response)['kind']
 
@@ -46,26 +34,18 @@ export function encodeBody(body: Request | Response): Uint8Array {
       return encodeReadReply(body)
     case 'replicate':
       return encodeReplicate(body)
-    case 'storeHint':
-      return encodeStoreHint(body)
-    case 'reconcile':
-      return encodeReconcile(body)
-    case 'reconciled':
-      return encodeReconciled(body)
     case 'acknowledged':
       return body.quarantined.length === 0 ? noBytes : encodeAcknowledged(body)
     case 'coordinate':
       return encodeCoordinate(body)
     case 'coordinated':
       return encodeCoordinated(body)
-    case 'failure':
-      return encodeFailure(body)
     default:
       return encodeColdBody(body)
   }
 }
 
-/** `frame`: at the field of the body. */
+/** Decodes the body field at which `frame` is positioned. */
 export function decodeBody(kind: BodyKind, frame: FieldReader): Request | Response {
   switch (kind) {
     case 'read':
@@ -74,20 +54,12 @@ export function decodeBody(kind: BodyKind, frame: FieldReader): Request | Respon
       return decodeReadReply(frame.message())
     case 'replicate':
       return decodeReplicate(frame.message())
-    case 'storeHint':
-      return decodeStoreHint(frame.message())
-    case 'reconcile':
-      return decodeReconcile(frame.bytes())
-    case 'reconciled':
-      return decodeReconciled(frame.bytes())
     case 'acknowledged':
       return decodeAcknowledged(frame.message())
     case 'coordinate':
       return decodeCoordinate(frame.message())
     case 'coordinated':
       return decodeCoordinated(frame.message())
-    case 'failure':
-      return decodeFailure(frame.message())
     default:
       return decodeColdBody(kind, frame.bytes())
   }
@@ -184,32 +156,6 @@ function decodeReplicate(fields: FieldReader): ReplicateRequest {
     else if (field === 4) synced = fields.bool()
   }
   return { kind: 'replicate', bucket, key, object, synced }
-}
-
-function encodeStoreHint(body: StoreHintRequest): Buffer {
-  const writer = new ByteWriter(64 + body.bucket.length + body.key.length + body.object.length)
-  writeBytes(writer, 1, body.bucket)
-  writeBytes(writer, 2, body.key)
-  writeBytes(writer, 3, body.object)
-  writeString(writer, 4, body.target)
-  return writer.finish()
-}
-
-function decodeStoreHint(fields: FieldReader): StoreHintRequest {
-  const body = {
-    kind: 'storeHint' as const,
-    bucket: noBytes,
-    key: noBytes,
-    object: noBytes,
-    target: ''
-  }
-  for (let field = fields.next(); field !== 0; field = fields.next()) {
-    if (field === 1) body.bucket = fields.bytes()
-    else if (field === 2) body.key = fields.bytes()
-    else if (field === 3) body.object = fields.bytes()
-    else if (field === 4) body.target = fields.string()
-  }
-  return body
 }
 
 function encodeCoordinate(body: CoordinateRequest): Buffer {
@@ -335,29 +281,4 @@ function decodeCoordinated(fields: FieldReader): Coordinated {
     else if (field === 9) body.expiresAtMs = fields.uint()
   }
   return body
-}
-
-function encodeFailure(body: Failure): Buffer {
-  const writer = new ByteWriter(64 + body.message.length + body.details.length)
-  writeString(writer, 1, body.code)
-  writeString(writer, 2, body.message)
-  writeString(writer, 3, body.details)
-  return writer.finish()
-}
-
-function decodeFailure(fields: FieldReader): Failure {
-  let code: Failure['code'] = 'internal'
-  let message = ''
-  let details = ''
-  for (let field = fields.next(); field !== 0; field = fields.next()) {
-    if (field === 1) code = toCode(fields.string())
-    else if (field === 2) message = fields.string()
-    else if (field === 3) details = fields.string()
-  }
-  return { kind: 'failure', code, message, details }
-}
-
-function toCode(code: string): Failure['code'] {
-  if (code === 'epoch') return code
-  return Object.hasOwn(errorStatus, code) ? (code as ErrorCode) : 'internal'
 }

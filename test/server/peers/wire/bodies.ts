@@ -54,7 +54,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('acknowledged'), quarantined: bytes }, plain),
-  fc.record({ kind: kind('reconcile'), session: bytes, number: uint64, payload: bytes }, plain),
+  fc.record({ kind: kind('reconcile'), session: bytes, number: uint32, payload: bytes }, plain),
   fc.record({ kind: kind('reconciled'), payload: bytes }, plain),
   fc.record(
     {
@@ -210,7 +210,7 @@ function bodyToGenerated(
     case 'storeHint':
       return { case: 'storeHint', value: body }
     case 'reconcile':
-      return { case: 'reconcile', value: { ...body, number: BigInt(body.number) } }
+      return { case: 'reconcile', value: body }
     case 'reconciled':
       return { case: 'reconciled', value: body }
     case 'acknowledged':

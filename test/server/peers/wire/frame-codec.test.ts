@@ -6,7 +6,6 @@ import { ByteWriter, toHex } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 import { FrameSchema, LinkMessageSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
-  bodyField,
   decodeLinkMessage,
   encodeFrame,
   encodeLinkMessage
@@ -85,14 +84,6 @@ describe('a frame written by hand', () => {
       lawRuns(500)
     )
   })
-
-  test('the number of each body is that of the schema', () => {
-    const oneof = FrameSchema.oneofs.find(({ name }) => name === 'body')
-    const numbers = Object.fromEntries(
-      (oneof?.fields ?? []).map(({ localName, number }) => [localName, number])
-    )
-    assert.deepEqual(numbers, { ...bodyField })
-  })
 })
 
 test('frames of all kinds come back, in their order, however many share a message', () => {
@@ -143,7 +134,7 @@ describe('fields that are not known here', () => {
           .varint(id)
           .varint(18)
           .string(epoch)
-          .varint(bodyField[frame.body.kind] * 8 + 2)
+          .varint(FrameSchema.field[frame.body.kind].number * 8 + 2)
           .lengthPrefixed(Buffer.concat([body, field]))
         assert.deepEqual(comparable(decodeOne(extended.finish())), comparable(frame))
       }),
@@ -176,7 +167,9 @@ describe('fields that are not known here', () => {
     // What is left is the tag, the length and the body; the length says how much of it is the body.
     for (let prefix = 2; prefix < 12; prefix++) {
       const length = encoded.length - prefix
-      const head = new ByteWriter().varint(bodyField[frame.body.kind] * 8 + 2).varint(length)
+      const head = new ByteWriter()
+        .varint(FrameSchema.field[frame.body.kind].number * 8 + 2)
+        .varint(length)
       if (head.length === prefix && head.finish().equals(encoded.subarray(0, prefix))) {
         return encoded.subarray(prefix)
       }
