@@ -311,19 +311,23 @@ export class HintDelivery {
 
   #arrived(hint: Hint, kind: 'deliver' | 'handOver'): void {
     if (kind === 'handOver') return this.#expire(hint)
-    if (this.#delete(hint)) this.#counters.delivered++
+    const { selfId, replicasOf } = this.#options
+    const isAtTarget = hint.target !== selfId && replicasOf(hint.key).includes(hint.target)
+    if (this.#delete(hint, !isAtTarget)) this.#counters.delivered++
   }
 
   #expire(hint: Hint): void {
     const { onRangeMissed, partitionOf } = this.#options
     // Marked first: if this node stops in between, the partition is repaired once too often and not once too little.
     onRangeMissed(partitionOf(hint.key), hint.target)
-    if (this.#delete(hint)) this.#counters.expired++
+    if (this.#delete(hint, true)) this.#counters.expired++
   }
 
-  #delete({ target, key, objectHash }: Hint): boolean {
+  #delete({ target, key, objectHash }: Hint, reliesOnOwnRow: boolean): boolean {
     try {
-      return this.#options.hints.deleteIfUnchanged(target, key, objectHash) === 'deleted'
+      return (
+        this.#options.hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) === 'deleted'
+      )
     } catch (error) {
       // The store has stopped; the hint is there at the next start, and is delivered once more.
       this.#options.log.debug({ target, error }, 'a hint that was delivered stays')

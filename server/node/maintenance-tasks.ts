@@ -26,11 +26,6 @@ export interface Scrubbed {
 }
 
 const collectedRowsPerSecond = 1000
-/**
- * A replica with a new disk is given its partitions one after the other. Written down each for itself, between their rows,
- * they would make LevelDB merge most of what it has written: see `keys.ts`.
- */
-const newPartitionsEveryMs = 60_000
 
 /** What a node does over and over for its own rows: writes trees down, scrubs, collects tombstones. */
 export function maintenanceTasks(
@@ -61,16 +56,8 @@ export function maintenanceTasks(
       ? Promise.resolve(false)
       : collection.collectSome(collectedRowsPerSecond * seconds)
   )
-  let newDueMs = clock.monotonic() + newPartitionsEveryMs
   const checkpoint = async () => {
-    if (!acceptsWrites()) return
-    if (clock.monotonic() >= newDueMs) {
-      newDueMs = clock.monotonic() + newPartitionsEveryMs
-      await keeper.checkpointNew()
-    }
-    for (let second = 0; second < seconds; second++) {
-      if (!acceptsWrites() || (await keeper.checkpointSome({ withNew: false })) === null) return
-    }
+    if (acceptsWrites()) await keeper.checkpointDue()
   }
   const tasks = [
     { name: 'tree checkpoint', everyMs: lookEveryMs, run: checkpoint },

@@ -107,7 +107,7 @@ function send(
   done: (outcome: DeliveryOutcome) => void
 ): void {
   if (to === selfId) {
-    // No sync: the deletion of the hint is written after the row, and is lost together with it or not at all.
+    // No sync here: the deletion of the hint is a write barrier.
     parts().local.receiveHere(key, versions, (outcome) => {
       const verdict = outcome === 'repaired' ? 'acknowledged' : 'refused'
       done({ verdict, reason: outcome })

@@ -224,7 +224,8 @@ export class HintStore {
   deleteIfUnchanged(
     target: string,
     key: ObjectKey,
-    objectHash: Uint8Array
+    objectHash: Uint8Array,
+    reliesOnOwnRow = false
   ): 'deleted' | 'changed' | 'gone' {
     const held = this.get(target, key)
     if (held === null) return 'gone'
@@ -232,7 +233,9 @@ export class HintStore {
     const row = hintRowKey(target, key)
     this.#changed(row, held, null)
     // A delete that is lost in a crash only means that the target is told the same once more.
-    void this.#options.store.changeSystemRows([{ type: 'del', key: row }]).catch(() => {})
+    void this.#options.store
+      .changeSystemRows([{ type: 'del', key: row }], reliesOnOwnRow)
+      .catch(() => {})
     return 'deleted'
   }
 

@@ -7,7 +7,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { areFilesDamaged, isDamage } from '../rows/damage.ts'
 import { bytesOf, type Database, isCutShort, sliceBytesMax } from '../rows/database.ts'
 import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
-import { withSyncBarrier } from './sync-barrier.ts'
+import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 export interface LevelOptions {
   readonly cacheBytes: number
@@ -60,7 +60,7 @@ async function prepare(level: Level<Buffer, Buffer>, options: LevelOptions): Pro
   }
   let merging = Promise.resolve(true)
   return {
-    ...withSyncBarrier({ database, writeBufferBytes, flush }),
+    ...withSyncBarrier(database, () => syncLogs(level.location)),
     merge: (range, freeBytes) => {
       merging = merge(range, freeBytes)
       return merging

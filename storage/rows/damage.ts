@@ -13,7 +13,7 @@ export class DamagedRowError extends Error {
 }
 
 // Of the system, in which LevelDB names them.
-const passing = /IO error: .*(Too many open files|Cannot allocate memory)/
+const passing = /IO error: .*(Too many open files|Cannot allocate memory)|^E[MN]FILE/
 
 /**
  * What hinders the node from opening files, descriptors or memory that others have taken, says nothing of what is in them.

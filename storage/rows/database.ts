@@ -4,7 +4,7 @@ import type { RowRange } from './keys.ts'
 export interface Database {
   /** Undefined where there is none. Errors: throws what the database throws on damage. */
   getSync(key: Buffer): Buffer | undefined
-  /** All or nothing. With `sync` it resolves only once the operating system reports the bytes on disk. */
+  /** All or nothing. With `sync` it is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
   /**
    * At most `limit` rows of [from, to) in order, read in one call, and none after those that came to `sliceBytesMax`: see

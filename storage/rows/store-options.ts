@@ -41,6 +41,8 @@ export interface RowWatcher {
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[]
   /** From now on the row counts as none, since it, or a value of it, is damaged; nobody knows what it was. */
   distrust(key: ObjectKey): SystemRowChange[]
+  /** No later change can reach the disk without the changes staged so far. */
+  noteBarrier(): void
 }
 
 /** What a mutation makes of a row, and tells whoever asked for it. */

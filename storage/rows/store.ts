@@ -38,6 +38,7 @@ import {
   SystemRows,
   systemRowOperations
 } from './system-rows.ts'
+import { keepsLargeValue, needsBarrier } from './write-order.ts'
 
 export { DamagedRowError } from './damage.ts'
 export type { NewRow } from './row-operations.ts'
@@ -84,9 +85,9 @@ export class Store {
     this.isNew = isNew
     this.#database = database
     this.dotGenerator = new DotGenerator(options.random, last)
-    const syncs = options.durability === 'fsync'
+
     this.#commit = new GroupCommit({
-      write: (operations, sync) => database.batch(operations, { sync: sync || syncs }),
+      write: (operations, sync) => database.batch(operations, { sync }),
       timers,
       pendingBytesMax: options.pendingBytesMax,
       onBatch: (report) => {
@@ -223,9 +224,9 @@ export class Store {
    *
    * Errors: throws the store's failure once it has failed, `not_ready` once it is closing.
    */
-  changeSystemRows(changes: readonly SystemRowChange[]): Promise<void> {
+  changeSystemRows(changes: readonly SystemRowChange[], isBarrier = false): Promise<void> {
     this.#checkOpen()
-    const durable = this.#addToBatch(systemRowOperations(changes))
+    const durable = this.#addToBatch(systemRowOperations(changes), isBarrier)
     this.#asides.stage(changes, durable)
     return durable
   }
@@ -386,19 +387,20 @@ export class Store {
       changes.push(...trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null))
     }
     if (changes.length > 0) operations.push(...systemRowOperations(changes))
-    const durable = this.#addToBatch(operations)
+    const durable = this.#addToBatch(operations, keepsLargeValue(before, row))
     this.#staged.add(durable, key.id, { rowKey: key.row, row, content: null })
     if (changes.length > 0) this.#asides.stage(changes, durable)
     this.#damage.healed(key.id)
     return durable
   }
 
-  #addToBatch(operations: readonly DatabaseOperation[], sync = false): Promise<void> {
-    const isOutdated = this.dotGenerator.incarnation !== this.#writtenIncarnation
-    const durable = this.#commit.add(
-      isOutdated ? [...operations, this.#identityOperation(false)] : operations,
-      sync
-    )
+  #addToBatch(operations: DatabaseOperation[], isBarrier = false): Promise<void> {
+    if (this.dotGenerator.incarnation !== this.#writtenIncarnation) {
+      operations.push(this.#identityOperation(false))
+    }
+    const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
+    const durable = this.#commit.add(operations, sync)
+    if (sync) this.#options.trees?.noteBarrier()
     this.#staged.begin(durable)
     return durable
   }

@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
-import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { leavesPerMark, leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import { dirtyRowKey, leafRange, type ObjectKey, pieceOf } from '../rows/keys.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
@@ -44,6 +44,8 @@ export class HashTrees implements RowWatcher {
   readonly #bits: number
   readonly #followers = new Set<LeafFollower>()
   #onDistrust: (partition: number) => void = () => {}
+  /** Dirty marks staged since the last write barrier. */
+  readonly #unsyncedMarks = new Set<number>()
   #lastStamp = 0
   #lastSnapshot = 0
 
@@ -152,6 +154,10 @@ export class HashTrees implements RowWatcher {
       if (isIn(follower, partition, leaf)) follower.changed(key, leaf, removed, added)
     }
     return this.#marked(tree, partition, leaf)
+  }
+
+  noteBarrier(): void {
+    if (this.#unsyncedMarks.size > 0) this.#unsyncedMarks.clear()
   }
 
   distrust(key: ObjectKey): SystemRowChange[] {
@@ -297,9 +303,14 @@ export class HashTrees implements RowWatcher {
     return this.#marked(tree, partition, leaf)
   }
 
-  #marked(tree: PartitionTree, partition: number, leaf: number): SystemRowChange[] {
-    if (!tree.hasCheckpoint || tree.isDirty(leaf)) return noChanges
+  /** Repeats a mark until it is synced: otherwise a power cut could lose the batch with the mark and keep a later row. */
+  #marked(tree: PartitionTree, partition: number, changedLeaf: number): SystemRowChange[] {
+    const leaf = changedLeaf - (changedLeaf % leavesPerMark)
+    const id = partition * leavesPerPartition + leaf
+    if (!tree.hasCheckpoint || (tree.isDirty(leaf) && !this.#unsyncedMarks.has(id)))
+      return noChanges
     tree.mark(leaf)
+    this.#unsyncedMarks.add(id)
     return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]
   }
 

@@ -51,6 +51,11 @@ export interface ScrubReport {
 
 // A checkpoint is 20 KiB: those of so many partitions go into one batch when all are written.
 const checkpointsPerBatch = 16
+/** One partition per second, in groups: each batch of checkpoints is a write barrier. */
+const checkpointEveryMs = 5000
+const checkpointsPerRound = 5
+/** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
+const firstCheckpointsEveryMs = 60_000
 
 /** Keeps hash trees true to the rows over crashes, damage and stops, and finds out where they are not. */
 export class TreeKeeper {
@@ -61,10 +66,13 @@ export class TreeKeeper {
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
   #lastCheckpoint = -1
+  #checkpointDueMs = 0
+  #firstCheckpointsDueMs: number
   #scrubAt = { partition: 0, leaf: 0 }
 
   private constructor(options: TreeKeeperOptions) {
     this.#options = options
+    this.#firstCheckpointsDueMs = options.clock.monotonic() + firstCheckpointsEveryMs
     this.#store = options.store
     this.#trees = options.trees
     this.#context = {
@@ -206,6 +214,19 @@ export class TreeKeeper {
       return partition
     }
     return null
+  }
+
+  /** Writes the checkpoints that are due. Call it periodically. */
+  async checkpointDue(): Promise<void> {
+    const nowMs = this.#options.clock.monotonic()
+    if (nowMs < this.#checkpointDueMs) return
+    this.#checkpointDueMs = nowMs + checkpointEveryMs
+    await Promise.all(
+      Array.from({ length: checkpointsPerRound }, () => this.checkpointSome({ withNew: false }))
+    )
+    if (nowMs < this.#firstCheckpointsDueMs) return
+    this.#firstCheckpointsDueMs = nowMs + firstCheckpointsEveryMs
+    await this.checkpointNew()
   }
 
   /** Counts nothing any more; whoever waits for that is told so. */

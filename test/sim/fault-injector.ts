@@ -28,8 +28,9 @@ export class FaultInjector {
   readonly #victim: SimNode
   #oldImage: DiskImage | null = null
   #stopped = false
-  /** A node has lost something that it had confirmed. */
-  forgotten = false
+  #lostUnsynced = false
+  /** A disk has lost data that was synced. */
+  lostSynced = false
   /** A clock was set, and others go by what it had said before until they are compared with its node. */
   clocksSet = false
   /** How often a row was changed behind the back of its node. */
@@ -109,6 +110,11 @@ export class FaultInjector {
 
   #after(minMs: number, maxMs: number, act: () => void): void {
     this.#cluster.time.schedule(act, this.#random.between(minMs, maxMs))
+  }
+
+  /** A node has lost something that it had confirmed. */
+  get forgotten(): boolean {
+    return this.lostSynced || this.#lostUnsynced
   }
 
   #crash(node: SimNode): void {
@@ -262,7 +268,7 @@ export class FaultInjector {
 
   // With `os`, acknowledged means handed to the operating system, and that is what a crash loses.
   #mayLoseUnsynced(): void {
-    if (this.#parameters.durability === 'os') this.forgotten = true
+    if (this.#parameters.durability === 'os') this.#lostUnsynced = true
   }
 
   /** A node that ends by itself is started again, as a supervisor would. */
@@ -288,7 +294,7 @@ export class FaultInjector {
         return this.#tamper('old', 'is what it was before')
       case 'lostDisk':
         this.note(`${victim.id} loses its disk`)
-        this.forgotten = true
+        this.lostSynced = true
         victim.crash()
         victim.replaceDisk(new Map())
         return this.#startLater(victim)
@@ -306,7 +312,7 @@ export class FaultInjector {
 
   #tamper(how: 'forget' | 'flip' | 'old', what: string): void {
     this.note(`a row of ${this.#victim.id} ${what}`)
-    this.forgotten = true
+    this.lostSynced = true
     this.tampered++
     void this.#victim.disk.tamper(how)
   }
@@ -318,7 +324,7 @@ export class FaultInjector {
       return
     }
     this.note(`${victim.id} comes back with ${what}`)
-    this.forgotten = true
+    this.lostSynced = true
     victim.crash()
     replace(this.#oldImage)
     this.#oldImage = null

@@ -243,8 +243,10 @@ class Life {
     for (const node of this.#nodes) await this.#listAll(node)
     const disks = this.#cluster.nodes
     for (const detail of dotsWithTwoPayloads(disks)) this.#violate('dots', detail)
+    // A power cut that reorders batches may lose the deletion of a large value: see decision 0024.
+    const ordered = disks.filter(({ disk }) => !disk.hasReordered)
     if (this.#faults.tampered === 0)
-      for (const detail of valuesOfNothing(disks)) this.#violate('leak', detail)
+      for (const detail of valuesOfNothing(ordered)) this.#violate('leak', detail)
     this.#checkBounds(0)
   }
 
@@ -389,7 +391,7 @@ class Life {
 
   /** What a node has kept for another goes only once it is safe elsewhere, as long as no disk has lost anything. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
-    if (this.#faults.forgotten) return
+    if (this.#faults.lostSynced) return
     const { healing, lifeMs } = this.#parameters
     const mode = loosestMode(this.#parameters)
     const hintsExpire = healing.hintAgeMs < lifeMs
@@ -417,7 +419,7 @@ class Life {
 
   /** What nodes take to be on all replicas is there, as long as no disk has lost anything. */
   #checkClaims(): void {
-    if (this.#faults.forgotten) return
+    if (this.#faults.lostSynced) return
     for (const history of this.#workload.histories.values()) {
       const key = keyNamed(history.name)
       const isBuried = (version: Version) => this.#collected.mayHaveBuried(history.name, version)
@@ -430,7 +432,7 @@ class Life {
 
   /** Whoever has lost nothing can answer for all that its peers have proven, whatever ended in the middle. */
   #checkNobodyIsBehind(): void {
-    if (this.#faults.forgotten || this.#faults.tampered > 0) return
+    if (this.#faults.lostSynced || this.#faults.tampered > 0) return
     for (const { id, arriving, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {
         if (!arriving.watermarks.isBehind(partition)) continue

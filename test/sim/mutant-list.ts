@@ -4,10 +4,12 @@ import { operatorMutants } from './operator-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
+import { writeOrderMutants } from './write-order-mutants.ts'
 
 /** Every mutant; names are unique. */
 export const mutants: readonly Mutant[] = [
   ...storageMutants,
+  ...writeOrderMutants,
   ...serverMutants,
   ...repairMutants,
   ...identityMutants,

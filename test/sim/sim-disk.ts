@@ -23,11 +23,12 @@ const tombstoneRowKind = 't'.charCodeAt(0)
 
 interface Unsynced {
   readonly operations: readonly DatabaseOperation[]
+  readonly sync: boolean
 }
 
 /**
  * The disk of one node: memory-level in front, and beside it what would be left if the power failed now. A batch takes
- * virtual time; what was not synced may be lost, from its end. After a write error nothing more reaches the platter,
+ * virtual time; any batch that was not synced may be lost. After a write error nothing more reaches the platter,
  * whatever is reported, as a log with a hole in it is read up to the hole.
  */
 export class SimDisk {
@@ -45,6 +46,8 @@ export class SimDisk {
   #freeBytes = emptyDiskBytes
   #holed = false
   #isSalvaged = false
+  /** A power cut has lost a batch and kept a later one. */
+  hasReordered = false
   /** An object's row has no tombstone any more; told what it was and what it is. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** A hint is gone for good; told its row. */
@@ -87,11 +90,19 @@ export class SimDisk {
     }
   }
 
-  /** The power fails: unsynced batches are lost from some point on, and one in flight may or may not have arrived. */
+  /**
+   * Cuts the power. Unsynced batches are lost from some point on, and in half of the cuts some earlier ones too, because
+   * pages reach the disk in any order. A synced batch in flight survives only with all batches before it.
+   */
   crash(): void {
     this.#session++
-    const kept = this.#random.int(this.#unsynced.length + 1)
-    for (const { operations } of this.#unsynced.slice(0, kept)) this.#apply(operations)
+    const reached = this.#unsynced.slice(0, this.#random.int(this.#unsynced.length + 1))
+    const reorders =
+      reached.length > 1 && !reached.some(({ sync }) => sync) && this.#random.chance(0.5)
+    this.hasReordered ||= reorders
+    for (const { operations } of reached) {
+      if (!reorders || this.#random.chance(0.5)) this.#apply(operations)
+    }
     this.#unsynced = []
     this.#level = null
   }
@@ -257,7 +268,7 @@ export class SimDisk {
     this.#failNextBatch = false
     if (fails) this.#holed = true
     // From the moment it is handed over, a crash may find the batch on the platter, or not.
-    const entry: Unsynced = { operations }
+    const entry: Unsynced = { operations, sync }
     if (!this.#holed) this.#unsynced.push(entry)
     const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max)
     return new Promise((resolve, reject) => {

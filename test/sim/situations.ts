@@ -31,6 +31,17 @@ export const manyHints: Situation = ({ faults, healing }) => ({
   }
 })
 
+/** Power cuts with `durability: os`, while hints are delivered and expire. */
+export const powerCuts: Situation = (drawn) => {
+  const life = { ...drawn, ...manyHints(drawn) }
+  return {
+    ...life,
+    durationMs: 120_000,
+    durability: 'os',
+    healing: { ...life.healing, hintAgeMs: 10_000 }
+  }
+}
+
 /** As `manyHints`, on few keys and a slow network: a hint is still on its way when it is changed. */
 export const hintsThatChange: Situation = (drawn) => {
   const life = { ...drawn, ...manyHints(drawn) }
@@ -240,6 +251,7 @@ export const twoClusters: Situation = ({ faults }) => ({
 /** By the name that the runner knows them by. */
 export const situations: Readonly<Record<string, Situation>> = {
   manyHints,
+  powerCuts,
   hintsThatChange,
   hintsThatExpire,
   slowHints,

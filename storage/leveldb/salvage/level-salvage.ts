@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { isDamage } from '../../rows/damage.ts'
 import { type LevelOptions, newestOf, openFiles } from '../level.ts'
+import { syncLogs } from '../sync-barrier.ts'
 import { survivesSalvage } from './salvaged-rows.ts'
 
 type OpenedFiles = Level<Buffer, Buffer>
@@ -123,16 +124,9 @@ async function copyReadable(source: OpenedFiles, target: OpenedFiles): Promise<n
     }
     await batch.write()
   }
-  // What is synced last has everything before it synced.
-  await target
-    .batch()
-    .put(lastKey, lastKey)
-    .del(lastKey)
-    .write({ ...{ sync: true } })
+  await syncLogs(target.location)
   return rows
 }
-
-const lastKey = Buffer.of(0)
 
 /**
  * All rows, in pieces. An iterator goes past blocks that it cannot read, and only at its end says so, instead of the last

@@ -119,6 +119,8 @@ export function slowSlices(database: Database): Database {
 export class JournaledDatabase implements Database {
   readonly #database: Database
   readonly #journal: (readonly DatabaseOperation[])[] = []
+  /** Indexes of the batches that were synced. */
+  readonly #barriers = new Set<number>()
   readonly durability: { synced: number } = { synced: 0 }
 
   private constructor(database: Database, journal: readonly (readonly DatabaseOperation[])[]) {
@@ -141,6 +143,18 @@ export class JournaledDatabase implements Database {
     return JournaledDatabase.open(this.#journal.slice(0, kept))
   }
 
+  /** Every journal that a power cut could have left: all up to a synced batch, and any of the unsynced batches after it. */
+  *powerCuts(): Generator<(readonly DatabaseOperation[])[]> {
+    let journals: (readonly DatabaseOperation[])[][] = [[]]
+    for (const [index, batch] of this.#journal.entries()) {
+      if (this.#barriers.has(index)) {
+        yield* journals
+        journals = [this.#journal.slice(0, index + 1)]
+      } else journals = journals.flatMap((journal) => [journal, [...journal, batch]])
+    }
+    yield* journals
+  }
+
   get length(): number {
     return this.#journal.length
   }
@@ -151,6 +165,7 @@ export class JournaledDatabase implements Database {
 
   /** A batch is in the journal from the moment in which it was handed over. */
   async batch(operations: DatabaseOperation[], { sync }: { sync: boolean }): Promise<void> {
+    if (sync) this.#barriers.add(this.#journal.length)
     this.#journal.push([...operations])
     const length = this.#journal.length
     await this.#database.batch(operations, { sync })

@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { metaRowKey } from '../../../storage/rows/keys.ts'
+import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
+import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
+import {
+  atRest,
+  JournaledDatabase,
+  keyWithToken,
+  leavesOfRows,
+  leavesOfTrees,
+  openWorld,
+  type TreeWorld
+} from '../trees/tree-world.ts'
+
+const [a, b] = [keyWithToken(1, 'a'), keyWithToken(2, 'b')]
+
+/** Runs `write`, then `check` on every state that a power cut at any moment could have left. */
+async function afterEveryPowerCut(
+  write: (world: TreeWorld) => Promise<void>,
+  check: (world: TreeWorld, disk: JournaledDatabase) => Promise<void> | void
+): Promise<void> {
+  const disk = await JournaledDatabase.open()
+  const world = await openWorld(disk, { partitions: 1 })
+  await atRest(world)
+  await write(world)
+  for (const journal of disk.powerCuts()) {
+    const left = await JournaledDatabase.open(journal)
+    const restarted = await openWorld(left, { partitions: 1 })
+    await atRest(restarted)
+    await check(restarted, left)
+  }
+}
+
+async function assertTreesMatchRows({ store, trees }: TreeWorld): Promise<void> {
+  assert.deepEqual(leavesOfTrees(trees), await leavesOfRows(store, trees))
+}
+
+describe('with durability os, after a power cut', () => {
+  test('a checkpoint counts no row that was lost', () =>
+    afterEveryPowerCut(async ({ store, keeper }) => {
+      await put(store, a, writeOf('first')).durable
+      await put(store, b, writeOf('second')).durable
+      await keeper.checkpointNew()
+    }, assertTreesMatchRows))
+
+  test('no row is newer than its checkpoint without a dirty mark', () =>
+    afterEveryPowerCut(async ({ store, keeper }) => {
+      await put(store, a, writeOf('first')).durable
+      await keeper.checkpointNew()
+      await put(store, a, writeOf('marks the leaf')).durable
+      await put(store, b, writeOf('finds the leaf marked')).durable
+    }, assertTreesMatchRows))
+
+  test('no row lacks the large value of an older sibling', () =>
+    afterEveryPowerCut(
+      async ({ store }) => {
+        await put(store, b, writeOf('first')).durable
+        await put(store, a, writeOf(Buffer.alloc(10_000))).durable
+        await put(store, a, writeOf('sibling')).durable
+      },
+      ({ store }) => assert.doesNotThrow(() => valuesOf(store, a))
+    ))
+
+  const content = Buffer.from('content')
+  const records = {
+    'a proof': [
+      'kl',
+      ({ store }) =>
+        new WatermarkStore(store, 1).saveLists([{ list: 'proof', partition: 0, content }])
+    ],
+    'the ledger': [
+      'mledger',
+      ({ store }) =>
+        void store.changeSystemRows([{ type: 'put', key: metaRowKey('ledger'), content }])
+    ],
+    'a quarantine entry': [
+      'q',
+      ({ store }) => void store.changeSystemRows([{ type: 'put', key: Buffer.from('q1'), content }])
+    ]
+  } satisfies Record<string, [string, (world: TreeWorld) => void]>
+
+  for (const [name, [prefix, record]] of Object.entries(records)) {
+    test(`${name} is ordered after earlier rows and before later ones`, () =>
+      afterEveryPowerCut(
+        async (world) => {
+          await put(world.store, keyWithToken(3, 'c'), writeOf('first')).durable
+          await put(world.store, a, writeOf('earlier')).durable
+          record(world)
+          await world.store.written()
+          await put(world.store, b, writeOf('later')).durable
+        },
+        async ({ store }, disk) => {
+          if ((await rowsUnder(disk, prefix)).length > 0) assert.notEqual(store.read(a), null)
+          else assert.equal(store.read(b), null)
+        }
+      ))
+  }
+})
+
+test('with durability os, ordinary puts and deletes are not synced', async () => {
+  const disk = await JournaledDatabase.open()
+  const world = await openWorld(disk)
+  await put(world.store, a, writeOf('first')).durable
+  await atRest(world)
+  await world.keeper.checkpointNew()
+  const { synced } = disk.durability
+  for (const value of ['small', Buffer.alloc(10_000), Buffer.alloc(20_000), null]) {
+    await put(world.store, a, writeOf(value, { coversAllHeld: true })).durable
+  }
+  assert.equal(disk.durability.synced, synced)
+})
