@@ -1,5 +1,5 @@
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import { Governor, type GovernorObservation, type Pace } from './governor.ts'
+import { Governor, type GovernorObservation, type Pace } from './rate-control.ts'
 import { Throttle } from './throttle.ts'
 
 export interface PacerOptions {

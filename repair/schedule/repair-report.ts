@@ -1,5 +1,5 @@
 import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
-import type { Pace } from '../pacing/governor.ts'
+import type { Pace } from '../pacing/rate-control.ts'
 import type { Pacer } from '../pacing/pacer.ts'
 import type { LedgerEntry } from './ledger.ts'
 import type { RunStatus } from './repair-run.ts'

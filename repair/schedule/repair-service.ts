@@ -1,7 +1,7 @@
 import type { Clock, Log, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { PartitionOutcome, SessionOutcome } from '../anti-entropy/session-outcome.ts'
-import type { Pace } from '../pacing/governor.ts'
+import type { Pace } from '../pacing/rate-control.ts'
 import { Ledger, type LedgerStorage } from './ledger.ts'
 import type { PriorityReason } from './ledger-codec.ts'
 import { OutgoingSessions } from './outgoing-sessions.ts'

@@ -26,7 +26,7 @@ import type { PeerRequests } from '../peers/peer-requests.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import { NodeRangeSide } from '../replica/node-range-side.ts'
-import { maintenanceTasks } from './maintenance-tasks.ts'
+import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { OpenedIngest } from './open-ingest.ts'
 

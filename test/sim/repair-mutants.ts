@@ -376,7 +376,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'What has rotted on disk is found, and taken from the other replicas.',
     edits: [
       {
-        file: 'server/node/maintenance-tasks.ts',
+        file: 'repair/schedule/maintenance-tasks.ts',
         find: '    if (rowsMax === 0) return false\n',
         replace: '    if (rowsMax >= 0) return false\n'
       }

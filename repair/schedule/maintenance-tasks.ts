@@ -1,10 +1,10 @@
 import type { Clock } from '../../core/ports.ts'
-import { type DamageHealingOptions, healDamage } from '../../repair/damage-healing.ts'
-import type { Pacer } from '../../repair/pacing/pacer.ts'
-import type { BackgroundTask } from '../../repair/schedule/background-tasks.ts'
-import type { Collection } from '../../repair/tombstones/collection.ts'
+import { type DamageHealingOptions, healDamage } from '../damage-healing.ts'
+import type { Pacer } from '../pacing/pacer.ts'
+import type { BackgroundTask } from './background-tasks.ts'
+import type { Collection } from '../tombstones/collection.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
-import type { Config } from '../config/schema.ts'
+import type { Config } from '../../server/config/schema.ts'
 
 export interface MaintenanceParts {
   readonly keeper: TreeKeeper
