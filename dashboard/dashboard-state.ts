@@ -41,8 +41,8 @@ export class DashboardState {
   readonly read = (): EventTexts => {
     this.#views.refresh()
     void this.#countDamage()
-    const { service, pacer } = this.#node.repair
-    const repair = repairReport(service, pacer, this.#node.clock.now())
+    const { service, governor } = this.#node.repair
+    const repair = repairReport(service, governor, this.#node.clock.now())
     if (this.#watermarks === null || this.#looks++ % watermarksEvery === 0) {
       this.#watermarks = watermarkReport(this.#node)
     }
@@ -100,7 +100,7 @@ export class DashboardState {
           .list()
           .slice(0, runsShown)
           .map((status) => {
-            const { skipped, ...run } = runReport(status, repair.pacer.pace)
+            const { skipped, ...run } = runReport(status, repair.governor.pace)
             return { ...run, skipped: [...skipped] }
           }),
         totals: totalsOf(node, pairs)
@@ -178,7 +178,7 @@ function totalsOf({ repair }: Node, pairs: readonly PairReport[]): StateEvent['r
     totals.rows += pair.rowsSent + pair.rowsReceived
     totals.dataBytes += pair.bytesSent + pair.bytesReceived
   }
-  for (const { counters, ends } of repair.totals.byPeer.values()) {
+  for (const { counters, ends } of repair.service.totals.byPeer.values()) {
     totals.indexBytes += counters.indexBytes
     totals.roundTrips += counters.roundTrips
     totals.exchanges += ends.done

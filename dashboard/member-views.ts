@@ -1,5 +1,5 @@
 import type { Node } from '../server/node/node.ts'
-import { surveyOf } from '../server/node/survey.ts'
+import { surveyOf } from '../server/node/peer-service.ts'
 import type { Surveyed } from '../server/peers/wire/frames.ts'
 
 export type MemberView = Omit<Surveyed, 'kind'>

@@ -15,7 +15,10 @@ export class ForegroundLatency {
     served: 0
   }))
 
-  constructor(clock: Clock) {
+  readonly #onActivity: () => void
+
+  constructor(clock: Clock, onActivity = () => {}) {
+    this.#onActivity = onActivity
     this.#clock = clock
   }
 
@@ -55,6 +58,7 @@ export class ForegroundLatency {
     const index = Math.floor(this.#clock.monotonic() / slotMs)
     const slot = this.#slots[index % slots]
     if (slot === undefined || slot.index === index) return slot
+    this.#onActivity()
     slot.index = index
     slot.histogram = new LatencyHistogram()
     slot.served = 0

@@ -1,196 +1,175 @@
-import { type Standstill, StandstillJudge } from './standstill.ts'
-
-/** What is seen of the users' requests and of the process, a few times a second. */
-export interface GovernorObservation {
-  /** By the clock of this machine, which is much the same on all nodes. */
+/** The load on a node, sampled four times a second. */
+export interface Load {
+  /** Wall clock, roughly the same on all nodes. */
   readonly nowMs: number
-  /** Over the last second; null where there were too few requests to tell. */
+  /** Over the last second; null if there were too few requests. */
   readonly foregroundP99Ms: number | null
-  /** How late the event loop runs what is due. Only counts while there are users who would feel it. */
   readonly eventLoopDelayMs: number
-  /** Bytes that wait to be written to the database. */
+  /** Bytes waiting to be written to the database. */
   readonly pendingBytes: number
   /**
-   * This node, or one that compares itself with it, answers no reads before it is repaired: until then one more failure
-   * leaves users without a quorum, which is worse than slow requests.
+   * This node or a peer serves no reads until it is repaired. One more failure would then cost
+   * the quorum, which is worse than slow requests, so repair must not pause.
    */
   readonly isUrgent: boolean
 }
 
-export interface GovernorLimits {
+export interface RateLimits {
   readonly bytesPerSecondMax: number
   readonly latencyTargetMs: number
-  /** Above this the disk is behind, whatever the users feel. */
   readonly pendingBytesTarget: number
 }
 
-/** How fast repair may go. */
+/** How fast repair may run. */
 export interface Pace {
   readonly state: 'running' | 'slowed' | 'paused'
   /** 0 while paused. */
   readonly bytesPerSecond: number
-  /** Why it is not running at its full rate; empty where it is. */
+  /** Why the rate is reduced; empty at the full rate. */
   readonly reason: string
 }
 
-/** From half a second of trouble on it is no coincidence; one slow request may be. */
-const observationsBeforePause = 4
-const decreaseFactor = 0.5
-/** Back from the lowest rate to the highest in this many good observations. */
-const increaseSteps = 40
-/** The lowest rate, as a part of the highest: enough to notice that things are better. */
-const floorFraction = 1 / 64
-const wellAboveFactor = 2
+/** A single slow request must not pause repair. */
+const stepsBeforePause = 4
+const stepsToFullRate = 40
+export const rateFractionMin = 1 / 64
 
 /**
- * Additive increase, multiplicative decrease (Chiu and Jain 1989), as TCP yields to other traffic: above the target
- * the rate is halved at every observation; where that does not help, or the target is missed by far, repair pauses;
- * below the target it comes back step by step. Where it is urgent, it goes on at its lowest rate instead of pausing.
- * A pause that does not help either ends: for a while what was seen during it is the measure, in place of the target; so
- * does the lowest rate.
- * Pure: it is stepped at a fixed beat and answers what holds until the next one.
+ * Sets the rate of repair by additive increase and multiplicative decrease (Chiu and Jain 1989).
+ * Each overloaded step halves the rate. Repair pauses if the lowest rate does not help, or if the
+ * load stays above twice its limit. Pure: the caller supplies one sample per step.
  */
-export class Governor {
-  readonly #limits: GovernorLimits
-  #bytesPerSecond: number
-  #paused = false
-  #badInARow = 0
-  #pressure: Pressure = noPressure
-  /** Neither users nor the disk have to wait any more. */
-  #isOver = false
-  /** It would have paused, had it not been urgent. */
-  #isCreeping = false
-  readonly #judge = new StandstillJudge()
+export class RateControl {
+  readonly #limits: RateLimits
+  readonly #baseline: LatencyBaseline
+  /** Of the full rate; at least `rateFractionMin`, even while paused. */
+  #fraction = 1
+  #wantsPause = false
+  #overloadedSteps = 0
+  #cause = ''
+  #pace: Pace
 
-  constructor(limits: GovernorLimits) {
+  constructor(limits: RateLimits) {
     this.#limits = limits
-    this.#bytesPerSecond = limits.bytesPerSecondMax
+    this.#baseline = new LatencyBaseline(limits.latencyTargetMs)
+    this.#pace = { state: 'running', bytesPerSecond: limits.bytesPerSecondMax, reason: '' }
   }
 
   get pace(): Pace {
-    const { reason } = this.#pressure
-    if (this.#paused) return { state: 'paused', bytesPerSecond: 0, reason }
-    const isFull = this.#bytesPerSecond >= this.#limits.bytesPerSecondMax
-    return {
-      state: isFull ? 'running' : 'slowed',
-      bytesPerSecond: this.#bytesPerSecond,
-      reason: isFull ? '' : reason + this.#aside
+    return this.#pace
+  }
+
+  /** Whether further steps without load would change nothing. */
+  get isAtRest(): boolean {
+    return this.#fraction === 1 && this.#baseline.isTargetMet
+  }
+
+  step(load: Load): Pace {
+    const { foregroundP99Ms, eventLoopDelayMs } = load
+    const { latencyTargetMs, pendingBytesTarget } = this.#limits
+    // A late event loop matters only if there are requests that wait for it.
+    const latencyMs = foregroundP99Ms === null ? 0 : Math.max(foregroundP99Ms, eventLoopDelayMs)
+    this.#baseline.step(latencyMs, this.#wantsPause, load.nowMs)
+    const diskPressure = load.pendingBytes / pendingBytesTarget
+    const pressure = Math.max(diskPressure, latencyMs / this.#baseline.limitMs)
+    const isDisk = pressure === diskPressure
+    if (pressure > 1) {
+      this.#cause = describeOverload(load, this.#limits, isDisk)
+      this.#decrease(pressure)
+    } else this.#increase()
+
+    let reason = this.#cause
+    if (this.#wantsPause) {
+      if (load.isUrgent) reason += '; not pausing, since a node answers no reads until repaired'
+    } else if (pressure <= 1 && latencyMs <= latencyTargetMs) {
+      reason += '; that is over, and repair is speeding up'
+    } else if (!isDisk && this.#baseline.limitMs > latencyTargetMs) {
+      reason += '; requests were slow without repair too'
     }
+    this.#pace = this.#paceWith(reason, load.isUrgent)
+    return this.#pace
   }
 
-  step(observation: GovernorObservation): Pace {
-    const slowness = slownessOf(observation, this.#limits)
-    this.#judge.observe(slowness, this.#standstill, observation.nowMs)
-    const pressure = pressureOf(observation, this.#limits, this.#judge.slownessMax)
-    if (pressure.factor > 1) this.#slowDown(pressure)
-    else this.#speedUp()
-    this.#isOver = pressure.factor <= 1 && slowness <= 1
-    this.#isCreeping = this.#paused && observation.isUrgent
-    if (this.#isCreeping) {
-      this.#paused = false
-      this.#bytesPerSecond = this.#floor
-    }
-    return this.pace
+  #decrease(pressure: number): void {
+    const isSevere = this.#fraction === rateFractionMin || pressure > 2
+    this.#wantsPause = ++this.#overloadedSteps >= stepsBeforePause && isSevere
+    this.#fraction = Math.max(rateFractionMin, this.#wantsPause ? 0 : this.#fraction / 2)
   }
 
-  get #standstill(): Standstill | null {
-    if (this.#paused) return 'paused'
-    return this.#isCreeping ? 'creeping' : null
+  #increase(): void {
+    if (!this.#wantsPause) this.#fraction = Math.min(1, this.#fraction + 1 / stepsToFullRate)
+    this.#wantsPause = false
+    this.#overloadedSteps = 0
   }
 
-  /** What else there is to say of a rate that is not the highest. */
-  get #aside(): string {
-    if (this.#isCreeping) {
-      return '; it does not pause, since a node answers no reads before it is repaired'
-    }
-    if (this.#isOver) return '; that is over, and repair gets faster step by step'
-    const { helpedNobody } = this.#judge
-    return helpedNobody === null || !this.#pressure.isOfUsers ? '' : asides[helpedNobody]
-  }
-
-  #slowDown(pressure: Pressure): void {
-    this.#pressure = pressure
-    this.#badInARow++
-    const wasAtFloor = this.#bytesPerSecond <= this.#floor
-    this.#bytesPerSecond = Math.max(this.#floor, this.#bytesPerSecond * decreaseFactor)
-    const isHopeless = wasAtFloor || pressure.factor > wellAboveFactor
-    if (isHopeless && this.#badInARow >= observationsBeforePause) this.#paused = true
-  }
-
-  #speedUp(): void {
-    this.#badInARow = 0
-    const { bytesPerSecondMax } = this.#limits
-    if (this.#paused) {
-      this.#paused = false
-      this.#bytesPerSecond = this.#floor
-      return
-    }
-    const step = bytesPerSecondMax / increaseSteps
-    this.#bytesPerSecond = Math.min(bytesPerSecondMax, this.#bytesPerSecond + step)
-  }
-
-  get #floor(): number {
-    return this.#limits.bytesPerSecondMax * floorFraction
+  #paceWith(reason: string, isUrgent: boolean): Pace {
+    if (this.#wantsPause && !isUrgent) return { state: 'paused', bytesPerSecond: 0, reason }
+    const bytesPerSecond = this.#fraction * this.#limits.bytesPerSecondMax
+    if (this.#fraction < 1) return { state: 'slowed', bytesPerSecond, reason }
+    return { state: 'running', bytesPerSecond, reason: '' }
   }
 }
 
-const asides: Readonly<Record<Standstill, string>> = {
-  paused: '; users waited while repair stood still, too',
-  creeping: '; users waited while repair hardly moved, too'
-}
+/** Half a minute of pause, not necessarily in one piece. */
+const baselineSamples = 120
+/** The p99 covers one second, so the first samples of a pause still include repair. */
+const staleSteps = 4
+const stepsToMeetTarget = 20
+const slowdownMax = 1.5
+/**
+ * All nodes measure at the same wall-clock time. Otherwise each would count the others' repair as
+ * part of its baseline, and they would drive each other up to the full rate.
+ */
+const measureEveryMs = 150_000
 
-interface Pressure {
-  /** Above 1: too much. */
-  readonly factor: number
-  readonly reason: string
-  /** Not of the disk. */
-  readonly isOfUsers: boolean
-}
+/**
+ * Measures latency while repair pauses. If the target is missed even then, the limit becomes a
+ * multiple of that baseline; otherwise a slow cluster would never repair (decision 0016).
+ */
+class LatencyBaseline {
+  limitMs: number
+  readonly #targetMs: number
+  #samples: number[] = []
+  #pausedSteps = 0
+  #goodSteps = stepsToMeetTarget
+  #period = 0
 
-const noPressure: Pressure = { factor: 0, reason: '', isOfUsers: false }
-
-/** What users wait for, in parts of the target: above 1 it is missed. With nobody there to be disturbed nothing is slow. */
-function slownessOf(
-  { foregroundP99Ms, eventLoopDelayMs }: GovernorObservation,
-  { latencyTargetMs }: GovernorLimits
-): number {
-  return foregroundP99Ms === null
-    ? 0
-    : Math.max(foregroundP99Ms, eventLoopDelayMs) / latencyTargetMs
-}
-
-function pressureOf(
-  observation: GovernorObservation,
-  limits: GovernorLimits,
-  slownessMax: number
-): Pressure {
-  const { foregroundP99Ms, eventLoopDelayMs, pendingBytes } = observation
-  const { latencyTargetMs, pendingBytesTarget } = limits
-  const pressures: Pressure[] = [
-    {
-      factor: pendingBytes / pendingBytesTarget,
-      reason: `${Math.round(pendingBytes / 1024)} KiB wait for the disk, which is above ${Math.round(pendingBytesTarget / 1024)} KiB`,
-      isOfUsers: false
-    }
-  ]
-  // With nobody there to be disturbed a late event loop is no reason to be slow.
-  if (foregroundP99Ms !== null) {
-    pressures.push(
-      {
-        factor: foregroundP99Ms / latencyTargetMs / slownessMax,
-        reason: `foreground p99 ${showMs(foregroundP99Ms)} is above ${showMs(latencyTargetMs)}`,
-        isOfUsers: true
-      },
-      {
-        factor: eventLoopDelayMs / latencyTargetMs / slownessMax,
-        reason: `the event loop is ${showMs(eventLoopDelayMs)} late, which is above ${showMs(latencyTargetMs)}`,
-        isOfUsers: true
-      }
-    )
+  constructor(targetMs: number) {
+    this.#targetMs = targetMs
+    this.limitMs = targetMs
   }
-  return pressures.reduce((worst, next) => (next.factor > worst.factor ? next : worst))
+
+  get isTargetMet(): boolean {
+    return this.#goodSteps >= stepsToMeetTarget
+  }
+
+  step(latencyMs: number, isPaused: boolean, nowMs: number): void {
+    this.#goodSteps = latencyMs > this.#targetMs ? 0 : this.#goodSteps + 1
+    this.#pausedSteps = isPaused ? this.#pausedSteps + 1 : 0
+    const period = Math.floor(nowMs / measureEveryMs)
+    if (period !== this.#period || this.isTargetMet) this.#restart(0)
+    this.#period = period
+    if (this.#pausedSteps > staleSteps) this.#samples.push(latencyMs)
+    if (this.#samples.length < baselineSamples) return
+    const medianMs = this.#samples.sort((a, b) => a - b)[baselineSamples / 2] ?? 0
+    this.#restart(medianMs)
+  }
+
+  #restart(baselineMs: number): void {
+    this.#samples = []
+    this.limitMs = baselineMs > this.#targetMs ? baselineMs * slowdownMax : this.#targetMs
+  }
 }
 
-function showMs(ms: number): string {
-  return `${ms < 10 ? Number(ms.toFixed(1)) : Math.round(ms)} ms`
+function describeOverload(load: Load, limits: RateLimits, isDisk: boolean): string {
+  const ms = (value: number) => `${Number(value.toFixed(value < 10 ? 1 : 0))} ms`
+  const kib = (bytes: number) => `${Math.round(bytes / 1024)} KiB`
+  const { pendingBytesTarget, latencyTargetMs } = limits
+  if (isDisk) {
+    return `${kib(load.pendingBytes)} wait for the disk, which is above ${kib(pendingBytesTarget)}`
+  }
+  const p99Ms = load.foregroundP99Ms ?? 0
+  return p99Ms >= load.eventLoopDelayMs
+    ? `foreground p99 ${ms(p99Ms)} is above ${ms(latencyTargetMs)}`
+    : `the event loop is ${ms(load.eventLoopDelayMs)} late, which is above ${ms(latencyTargetMs)}`
 }

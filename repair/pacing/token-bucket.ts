@@ -1,52 +1,87 @@
-/** How much may be saved up: a quarter of a second's worth, so that no second exceeds the rate by more than that. */
+import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+
+interface Waiter {
+  readonly bytes: number
+  readonly isWanted: () => boolean
+  readonly resolve: () => void
+}
+
+/** The bucket saves up at most this much time's worth of bytes. */
 const burstMs = 250
-const secondMs = 1000
 
 /**
- * A token bucket that lends: whoever finds it not in debt may take any number of bytes, and the next one waits until
- * that is paid off. So one row larger than the burst passes too, and on average the rate holds. Pure: callers bring
- * the time, in monotonic milliseconds.
+ * A first-come, first-served token bucket that allows debt. A caller may take any number of bytes
+ * while the balance is not negative, so a row larger than the burst still passes and the rate holds
+ * on average.
  */
 export class TokenBucket {
-  #bytesPerSecond: number
+  takenBytes = 0
+  readonly #clock: Clock
+  readonly #timers: Timers
+  #bytesPerMs: number
   #balance = 0
-  #atMs: number
+  #refilledMs: number
+  #waiters: Waiter[] = []
+  #timer: TimerHandle | null = null
+  #isClosed = false
 
-  constructor(bytesPerSecond: number, nowMs: number) {
-    this.#bytesPerSecond = bytesPerSecond
-    this.#atMs = nowMs
+  constructor({ clock, timers }: { clock: Clock; timers: Timers }, bytesPerSecond: number) {
+    this.#clock = clock
+    this.#timers = timers
+    this.#bytesPerMs = bytesPerSecond / 1000
+    this.#refilledMs = clock.monotonic()
   }
 
-  get bytesPerSecond(): number {
-    return this.#bytesPerSecond
+  get waiting(): number {
+    return this.#waiters.length
   }
 
-  /** From now on; what was saved or lent stays. 0 stops everything. */
-  setRate(bytesPerSecond: number, nowMs: number): void {
-    this.#refill(nowMs)
-    this.#bytesPerSecond = bytesPerSecond
+  /** Changes the rate and keeps the balance. A rate of 0 blocks all callers. */
+  setRate(bytesPerSecond: number): void {
+    this.#refill()
+    this.#bytesPerMs = bytesPerSecond / 1000
+    this.#serve()
   }
 
-  /** How long to wait before anything can be taken; infinite at a rate of 0. */
-  waitMs(nowMs: number): number {
-    this.#refill(nowMs)
-    if (this.#bytesPerSecond <= 0) return Number.POSITIVE_INFINITY
-    return this.#balance >= 0 ? 0 : (-this.#balance / this.#bytesPerSecond) * secondMs
+  /**
+   * Resolves when the bytes may be sent, or without charge once `isWanted` returns false. A pause
+   * can last for hours, and the callers that gave up meanwhile must not delay the others.
+   */
+  take(bytes: number, isWanted = () => true): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters.push({ bytes, isWanted, resolve })
+      if (this.#timer === null) this.#serve()
+    })
   }
 
-  /** 0: taken. Otherwise nothing was, and it is to be asked for again after so many milliseconds. */
-  take(bytes: number, nowMs: number): number {
-    const waitMs = this.waitMs(nowMs)
-    if (waitMs === 0) this.#balance -= bytes
-    return waitMs
+  /** Releases all present and future callers. */
+  close(): void {
+    this.#isClosed = true
+    this.#serve()
   }
 
-  #refill(nowMs: number): void {
-    const elapsedMs = Math.max(0, nowMs - this.#atMs)
-    this.#atMs = Math.max(this.#atMs, nowMs)
-    const burst = (this.#bytesPerSecond * burstMs) / secondMs
-    const earned = (this.#bytesPerSecond * elapsedMs) / secondMs
-    // What was saved at a higher rate is not taken away when the rate falls.
-    this.#balance = Math.max(this.#balance, Math.min(burst, this.#balance + earned))
+  #serve(): void {
+    if (this.#timer !== null) this.#timers.clear(this.#timer)
+    this.#timer = null
+    this.#refill()
+    for (const waiter of this.#waiters.splice(0)) {
+      if (this.#isClosed || !waiter.isWanted()) waiter.resolve()
+      else if (this.#balance < 0 || this.#bytesPerMs === 0) this.#waiters.push(waiter)
+      else {
+        this.#balance -= waiter.bytes
+        this.takenBytes += waiter.bytes
+        waiter.resolve()
+      }
+    }
+    if (this.waiting === 0 || this.#bytesPerMs === 0) return
+    const waitMs = Math.ceil(-this.#balance / this.#bytesPerMs)
+    this.#timer = this.#timers.set(() => this.#serve(), waitMs)
+  }
+
+  #refill(): void {
+    const nowMs = this.#clock.monotonic()
+    const refilled = this.#balance + this.#bytesPerMs * (nowMs - this.#refilledMs)
+    this.#balance = Math.max(this.#balance, Math.min(this.#bytesPerMs * burstMs, refilled))
+    this.#refilledMs = nowMs
   }
 }

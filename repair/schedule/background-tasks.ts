@@ -1,70 +1,55 @@
 import type { Log, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 
-export interface BackgroundTask {
-  /** For the log. */
-  readonly name: string
-  /** Between the end of one time and the beginning of the next. */
-  readonly everyMs: number
-  readonly run: () => Promise<unknown>
-}
+/** Does one slice of work and resolves with the delay before the next, in milliseconds. */
+export type BackgroundTask = () => Promise<number>
 
-export interface BackgroundTasksOptions {
+interface BackgroundTasksOptions {
   readonly timers: Timers
   readonly random: RandomSource
   readonly log: Log
-  readonly tasks: readonly BackgroundTask[]
+  /** The delay before the first run of a task, and after a failure. */
+  readonly pollMs: number
+  readonly tasks: Readonly<Record<string, BackgroundTask>>
 }
 
-/**
- * What is done over and over in the background: each task by itself, never twice at the same time, and with a jitter, so
- * that nodes that were started together do not work in step.
- */
+/** Repeats tasks, with jitter so that nodes started together do not work in step. */
 export class BackgroundTasks {
   readonly #options: BackgroundTasksOptions
-  readonly #timers = new Map<BackgroundTask, TimerHandle>()
-  readonly #running = new Set<Promise<void>>()
-  #stopped = true
+  readonly #timers = new Map<string, TimerHandle>()
+  readonly #lastRuns = new Map<string, Promise<void>>()
+  #isStopped = false
 
   constructor(options: BackgroundTasksOptions) {
     this.#options = options
   }
 
   start(): void {
-    this.#stopped = false
-    for (const task of this.#options.tasks) this.#schedule(task)
+    const { tasks, pollMs } = this.#options
+    for (const [name, task] of Object.entries(tasks)) this.#schedule(name, task, pollMs)
   }
 
-  /** Begins nothing any more. Resolves when what was in progress has ended. */
+  /** Resolves when the running tasks have ended. */
   async stop(): Promise<void> {
-    this.#stopped = true
+    this.#isStopped = true
     for (const timer of this.#timers.values()) this.#options.timers.clear(timer)
-    this.#timers.clear()
-    await Promise.all(this.#running)
+    await Promise.all(this.#lastRuns.values())
   }
 
-  #schedule(task: BackgroundTask): void {
-    if (this.#stopped) return
-    const delayMs = task.everyMs * (0.9 + this.#options.random.fraction() / 5)
-    const timer = this.#options.timers.set(() => this.#begin(task), delayMs)
-    this.#timers.set(task, timer)
+  #schedule(name: string, task: BackgroundTask, delayMs: number): void {
+    if (this.#isStopped) return
+    const { timers, random } = this.#options
+    const run = () => this.#lastRuns.set(name, this.#run(name, task))
+    this.#timers.set(name, timers.set(run, delayMs * (0.9 + random.fraction() / 5)))
   }
 
-  #begin(task: BackgroundTask): void {
-    this.#timers.delete(task)
-    const running: Promise<void> = this.#run(task).then(() => {
-      this.#running.delete(running)
-      this.#schedule(task)
-    })
-    this.#running.add(running)
-  }
-
-  // The next time may succeed; a storage that has failed stops the node by itself.
-  async #run({ name, run }: BackgroundTask): Promise<void> {
+  async #run(name: string, task: BackgroundTask): Promise<void> {
     try {
-      await run()
+      this.#schedule(name, task, await task())
     } catch (thrown) {
-      if (this.#stopped) return
-      this.#options.log.warn({ task: name, error: String(thrown) }, 'upkeep has failed')
+      // Retrying is safe: a storage failure stops the node by another path.
+      if (this.#isStopped) return
+      this.#options.log.warn({ task: name, error: String(thrown) }, 'a background task failed')
+      this.#schedule(name, task, this.#options.pollMs)
     }
   }
 }

@@ -1,13 +1,15 @@
 import type { Failure, Reconciled, ReconcileRequest } from '../../server/peers/wire/frames.ts'
-import {
-  type Asker,
-  Responder,
-  type ResponderOptions,
-  type ResponderReport
-} from '../anti-entropy/responder.ts'
+import type { Asker, Responder, ResponderReport } from '../anti-entropy/responder.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
 
-export interface IncomingSessionsOptions extends Omit<ResponderOptions, 'onEnd'> {
+type SessionResponder = Pick<
+  Responder,
+  'handle' | 'close' | 'inProgress' | 'isOpenWith' | 'sessions'
+>
+export type CreateResponder = (onEnd: (report: ResponderReport) => void) => SessionResponder
+
+interface IncomingSessionsOptions {
+  readonly createResponder: CreateResponder
   readonly selfId: string
   /** Peers that may compare themselves with this node at the same time. */
   readonly concurrency: number
@@ -26,13 +28,13 @@ type Respond = (response: Reconciled | Failure) => void
 /** The exchanges that other nodes began with this one: bounded in number, and accounted for. */
 export class IncomingSessions {
   readonly #options: IncomingSessionsOptions
-  readonly #responder: Responder
+  readonly #responder: SessionResponder
   /** By peer, where the ledger stood when its exchange began. */
   readonly #since = new Map<string, number>()
 
   constructor(options: IncomingSessionsOptions) {
     this.#options = options
-    this.#responder = new Responder({ ...options, onEnd: (report) => this.#end(report) })
+    this.#responder = options.createResponder((report) => this.#end(report))
   }
 
   /** What those that are not over have done so far. */

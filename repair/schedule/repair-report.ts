@@ -1,6 +1,6 @@
 import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
+import type { Governor } from '../pacing/governor.ts'
 import type { Pace } from '../pacing/rate-control.ts'
-import type { Pacer } from '../pacing/pacer.ts'
 import type { LedgerEntry } from './ledger.ts'
 import type { RunStatus } from './repair-run.ts'
 import type { RepairService } from './repair-service.ts'
@@ -76,23 +76,23 @@ export function summarizePairs(service: RepairService, nowMs: number): PairSumma
 }
 
 /** What background repair does at the moment. */
-export function backgroundReport(service: RepairService, pacer: Pacer) {
-  const { pace, observation } = pacer
+export function backgroundReport(service: RepairService, governor: Governor) {
+  const { pace, load } = governor
   const held = service.held
   return {
     state: held === '' ? pace.state : 'paused',
     reason: held === '' ? pace.reason || null : held,
     bytesPerSecond: Math.round(pace.bytesPerSecond),
-    bytesPerSecondMax: pacer.bytesPerSecondMax,
-    foregroundP99Ms: observation.foregroundP99Ms,
-    eventLoopDelayMs: observation.eventLoopDelayMs,
+    bytesPerSecondMax: governor.bytesPerSecondMax,
+    foregroundP99Ms: load.foregroundP99Ms,
+    eventLoopDelayMs: load.eventLoopDelayMs,
     intervalSeconds: service.intervalMs / 1000
   }
 }
 
 /** Repair in a few figures, for the status of a node. */
-export function statusReport(service: RepairService, pacer: Pacer, nowMs: number) {
-  const { state, reason } = backgroundReport(service, pacer)
+export function statusReport(service: RepairService, governor: Governor, nowMs: number) {
+  const { state, reason } = backgroundReport(service, governor)
   const { byState, oldestEqualSeconds, neverEqual } = summarizePairs(service, nowMs)
   return {
     state,
@@ -143,10 +143,10 @@ function countersReport(counters: SessionCounters) {
 }
 
 /** All that `GET /admin/repair` answers. */
-export function repairReport(service: RepairService, pacer: Pacer, nowMs: number) {
+export function repairReport(service: RepairService, governor: Governor, nowMs: number) {
   const { byState, ...ages } = summarizePairs(service, nowMs)
   return {
-    background: backgroundReport(service, pacer),
+    background: backgroundReport(service, governor),
     summary: { ...ages, partitions: byState },
     peers: service.watch.look().map(({ id, up, partitions }) => ({
       peer: id,

@@ -2,6 +2,7 @@ import type { Clock, Log, RandomSource, TimerHandle, Timers } from '../../core/p
 import type { Ring } from '../../ring/ring.ts'
 import type { PartitionOutcome, SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Pace } from '../pacing/rate-control.ts'
+import { type CreateResponder, IncomingSessions } from './incoming-sessions.ts'
 import { Ledger, type LedgerStorage } from './ledger.ts'
 import type { PriorityReason } from './ledger-codec.ts'
 import { OutgoingSessions } from './outgoing-sessions.ts'
@@ -9,6 +10,7 @@ import { PeerWatch } from './peer-watch.ts'
 import { RepairRuns } from './repair-runs.ts'
 import { type PeerFacts, Scheduler } from './scheduler.ts'
 import type { StartSession } from './session.ts'
+import { SessionTotals } from './session-totals.ts'
 
 export interface RepairServiceOptions {
   readonly selfId: string
@@ -35,10 +37,8 @@ export interface RepairServiceOptions {
     readonly write: (paused: boolean) => Promise<void>
   }
   readonly begin: StartSession
-  readonly onSession: (peer: string, outcome: SessionOutcome) => void
-  readonly onMemberGone: (peer: string) => void
-  /** Also ends the exchanges that peers began. */
-  readonly onRingChange: () => void
+  readonly createResponder: CreateResponder
+  readonly keysIn: (partition: number) => number
 }
 
 const lookMsMin = 20
@@ -52,6 +52,8 @@ const heldMsMax = 10_000
 export class RepairService {
   readonly ledger: Ledger
   readonly exchanges: OutgoingSessions
+  readonly incoming: IncomingSessions
+  readonly totals: SessionTotals
   readonly runs: RepairRuns
   readonly watch: PeerWatch
   readonly #options: RepairServiceOptions
@@ -72,6 +74,19 @@ export class RepairService {
     this.ledger = new Ledger(options.storage, options.log)
     this.watch = new PeerWatch({ selfId, clock, ring, isUp, isFar })
     this.exchanges = new OutgoingSessions(begin, clock, concurrency)
+    this.totals = new SessionTotals({
+      keysIn: options.keysIn,
+      begun: () => this.exchanges.inFlight,
+      answering: () => this.incoming.inProgress
+    })
+    this.incoming = new IncomingSessions({
+      ...options,
+      ledgerNow: () => this.ledger.now,
+      onEnd: (report, outcomes, since) => {
+        this.totals.noteAnswered(report)
+        this.responded(report.peer, outcomes, since)
+      }
+    })
     this.#scheduler = new Scheduler({ selfId, intervalMs, random })
     this.runs = new RepairRuns({
       clock,
@@ -117,6 +132,7 @@ export class RepairService {
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
     this.#timer = null
     this.exchanges.cancel('this node stops')
+    this.incoming.close()
   }
 
   /** Resolves once it is durable. Runs that operators asked for go on. */
@@ -249,8 +265,8 @@ export class RepairService {
   }
 
   #note(peer: string, outcome: SessionOutcome): void {
-    const { onSession, log } = this.#options
-    onSession(peer, outcome)
+    const { log } = this.#options
+    this.totals.note(peer, outcome)
     if (outcome.end === 'done') this.#lastDifferences.set(peer, outcome.counters.differences)
     if (outcome.end === 'failed') {
       log.warn({ peer, reason: outcome.reason }, 'an exchange with a peer has failed')
@@ -264,13 +280,13 @@ export class RepairService {
     if (ring.epoch === this.#epoch) return
     if (this.#epoch !== '') {
       this.exchanges.cancel('the ring has changed')
-      this.#options.onRingChange()
+      this.incoming.close()
     }
     this.#epoch = ring.epoch
     for (const id of this.#members.filter((member) => !ring.memberIds.includes(member))) {
       this.#lastDifferences.delete(id)
       this.#write(this.ledger.forget(id))
-      this.#options.onMemberGone(id)
+      this.totals.forget(id)
     }
     this.#members = ring.memberIds
   }

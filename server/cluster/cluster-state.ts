@@ -25,8 +25,6 @@ export interface ClusterStateOptions {
   readonly log: Log
   /** Writes a change down; resolves once it is durable. */
   readonly persist: (change: ClusterChange) => Promise<void>
-  /** After every change that is not of buckets alone, already given to `persist`. */
-  readonly onChange: () => void
 }
 
 export const defaultProperties: BucketProperties = {
@@ -47,6 +45,7 @@ export class ClusterState {
   /** Null until it is asked for after a change of the document. */
   #wholeDigest: string | null = null
   #ring: Ring
+  readonly #listeners: (() => void)[] = []
   #warned = false
   #lastBucket = new Uint8Array()
   /** Null where the document has changed since. */
@@ -60,6 +59,11 @@ export class ClusterState {
     this.#metadata = isNew ? { ...stored, ids: [options.newId] } : stored
     this.#digest = digestWithoutBuckets(this.#metadata)
     this.#ring = buildRing(this.#metadata.members.values(), options.ring)
+  }
+
+  /** Calls the listener after every change, except one that affects only buckets. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener)
   }
 
   get metadata(): ClusterMetadata {
@@ -295,7 +299,7 @@ export class ClusterState {
     this.#persisted.catch(() => {})
     if (!isOtherwiseNew) return true
     this.#ring = buildRing(metadata.members.values(), this.#options.ring, this.#ring)
-    this.#options.onChange()
+    for (const listener of this.#listeners) listener()
     return true
   }
 }

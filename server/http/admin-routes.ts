@@ -42,7 +42,7 @@ export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
   routes.get('/admin/keys/:bucket/:key', { schema: keySchema }, (request) => {
     const bucket = node.data.checkName('bucket', request.params.bucket)
     const key = node.data.checkName('key', request.params.key)
-    return node.inspection.inspect(bucket, key, request.query.local === true)
+    return node.requests.inspection.inspect(bucket, key, request.query.local === true)
   })
 
   const keyRepairSchema = {
@@ -54,8 +54,8 @@ export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
   routes.post('/admin/keys/:bucket/:key/repair', { schema: keyRepairSchema }, async (request) => {
     const bucket = node.data.checkName('bucket', request.params.bucket)
     const key = node.data.checkName('key', request.params.key)
-    await node.keyRepair.repair(bucket, key)
-    return node.inspection.inspect(bucket, key, false)
+    await node.requests.keyRepair.repair(bucket, key)
+    return node.requests.inspection.inspect(bucket, key, false)
   })
 }
 
@@ -94,6 +94,6 @@ export function describeStatus(node: Node) {
       shortage: node.shortage
     },
     hints: summarizeHints(repair.hints),
-    repair: statusReport(repair.service, repair.pacer, clock.now())
+    repair: statusReport(repair.service, repair.governor, clock.now())
   }
 }

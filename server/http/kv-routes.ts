@@ -236,7 +236,7 @@ async function listKeys(
     bucket: node.data.checkName('bucket', bucket),
     prefix: Buffer.from(query.prefix ?? '')
   }
-  const { keys, next } = await node.walk.page({
+  const { keys, next } = await node.requests.keyScan.page({
     ...listing,
     limit: query.limit ?? listLimitDefault,
     cursor: cursorOf(query, listing),

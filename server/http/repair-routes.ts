@@ -15,7 +15,7 @@ import {
 /** `/admin/repair`: what repair does on this node, and repairs on demand. */
 export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
   const routes = app.withTypeProvider<TypeBoxTypeProvider>()
-  const { service, pacer } = node.repair
+  const { service, governor } = node.repair
   const tags = ['admin']
 
   const listSchema = {
@@ -24,7 +24,7 @@ export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
     response: repairAnswers
   }
   routes.get('/admin/repair', { schema: listSchema }, () => ({
-    ...repairReport(service, pacer, node.clock.now()),
+    ...repairReport(service, governor, node.clock.now()),
     watermarks: watermarkReport(node)
   }))
 
@@ -58,7 +58,7 @@ export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
     response: runAnswers
   }
   routes.get('/admin/repair/:id', { schema: runSchema }, (request) =>
-    runReport(service.runs.status(request.params.id), pacer.pace)
+    runReport(service.runs.status(request.params.id), governor.pace)
   )
 
   const cancelSchema = {
@@ -68,7 +68,7 @@ export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
     response: runAnswers
   }
   routes.delete('/admin/repair/:id', { schema: cancelSchema }, (request) =>
-    runReport(service.runs.cancel(request.params.id), pacer.pace)
+    runReport(service.runs.cancel(request.params.id), governor.pace)
   )
 
   const pauseSchema = {
@@ -78,7 +78,7 @@ export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
   }
   routes.post('/admin/repair/pause', { schema: pauseSchema }, async () => {
     await service.pause()
-    return backgroundReport(service, pacer)
+    return backgroundReport(service, governor)
   })
 
   const resumeSchema = {
@@ -88,6 +88,6 @@ export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
   }
   routes.post('/admin/repair/resume', { schema: resumeSchema }, async () => {
     await service.resume()
-    return backgroundReport(service, pacer)
+    return backgroundReport(service, governor)
   })
 }

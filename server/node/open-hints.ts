@@ -1,97 +1,56 @@
 import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
-import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
 import { type DeliveryOutcome, HintDelivery } from '../../repair/hints/hint-delivery.ts'
 import type { DeliveryVerdict } from '../../repair/pacing/delivery-pace.ts'
-import type { WorkShare } from '../../repair/pacing/work-share.ts'
+import type { Governor } from '../../repair/pacing/governor.ts'
 import { HintsElsewhere } from '../../repair/tombstones/hints-elsewhere.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import { DamagedRowError } from '../../storage/rows/store.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
-import {
-  type ConflictMode,
-  merge,
-  sameVersions,
-  type Versions
-} from '../../storage/versions/version.ts'
-import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
+import { merge, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import type { Outcome } from '../peers/peer-link.ts'
-import type { Peers } from '../peers/peers.ts'
 import { LocalHints } from '../replica/local-hints.ts'
-import type { LocalReplica } from '../replica/local-replica.ts'
+import type { NodeCore } from './open-core.ts'
+import type { Replica } from './open-replica.ts'
 
-export interface HintedHandoffOptions {
-  readonly selfId: string
-  readonly partitions: number
-  readonly store: Store
-  readonly clock: Clock
-  readonly timers: Timers
-  readonly random: RandomSource
-  readonly lookEveryMs: number
-  readonly log: Log
-  readonly settings: {
-    readonly enabled: boolean
-    readonly maxBytesPerTarget: number
-    readonly maxAgeMs: number
-  }
-  readonly modeOf: (key: ObjectKey) => ConflictMode
-  readonly beforeWrite: () => void
-  readonly accepts: (kind: WriteKind) => boolean
-  readonly onRangeMissed: (partition: number, target: string) => void
-  /** See `HintStoreOptions`. */
-  readonly onUnreadable: (thrown: unknown) => void
-  readonly followDamage: (callback: (row: Buffer, reason: string) => void) => void
-  /** Resolves once so many bytes may be sent to that node. */
-  readonly budget: (bytes: number, to: string) => Promise<void>
-  readonly share: WorkShare
-  /** What the governor leaves of the full rate: 1 is all of it. */
-  readonly rateLeft: () => number
-  /** What is built later than the hints; nothing of it is asked for before `delivery` starts. */
-  readonly parts: () => {
-    readonly cluster: ClusterState
-    readonly peers: Peers
-    readonly local: LocalReplica
-  }
-}
-
-/** The parts of hinted handoff on one node. */
-export interface HintedHandoff {
-  readonly store: HintStore
-  /** Null where nothing new is kept; what was kept before is delivered all the same. */
-  readonly local: LocalHints | null
-  readonly elsewhere: HintsElsewhere
-  readonly delivery: HintDelivery
-}
+export type HintedHandoff = Awaited<ReturnType<typeof openHints>>
 
 const deliveryTimeoutMsMin = 10_000
 
-/** Opens the hints; the caller starts and closes the delivery. Errors: as `HintStore.open`. */
-export async function createHintedHandoff(options: HintedHandoffOptions): Promise<HintedHandoff> {
-  const { selfId, partitions, settings, parts, accepts } = options
-  const partitionOfKey = (key: ObjectKey) => partitionOf(key.token, partitions)
+/** Opens the hint store and prepares the delivery of its hints. */
+export async function openHints(core: NodeCore, replica: Replica, governor: Governor) {
+  const { selfId, cluster, peers } = core
+  const settings = core.config.hints
+  const parts = {
+    ...core,
+    partitionOf: (key: ObjectKey) => partitionOf(key.token, core.partitions),
+    onRangeMissed: (partition: number, target: string) => core.early.missed(partition, target)
+  }
   const hints = await HintStore.open({
-    ...options,
+    ...parts,
     bytesPerTargetMax: settings.maxBytesPerTarget,
-    partitionOf: partitionOfKey
+    onUnreadable: (thrown) => core.fail(AnnealError.from(thrown)),
+    followDamage: core.onSystemRowDamage
   })
-  const announce = () => parts().peers.tellAll()
-  const local = new LocalHints({ ...options, hints, partitionOf: partitionOfKey, announce })
+  const local = new LocalHints({ ...parts, hints, announce: () => peers.tellAll() })
   const delivery = new HintDelivery({
-    ...options,
+    ...parts,
     hints,
+    budget: (bytes, to) => governor.take(bytes, to),
+    share: governor.share,
+    rateLeft: () => governor.rateFraction,
     maxAgeMs: settings.maxAgeMs,
-    partitionOf: partitionOfKey,
-    replicasOf: (key) => parts().cluster.ring.replicas(partitionOfKey(key)),
-    ringEpoch: () => parts().cluster.ring.epoch,
-    canTake: (id, kind) => (id === selfId ? accepts(kind) : parts().peers.accepts(id, kind)),
-    send: (...delivery) => send(options, ...delivery),
-    isHeldHere: (key, versions) => isHeldHere(options, key, versions)
+    replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
+    ringEpoch: () => cluster.ring.epoch,
+    canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
+    send: (...delivery) => send(core, replica, ...delivery),
+    isHeldHere: (key, versions) => isHeldHere(core, key, versions)
   })
   return {
     store: hints,
+    /** Null if hints are disabled. Hints stored earlier are still delivered. */
     local: settings.enabled ? local : null,
     elsewhere: new HintsElsewhere(),
     delivery
@@ -99,7 +58,8 @@ export async function createHintedHandoff(options: HintedHandoffOptions): Promis
 }
 
 function send(
-  { selfId, parts }: HintedHandoffOptions,
+  { selfId, peers }: NodeCore,
+  { local }: Replica,
   to: string,
   key: ObjectKey,
   versions: Versions,
@@ -108,7 +68,7 @@ function send(
 ): void {
   if (to === selfId) {
     // No sync here: the deletion of the hint is a write barrier.
-    parts().local.receiveHere(key, versions, (outcome) => {
+    local.receiveHere(key, versions, (outcome) => {
       const verdict = outcome === 'repaired' ? 'acknowledged' : 'refused'
       done({ verdict, reason: outcome })
     })
@@ -118,7 +78,7 @@ function send(
   const { bucket } = key
   const body = { kind: 'replicate', bucket, key: key.key, object, synced: true } as const
   const timeoutMs = deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin
-  parts().peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(judge(outcome)))
+  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(judge(outcome)))
 }
 
 /** Full, slow and unreachable nodes are left alone for a while; any other refusal is about this one object. */
@@ -135,11 +95,7 @@ function judge(outcome: Outcome): DeliveryOutcome {
  * Whether the own row would not change by the object. Whatever of the row is not on disk yet is there before the
  * deletion of the hint is, since batches are written in order.
  */
-function isHeldHere(
-  { store, modeOf }: HintedHandoffOptions,
-  key: ObjectKey,
-  versions: Versions
-): boolean {
+function isHeldHere({ store, modeOf }: NodeCore, key: ObjectKey, versions: Versions): boolean {
   try {
     const held = store.read(key)?.versions ?? []
     return held.length > 0 && sameVersions(merge(held, versions, modeOf(key)), held)

@@ -24,27 +24,9 @@ import type { Config } from '../config/schema.ts'
 import { DiskWatch } from '../process/full-disk.ts'
 import { keyOf } from '../requests/coordinator-context.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
-import type { NodePorts } from './node.ts'
+import type { NodePorts } from './node-ports.ts'
 
-/** Everything of a node that is on its disk. */
-export interface NodeStorage {
-  readonly disk: DiskWatch | null
-  readonly store: Store
-  readonly trees: HashTrees
-  readonly keeper: TreeKeeper
-  /** Bytes that may wait to be written. */
-  readonly pendingBytesMax: number
-  /** The storage cannot be used any longer as it is: the node stops, and salvages it where its files are damaged. */
-  fail(error: AnnealError): void
-  /** Why nothing works any more; null where the storage works. */
-  failure(): AnnealError | null
-  /** Why this node takes no writes of this kind at the moment; null where it does. */
-  writesRefused(kind: WriteKind): AnnealError | null
-  /** From now on, who is told of damaged rows that are no objects. */
-  onSystemRowDamage(callback: (row: Buffer, reason: string) => void): void
-  /** For a node that does not come to be. Whatever fails meanwhile is of no interest any more. */
-  close(): Promise<void>
-}
+export type NodeStorage = Awaited<ReturnType<typeof openNodeStorage>>
 
 export type StoragePorts = Pick<
   NodePorts,
@@ -76,7 +58,7 @@ export async function openNodeStorage(
     keys,
     early
   }: { readonly metrics: NodeMetrics; readonly keys: ClusterKeys; readonly early: PriorityMarks }
-): Promise<NodeStorage> {
+) {
   const { timers, log, config } = ports
   const { partitions } = config.cluster
   let failure: AnnealError | null = null
@@ -128,7 +110,12 @@ export async function openNodeStorage(
     log,
     events: { onLeafMismatch: (partition) => early.damaged(partition) }
   })
+  /** Why the node refuses writes of this kind; null if it accepts them. */
+  const writesRefused = (kind: WriteKind) => failure ?? disk?.refusal(kind) ?? null
   return {
+    metrics,
+    keys,
+    early,
     disk,
     store,
     trees,
@@ -136,11 +123,13 @@ export async function openNodeStorage(
     pendingBytesMax,
     fail: watch.onFailure,
     failure: () => failure,
-    writesRefused: (kind) => failure ?? disk?.refusal(kind) ?? null,
-    onSystemRowDamage: (callback) => {
+    writesRefused,
+    accepts: (kind: WriteKind) => writesRefused(kind) === null,
+    fullDisk: () => disk?.full ?? null,
+    onSystemRowDamage: (callback: StoreWatch['onSystemRowDamage']) => {
       watch.onSystemRowDamage = callback
     },
-    async close() {
+    async abandon() {
       await keeper.close().catch(() => {})
       await store.close().catch(() => {})
     }

@@ -1,19 +1,15 @@
 import { ByteWriter, equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import type { Clock, Log } from '../../core/ports.ts'
-import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
-import type { IncomingSessions } from '../../repair/schedule/incoming-sessions.ts'
-import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { DamagedRowError } from '../../storage/rows/store.ts'
 import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import { hashObject } from '../../storage/versions/version.ts'
 import { encodeVector } from '../../storage/versions/version-vector.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
 import { digestsFor, metadataFor } from '../peers/metadata-for-peer.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
+import type { PeerHandler } from '../peers/peers.ts'
 import { encodeDetails } from '../peers/wire/failure-details.ts'
 import type {
   CoordinateRequest,
@@ -29,46 +25,44 @@ import type {
   StoreHintRequest,
   Surveyed
 } from '../peers/wire/frames.ts'
-import type { IngestService } from '../replica/ingest-service.ts'
-import type { LocalHints } from '../replica/local-hints.ts'
-import type { LocalReplica } from '../replica/local-replica.ts'
+import { IngestService } from '../replica/ingest-service.ts'
 import { keyOf } from '../requests/coordinator-context.ts'
-import type { KeyScan } from '../requests/list/key-scan.ts'
-import type { WriteCoordinator } from '../requests/write/write-coordinator.ts'
-import type { NodeMetrics } from './metrics/node-metrics.ts'
-
-export interface PeerServiceOptions {
-  readonly cluster: ClusterState
-  readonly local: LocalReplica
-  readonly arrivals: IngestService
-  readonly exchanges: Pick<IncomingSessions, 'handle'>
-  /** Null where hinted handoff is turned off. */
-  readonly hints: LocalHints | null
-  readonly hintStore: Pick<HintStore, 'heldFor' | 'targets'>
-  readonly writes: WriteCoordinator
-  readonly walk: KeyScan
-  readonly metrics: NodeMetrics
-  readonly foreground: Pick<ForegroundLatency, 'served'>
-  readonly log: Log
-  readonly clock: Clock
-  readonly isReady: () => boolean
-  /** Why this node takes no writes of this kind at the moment; null where it does. */
-  readonly writesRefused: (kind: WriteKind) => AnnealError | null
-  readonly condition: () => NodeCondition
-  /** A peer has told how it is. */
-  readonly onCondition: (id: string, condition: NodeCondition) => void
-  /** What this node says of itself to those who look at the cluster. */
-  readonly survey: () => Surveyed
-}
+import type { Node } from './node.ts'
 
 type Respond = (response: Response) => void
 
-/** Carries out what peers ask of this node as a replica. */
-export class PeerService {
-  readonly #options: PeerServiceOptions
+const uint32Max = 2 ** 32 - 1
 
-  constructor(options: PeerServiceOptions) {
-    this.#options = options
+/** Answers the requests of peers by passing each to the responsible part of the node. */
+export class PeerService implements PeerHandler {
+  readonly #node: Node
+  readonly #ingest: IngestService
+
+  constructor(node: Node) {
+    this.#node = node
+    this.#ingest = new IngestService({ ...node.arriving, reports: node.repair.reports })
+  }
+
+  readonly onUp = (id: string): void => {
+    const { reports, service } = this.#node.repair
+    void reports.exchangeWith(id)
+    service.cameUp(id)
+  }
+
+  readonly condition = (): NodeCondition => {
+    const node = this.#node
+    const hints = node.handoff.store
+    return {
+      acceptsWrites: node.accepts('value'),
+      fullDisk: node.fullDisk(),
+      behind: node.arriving.watermarks.isBehindAnywhere,
+      hints: hints.targets.map((target) => ({
+        target,
+        count: hints.countFor(target),
+        places: hints.places.encode(target)
+      })),
+      stopping: node.isStopping
+    }
   }
 
   readonly handle = (request: Request, origin: RequestOrigin, respond: Respond): void => {
@@ -80,14 +74,14 @@ export class PeerService {
   }
 
   #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
-    const { cluster, foreground } = this.#options
+    const { cluster, foreground } = this.#node
     if (request.kind === 'ping') {
-      this.#options.onCondition(origin.nodeId, request)
+      this.#node.peers.hear(origin.nodeId, request)
       return respond({
         kind: 'pong',
         ...digestsFor(origin.version, cluster),
-        clockMs: this.#options.clock.monotonic(),
-        ...this.#options.condition()
+        clockMs: this.#node.clock.monotonic(),
+        ...this.condition()
       })
     }
     if (request.kind === 'gossip') {
@@ -100,11 +94,11 @@ export class PeerService {
       return respond({ kind: 'bucketsFetched', ...found })
     }
     // Those who look at the cluster want to know of other rings too.
-    if (request.kind === 'survey') return respond(this.#options.survey())
+    if (request.kind === 'survey') return respond(surveyOf(this.#node))
     // Whoever goes by another ring may take other nodes for the replicas of a key: a write that {A, B} acknowledged
     // would be read from {C, D}.
     if (origin.epoch !== cluster.ring.epoch) {
-      this.#options.metrics.epochMismatches.inc()
+      this.#node.metrics.epochMismatches.inc()
       const message = `node ${origin.nodeId} goes by ring ${origin.epoch}, this node by ${cluster.ring.epoch}`
       return respond({ kind: 'failure', code: 'epoch', message, details: '' })
     }
@@ -123,9 +117,9 @@ export class PeerService {
       case 'consult':
         return this.#consult(request, origin, respond)
       case 'report':
-        return respond(this.#options.arrivals.report(request, origin.nodeId))
+        return respond(this.#ingest.report(request, origin.nodeId))
       case 'reconcile':
-        return this.#options.exchanges.handle(request, origin, respond)
+        return this.#node.repair.service.incoming.handle(request, origin, respond)
       case 'inspect':
         return respond(this.#inspect(request))
       case 'listKeys':
@@ -134,15 +128,14 @@ export class PeerService {
   }
 
   #consult(request: PeerCheckRequest, origin: RequestOrigin, respond: Respond): void {
-    const { arrivals } = this.#options
-    arrivals
+    this.#ingest
       .consult(request)
       .then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
   }
 
   /** Answers once what was learned is on disk. */
   #gossip(request: GossipRequest, origin: RequestOrigin, respond: Respond): void {
-    const { cluster } = this.#options
+    const { cluster } = this.#node
     const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
     const answer = () =>
       respond({ kind: 'gossiped', metadata: metadataFor(origin.version, cluster, names) })
@@ -156,7 +149,7 @@ export class PeerService {
 
   #readWhenHeard(request: ReadRequest, origin: RequestOrigin, respond: Respond): void {
     const objectKey = keyOf(request.bucket, request.key)
-    const heard = this.#options.local.hearing(objectKey, origin.nodeId)
+    const heard = this.#node.arriving.local.hearing(objectKey, origin.nodeId)
     if (heard === null) return respond(this.#read(request, objectKey, origin))
     heard
       .then(() => respond(this.#read(request, objectKey, origin)))
@@ -168,7 +161,7 @@ export class PeerService {
     objectKey: ObjectKey,
     { channel, nodeId }: RequestOrigin
   ): Response {
-    const { local } = this.#options
+    const { local } = this.#node.arriving
     const reply = {
       kind: 'readReply',
       same: false,
@@ -194,7 +187,7 @@ export class PeerService {
 
   /** What is kept here of the key for its replicas; nothing is an answer too. */
   #fallback({ bucket, key, objectHash }: ReadRequest, { channel }: RequestOrigin): Response {
-    const { hints, hintStore } = this.#options
+    const { local: hints, store: hintStore } = this.#node.handoff
     if (hints === null && hintStore.targets.length === 0) throw this.#standsInForNobody()
     const versions = hintStore.heldFor(keyOf(bucket, key))
     const isSame = versions.length > 0 && equalBytes(hashObject(versions), objectHash)
@@ -212,10 +205,10 @@ export class PeerService {
   }
 
   #storeHint(request: StoreHintRequest, origin: RequestOrigin, respond: Respond): void {
-    const { hints } = this.#options
+    const hints = this.#node.handoff.local
     if (hints === null) throw this.#standsInForNobody()
     const { bucket, key, object, target } = request
-    if (this.#options.cluster.member(target) === undefined) {
+    if (this.#node.cluster.member(target) === undefined) {
       throw new DecodeError(`a hint for ${target}, which is no member of this cluster`)
     }
     const versions = decodeForeignObject(object)
@@ -232,21 +225,21 @@ export class PeerService {
   }
 
   #replicate(request: ReplicateRequest, origin: RequestOrigin, respond: Respond): void {
-    const { arrivals, local } = this.#options
+    const { local } = this.#node.arriving
     const { bucket, key, object } = request
     this.#checkWritable(() => local.kindOfIngest(keyOf(bucket, key), object))
-    arrivals
+    this.#ingest
       .replicate(request, origin.nodeId)
       .then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
   }
 
   #coordinate(request: CoordinateRequest, origin: RequestOrigin, respond: Respond): void {
     // Others can do it, who know the other nodes already, or are not about to leave.
-    if (!this.#options.isReady()) {
+    if (!this.#node.isReady) {
       throw new AnnealError('not_ready', 'this node is starting or stopping')
     }
     const key = keyOf(request.bucket, request.key)
-    this.#options.writes.coordinateFor(key, request, origin.version).then(
+    this.#node.requests.writes.coordinateFor(key, request, origin.version).then(
       ({ context, versions, coordinator: _, ...told }) => {
         const writer = new ByteWriter()
         encodeVector(writer, context)
@@ -259,7 +252,7 @@ export class PeerService {
 
   #inspect({ bucket, key }: InspectRequest): Response {
     try {
-      const row = this.#options.local.row(keyOf(bucket, key))
+      const row = this.#node.arriving.local.row(keyOf(bucket, key))
       if (row === null) return { kind: 'inspected', state: 'missing', object: noBytes }
       return { kind: 'inspected', state: 'ok', object: row.objectBytes }
     } catch (thrown) {
@@ -270,7 +263,7 @@ export class PeerService {
 
   #listKeys(request: ListKeysRequest, origin: RequestOrigin, respond: Respond): void {
     const list = async (): Promise<Response> => {
-      const slice = await this.#options.walk.local(request, origin.nodeId)
+      const slice = await this.#node.requests.keyScan.local(request, origin.nodeId)
       if (slice === null) throw isBehind()
       return { kind: 'keysListed', keys: slice.keys, next: slice.next ?? noBytes }
     }
@@ -279,7 +272,7 @@ export class PeerService {
 
   /** `kind` is asked for only while values are refused. Errors: why this node does not take such a write. */
   #checkWritable(kind: () => WriteKind): void {
-    const { writesRefused } = this.#options
+    const { writesRefused } = this.#node
     if (writesRefused('value') === null) return
     const refused = writesRefused(writesRefused('delete') === null ? kind() : 'delete')
     if (refused !== null) throw refused
@@ -287,7 +280,7 @@ export class PeerService {
 
   #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
     if (thrown instanceof DecodeError) {
-      this.#options.log.error(
+      this.#node.log.error(
         { peer: origin.nodeId, request: request.kind, reason: thrown.message },
         'a peer sent what cannot be read'
       )
@@ -295,13 +288,32 @@ export class PeerService {
     }
     const error = AnnealError.from(thrown)
     if (error.code === 'internal') {
-      this.#options.log.error(
+      this.#node.log.error(
         { peer: origin.nodeId, request: request.kind, reason: error.message },
         'a request of a peer failed'
       )
     }
     const { code, message } = error
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
+  }
+}
+
+/** The node's view of itself and its peers, for `anneal status` and the dashboard. */
+export function surveyOf(node: Node): Surveyed {
+  const { cluster, peers } = node
+  const others = cluster.others.map(({ id }) => id).sort()
+  const hints = node.handoff.store.backlog().reduce((sum, { count }) => sum + count, 0)
+  return {
+    kind: 'surveyed',
+    release: node.release,
+    state: node.state,
+    uptimeSeconds: Math.min(uint32Max, Math.floor(node.uptimeMs / 1000)),
+    epoch: cluster.ring.epoch,
+    up: others.filter((id) => peers.isUp(id)),
+    down: others.filter((id) => !peers.isUp(id)),
+    hints: Math.min(uint32Max, hints),
+    quarantined: Math.min(uint32Max, node.arriving.quarantine.count),
+    repairHeld: node.repair.service.held
   }
 }
 

@@ -1,65 +1,32 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { Clock } from '../../core/ports.ts'
-import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
-import {
-  type ConflictMode,
-  hashContent,
-  isLive,
-  type Version
-} from '../../storage/versions/version.ts'
+import { hashContent, isLive, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
-import type { DiskWatch } from '../process/full-disk.ts'
 import { etagOf } from '../requests/data-service.ts'
-import type { ReadCoordinator } from '../requests/read/read-coordinator.ts'
-import type { WriteCoordinator } from '../requests/write/write-coordinator.ts'
+import type { Requests } from '../requests/open-requests.ts'
+import type { NodeCore } from './open-core.ts'
+import type { Replica } from './open-replica.ts'
 
-export interface QuarantineDeskOptions {
-  readonly nodeId: string
-  readonly quarantine: QuarantineStore
-  readonly reads: ReadCoordinator
-  readonly writes: WriteCoordinator
-  readonly modeOf: (key: ObjectKey) => ConflictMode
-  readonly clock: Clock
-  /** See `OpenedIngest`. */
-  readonly expiryMsOf: (key: ObjectKey) => number
-  readonly w: QuorumSpec
-  readonly timeoutMs: number
-  /** Null where there is none to watch. */
-  readonly disk: Pick<DiskWatch, 'checkRoom' | 'unlessFull'> | null
-}
+type QuarantineParts = NodeCore & Replica & Requests
 
-/** A version in quarantine, as an operator sees it. */
-export interface QuarantineEntry {
-  readonly id: string
-  readonly bucket: string
-  readonly key: string
-  readonly node: string
-  readonly from: string
-  readonly since: string
-  readonly reason: string
-  readonly etag: string
-  readonly tombstone: boolean
-  readonly bytes: number
-  readonly lastModified: string
-}
+/** A quarantined version as the admin API shows it. */
+export type QuarantineEntry = ReturnType<typeof describe>
 
 /** What an operator can do about versions that came up again after they had been done away with. */
-export class QuarantineDesk {
-  readonly #options: QuarantineDeskOptions
+export class QuarantineAdmin {
+  readonly #options: QuarantineParts
   readonly #restoring = new Map<string, Promise<void>>()
 
-  constructor(options: QuarantineDeskOptions) {
+  constructor(options: QuarantineParts) {
     this.#options = options
   }
 
   /** Up to `limit`, in the order of their ids, after the one given. */
   async list(limit: number, after = ''): Promise<readonly QuarantineEntry[]> {
     const entries = await this.#options.quarantine.list(limit, after)
-    return entries.map((entry) => describe(entry, this.#options.nodeId))
+    return entries.map((entry) => describe(entry, this.#options.selfId))
   }
 
   /**
@@ -79,7 +46,9 @@ export class QuarantineDesk {
   }
 
   async #restore(id: string): Promise<void> {
-    const { quarantine, writes, clock, w, timeoutMs, disk } = this.#options
+    const { quarantine, writes, clock, config, disk } = this.#options
+    const { w } = config.replication
+    const timeoutMs = config.http.defaultTimeoutMs
     const entry = quarantine.get(id)
     if (entry === null) throw this.#nothing(id)
     const wantedMs = clock.monotonic()
@@ -100,7 +69,8 @@ export class QuarantineDesk {
    * Errors: `precondition_failed` where the latest write wins and the value would take the place of what was written since.
    */
   async #livesAgain({ id, key, version }: Quarantined): Promise<boolean> {
-    const { reads, modeOf, expiryMsOf, timeoutMs } = this.#options
+    const { reads, modeOf, expiryMsOf, config } = this.#options
+    const timeoutMs = config.http.defaultTimeoutMs
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
     const expiryMs = expiryMsOf(key)
@@ -127,7 +97,7 @@ export class QuarantineDesk {
   #nothing(id: string): AnnealError {
     return new AnnealError(
       'not_found',
-      `node ${this.#options.nodeId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists what there is`
+      `node ${this.#options.selfId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists what there is`
     )
   }
 }
@@ -159,10 +129,7 @@ function writeOf({ version }: Quarantined, nowMs: number): Write {
   }
 }
 
-function describe(
-  { id, key, version, reason, from, sinceMs }: Quarantined,
-  node: string
-): QuarantineEntry {
+function describe({ id, key, version, reason, from, sinceMs }: Quarantined, node: string) {
   return {
     id,
     bucket: Buffer.from(key.bucket).toString(),

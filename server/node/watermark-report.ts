@@ -6,8 +6,7 @@ import type { NodeRepair } from './open-repair.ts'
 
 export interface WatermarkSources {
   readonly repair: Pick<NodeRepair, 'trees'>
-  readonly arriving: Pick<OpenedIngest, 'watermarks'>
-  readonly watermarkAges: WatermarkAges
+  readonly arriving: Pick<OpenedIngest, 'watermarks'> & { readonly watermarkAges: WatermarkAges }
   readonly cluster: Pick<ClusterState, 'ring'>
 }
 
@@ -54,12 +53,15 @@ export function watermarkReport(sources: WatermarkSources): WatermarkReport {
   for (const partition of partitions) {
     const { pairsWithoutProof, pairsNotUpToDate } = watermarks.holdup(partition)
     if (pairsWithoutProof.length + pairsNotUpToDate.length === 0) {
-      sources.watermarkAges.seenCurrent(partition)
+      sources.arriving.watermarkAges.seenCurrent(partition)
       continue
     }
     heldUp++
     if (pairsWithoutProof.length > 0) unproven++
-    oldestSeconds = Math.max(oldestSeconds ?? 0, sources.watermarkAges.heldUpSeconds(partition))
+    oldestSeconds = Math.max(
+      oldestSeconds ?? 0,
+      sources.arriving.watermarkAges.heldUpSeconds(partition)
+    )
     for (const pair of pairsWithoutProof) entryOf(pair).unproven++
     for (const pair of pairsNotUpToDate) entryOf(pair).notUpToDate++
   }

@@ -40,6 +40,10 @@ export interface PeersOptions {
   readonly random: RandomSource
   readonly log: Log
   readonly keys: ClusterKeys
+}
+
+/** The node behind the links. */
+export interface PeerHandler {
   readonly handle: RequestHandler
   /** The node can be asked from now on. */
   readonly onUp: (id: string) => void
@@ -75,6 +79,7 @@ export class Peers implements PeerRequests {
   readonly #ownNonces: Uint8Array[] = []
   /** May be this node itself. */
   readonly #foundNodes: FoundNodes
+  #handler: PeerHandler | null = null
   #listener: Listener | null = null
   #heartbeat: TimerHandle | null = null
   readonly #stalls = new StallDetector()
@@ -100,8 +105,10 @@ export class Peers implements PeerRequests {
   }
 
   /** Errors: AnnealError where the address cannot be listened on. */
-  async listen(): Promise<string> {
-    const { transport, listenAddress, clock, timers, handle, self, keys, random } = this.#options
+  async listen(handler: PeerHandler): Promise<string> {
+    this.#handler = handler
+    const { handle } = handler
+    const { transport, listenAddress, clock, timers, self, keys, random } = this.#options
     const acceptorOptions = {
       handshake: {
         self,
@@ -475,7 +482,7 @@ export class Peers implements PeerRequests {
       links.hasExchanged = true
       this.#cluster.takeNextIn((other) => this.isUp(other))
       this.#dialWanted()
-      this.#options.onUp(id)
+      this.#handler?.onUp(id)
     })
   }
 
@@ -571,7 +578,9 @@ export class Peers implements PeerRequests {
   }
 
   #ping(links: PeerLinks, done: (outcome: Outcome) => void = () => {}): void {
-    const { condition, heartbeatMs, clock } = this.#options
+    if (this.#handler === null) return
+    const { condition } = this.#handler
+    const { heartbeatMs, clock } = this.#options
     const { version } = links.small
     const ping: Request = { kind: 'ping', ...digestsFor(version, this.#cluster), ...condition() }
     const askedMs = clock.monotonic()

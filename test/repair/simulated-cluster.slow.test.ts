@@ -56,7 +56,7 @@ describe('repair in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(() => isEqual(cluster), 10_000), true)
     await cluster.time.advance(5000)
     const shipped = cluster.nodes
-      .flatMap(({ node }) => [...(node as Node).repair.totals.byPeer.values()])
+      .flatMap(({ node }) => [...(node as Node).repair.service.totals.byPeer.values()])
       .reduce((sum, { counters }) => sum + counters.rowsSent, 0)
     assert.equal(shipped, 50)
     // From now on everything is equal, which all of them come to know.
@@ -105,7 +105,7 @@ describe('repair in a simulated cluster', () => {
     }
     keepWaiting()
     await cluster.time.advance(5000)
-    assert.equal(cluster.nodeAt(0).repair.pacer.pace.state, 'paused')
+    assert.equal(cluster.nodeAt(0).repair.governor.pace.state, 'paused')
     const [first, , last] = cluster.nodes
     last?.crash()
     last?.replaceDisk(new Map())
@@ -119,7 +119,7 @@ describe('repair in a simulated cluster', () => {
       assert.equal(view.state, 'found')
     }
     // Nobody waits for an exchange any more.
-    assert.doesNotMatch(cluster.nodeAt(1).repair.pacer.pace.reason, /answers no reads/)
+    assert.doesNotMatch(cluster.nodeAt(1).repair.governor.pace.reason, /answers no reads/)
   })
 
   it('deletes a row in the key of which bits have flipped, and brings back what it was', async () => {
@@ -141,7 +141,10 @@ describe('repair in a simulated cluster', () => {
     victim.replaceDisk(image)
     void victim.start()
     assert.equal(await cluster.untilReady(60_000), true)
-    const { keeper, trees } = (victim.node as Node).repair
+    const {
+      keeper,
+      repair: { trees }
+    } = victim.node as Node
     for (const partition of trees.partitions) await cluster.settle(keeper.verify(partition))
     assert.equal(await cluster.time.runUntil(() => isEqual(cluster), 60_000), true)
     await cluster.time.advance(60_000)
@@ -218,12 +221,14 @@ describe('repair in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(hasFound, 60_000), true)
     const isHealed = () => rootsOf(cluster)[2] === before && isEqual(cluster)
     assert.equal(await cluster.time.runUntil(isHealed, 60_000), true)
-    const { repair } = cluster.nodeAt(2)
+    const { repair, keeper } = cluster.nodeAt(2)
     for (const partition of repair.trees.partitions) {
-      assert.deepEqual(await cluster.settle(repair.keeper.verify(partition)), [])
+      assert.deepEqual(await cluster.settle(keeper.verify(partition)), [])
     }
     await cluster.time.advance(5000)
-    const received = [...repair.totals.byPeer.values()].map(({ counters }) => counters.rowsReceived)
+    const received = [...repair.service.totals.byPeer.values()].map(
+      ({ counters }) => counters.rowsReceived
+    )
     assert.equal(
       received.reduce((sum, rows) => sum + rows, 0),
       7
@@ -284,7 +289,9 @@ describe('repair in a simulated cluster', () => {
     damaged.replaceDisk(new Map(spoilt))
     void damaged.start()
     assert.equal(await cluster.untilReady(60_000), true)
-    await cluster.settle(cluster.nodeAt(0).keyRepair.repair(Buffer.from('b'), Buffer.from('key0')))
+    await cluster.settle(
+      cluster.nodeAt(0).requests.keyRepair.repair(Buffer.from('b'), Buffer.from('key0'))
+    )
     assert.equal(
       (damaged.node as Node).store.read(keyOf(Buffer.from('b'), Buffer.from('key0')))?.versions
         .length,

@@ -141,7 +141,7 @@ export class HealingCheck {
       )
       const difference = rowsDiffer(replicas, partition)
       if (difference !== null) return difference
-      if (replicas.some(({ node }) => node?.repair.keeper.isReady(partition) !== true)) {
+      if (replicas.some(({ node }) => node?.keeper.isReady(partition) !== true)) {
         return `a tree of partition ${partition} is not ready`
       }
     }
@@ -175,7 +175,7 @@ export class HealingCheck {
     const sums = { rows: 0, hints: 0, quarantined: 0 }
     for (const { node } of this.#options.cluster.nodes) {
       if (node === null) continue
-      for (const { counters } of node.repair.totals.byPeer.values()) {
+      for (const { counters } of node.repair.service.totals.byPeer.values()) {
         sums.rows += counters.rowsSent + counters.rowsReceived
       }
       const { counters } = node.handoff.delivery
@@ -187,10 +187,10 @@ export class HealingCheck {
 }
 
 /** The leaves that differed from the rows, by partition; empty where the node is stopped meanwhile. */
-export async function treeErrors({ repair }: Node): Promise<string[]> {
+export async function treeErrors({ repair, keeper }: Node): Promise<string[]> {
   const wrong: string[] = []
   for (const partition of repair.trees.partitions) {
-    const leaves = await repair.keeper.verify(partition)
+    const leaves = await keeper.verify(partition)
     if (leaves.length > 0) wrong.push(`partition ${partition}, leaves ${leaves.join(', ')}`)
   }
   return wrong

@@ -358,12 +358,12 @@ class Life {
   }
 
   /** Every key has a value now, on all replicas. */
-  async #listAll({ id, walk }: Node): Promise<void> {
+  async #listAll({ id, requests }: Node): Promise<void> {
     const names = [...this.#workload.histories.keys()]
     const cursor = { partition: 0, from: noBytes }
     const how = { limit: names.length + 1, r: 1, sloppy: false, timeoutMs: operationLimitMs }
     const request = { bucket: Buffer.from(bucket), prefix: noBytes, cursor, ...how }
-    const listing = walk.page(request).catch(() => ({ keys: [] }))
+    const listing = requests.keyScan.page(request).catch(() => ({ keys: [] }))
     const { keys } = await this.#cluster.settle(listing, operationLimitMs)
     if (keys.toSorted().join() === names.toSorted().join()) return
     this.#violate('listing', `${id} lists ${keys.join(' ') || 'nothing'} at the end`)
@@ -445,10 +445,10 @@ class Life {
   #checkBounds(inFlight: number): void {
     const { concurrency, hintBytesMax } = this.#parameters.healing
     for (const { id, peers, store, repair, handoff } of this.#nodes) {
-      const { service, answered } = repair
+      const { service } = repair
       if (
         service.exchanges.inFlight.length > concurrency ||
-        answered.inProgress.length > concurrency
+        service.incoming.inProgress.length > concurrency
       )
         this.#violate('bounds', `${id} takes part in more exchanges than it may`)
       for (const { target, bytes } of handoff.store.backlog()) {

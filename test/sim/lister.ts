@@ -109,7 +109,7 @@ export class Lister {
     const request = { ...listing, ...how, cursor, limit, timeoutMs }
     const hasReachedAll = watchOthers(node)
     try {
-      const { keys, next } = await answerOf(node, node.walk.page(request), timeoutMs)
+      const { keys, next } = await answerOf(node, node.requests.keyScan.page(request), timeoutMs)
       if (keys.length > limit) violation('listing', `${node.id} names more than ${limit} keys`)
       const reachesAll = hasReachedAll()
       if (next === null) return { keys, next, reachesAll }

@@ -182,14 +182,14 @@ export class Operators {
   }
 
   #checkRuns({ id: nodeId, repair }: Node): void {
-    const { service, pacer } = repair
+    const { service, governor } = repair
     const { nowMs } = this.#options.cluster.time
     const inProgress = new Set(service.exchanges.inFlight.map(({ run }) => run))
     for (const status of service.runs.list()) {
       const { id, dryRun, state, counters } = status
       if (dryRun && shippedBy(counters) > 0)
         this.#options.violation('operators', `dry run ${id} of ${nodeId} has shipped rows`)
-      const isSilent = runReport(status, pacer.pace).reason === null && !inProgress.has(id)
+      const isSilent = runReport(status, governor.pace).reason === null && !inProgress.has(id)
       if (state !== 'running' || !isSilent) this.#silentSince.delete(id)
       else if (nowMs - (this.#silentSince.get(id) ?? nowMs) > silentMsMax)
         this.#options.violation('operators', `repair ${id} of ${nodeId} waits and does not say why`)
@@ -224,7 +224,8 @@ function shippedBy(counters: { rowsSent: number; rowsReceived: number; quarantin
   return counters.rowsSent + counters.rowsReceived + counters.quarantined
 }
 
-async function repairKey({ keyRepair, inspection }: Node, name: string): Promise<void> {
+async function repairKey({ requests }: Node, name: string): Promise<void> {
+  const { keyRepair, inspection } = requests
   const key = [Buffer.from(bucket), Buffer.from(name)] as const
   await keyRepair.repair(...key)
   await inspection.inspect(...key, false)
@@ -235,8 +236,8 @@ function verifyTrees({ repair }: Node): Promise<unknown> {
 }
 
 async function readReports(node: Node): Promise<void> {
-  const { service, pacer, hints } = node.repair
-  repairReport(service, pacer, node.clock.now())
+  const { service, governor, hints } = node.repair
+  repairReport(service, governor, node.clock.now())
   watermarkReport(node)
   hintsReport(hints)
   await node.quarantine.list(1000)

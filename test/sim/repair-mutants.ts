@@ -377,8 +377,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/schedule/maintenance-tasks.ts',
-        find: '    if (rowsMax === 0) return false\n',
-        replace: '    if (rowsMax >= 0) return false\n'
+        find: '    if (rowsMax === 0) return pollMs\n',
+        replace: '    if (rowsMax >= 0) return pollMs\n'
       }
     ]
   }

@@ -1,31 +1,20 @@
 import { hintsReport, type TargetBacklog } from '../../../repair/hints/hints-report.ts'
-import type { WatermarkAges } from '../../../repair/tombstones/watermark-ages.ts'
-import type { ClusterState } from '../../cluster/cluster-state.ts'
-import type { HintedHandoff } from '../open-hints.ts'
-import type { OpenedIngest } from '../open-ingest.ts'
+import type { Node } from '../node.ts'
 import type { NodeRepair } from '../open-repair.ts'
 import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
 import type { NodeMetrics } from './node-metrics.ts'
 
-export interface HealingSources {
-  readonly repair: NodeRepair
-  readonly handoff: HintedHandoff
-  readonly arriving: OpenedIngest
-  readonly watermarkAges: WatermarkAges
-  readonly cluster: ClusterState
-}
-
 const oneScrapeMs = 100
 
 /** Describes to Prometheus what heals besides exchanges: hints, tombstones and what is proven of them, scrubbing. */
-export function describeHealingMetrics(metrics: NodeMetrics, sources: HealingSources): void {
+export function describeHealingMetrics(metrics: NodeMetrics, sources: Node): void {
   describeHints(metrics, sources)
   describeTombstones(metrics, sources)
   describeWatermarks(metrics, sources)
   describeScrub(metrics, sources.repair)
 }
 
-function describeHints(metrics: NodeMetrics, { repair, handoff }: HealingSources): void {
+function describeHints(metrics: NodeMetrics, { repair, handoff }: Node): void {
   const { store, delivery } = handoff
   const byTarget = (read: (backlog: TargetBacklog) => number) => () =>
     hintsReport(repair.hints).map((backlog) => [backlog.target, read(backlog)] as const)
@@ -81,7 +70,7 @@ function describeHints(metrics: NodeMetrics, { repair, handoff }: HealingSources
   )
 }
 
-function describeTombstones(metrics: NodeMetrics, { repair, arriving }: HealingSources): void {
+function describeTombstones(metrics: NodeMetrics, { repair, arriving }: Node): void {
   const { ingest, quarantine } = arriving
   const { collection } = repair
   metrics.gauge(
@@ -135,12 +124,12 @@ function describeTombstones(metrics: NodeMetrics, { repair, arriving }: HealingS
   )
 }
 
-function describeWatermarks(metrics: NodeMetrics, sources: HealingSources): void {
+function describeWatermarks(metrics: NodeMetrics, sources: Node): void {
   let latest: WatermarkReport | null = null
   let latestMs = 0
   // One look at all partitions serves all gauges of a scrape.
   const report = () => {
-    const { nowMs } = sources.watermarkAges
+    const { nowMs } = sources.arriving.watermarkAges
     if (latest === null || nowMs - latestMs > oneScrapeMs) {
       latest = watermarkReport(sources)
       latestMs = nowMs

@@ -1,20 +1,10 @@
-import type { Store } from '../../../storage/rows/store.ts'
-import type { ClusterState } from '../../cluster/cluster-state.ts'
-import type { Peers } from '../../peers/peers.ts'
-import type { DiskWatch } from '../../process/full-disk.ts'
+import type { Node } from '../node.ts'
 import type { NodeMetrics } from './node-metrics.ts'
-
-export interface GaugeSources {
-  readonly store: Store
-  readonly peers: Peers
-  readonly cluster: ClusterState
-  readonly disk: DiskWatch | null
-}
 
 /** Values that are read from the parts of a node when somebody scrapes. */
 export function describeGauges(
   metrics: NodeMetrics,
-  { store, peers, cluster, disk }: GaugeSources
+  { store, peers, cluster, disk, requests }: Node
 ): void {
   metrics.gauge(
     'anneal_storage_pending_bytes',
@@ -36,6 +26,16 @@ export function describeGauges(
     cluster.others.flatMap(({ id, state }) =>
       state === 'joining' ? [] : [[id, peers.isUp(id) ? 1 : 0] as const]
     )
+  )
+  metrics.labelledGauge(
+    'anneal_peer_read_latency_seconds',
+    'How long other replicas take to answer a read, the recent answers before all; by percentile',
+    'percentile',
+    () =>
+      [50, 95, 99].map((p) => [
+        String(p),
+        requests.reads.remoteLatency.percentileMs(p / 100) / 1000
+      ])
   )
   if (disk === null) return
   metrics.gauge(

@@ -1,12 +1,11 @@
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
-import type { Pacer } from '../../../repair/pacing/pacer.ts'
+import type { Governor } from '../../../repair/pacing/governor.ts'
 import {
   backgroundReport,
   pairReports,
   pairStates
 } from '../../../repair/schedule/repair-report.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
-import type { SessionTotals } from '../../../repair/schedule/session-totals.ts'
 import type { NodeMetrics } from './node-metrics.ts'
 
 /** How requests of exchanges ended that brought no answer, by reason. */
@@ -15,8 +14,7 @@ export type RequestFailures = ReadonlyMap<string, number>
 export interface RepairMetricsSources {
   readonly requestFailures: RequestFailures
   readonly service: RepairService
-  readonly pacer: Pacer
-  readonly totals: SessionTotals
+  readonly governor: Governor
   /** Wall clock. */
   readonly nowMs: () => number
 }
@@ -62,7 +60,7 @@ export function describeRepairMetrics(metrics: NodeMetrics, sources: RepairMetri
 
 function describeExchanges(
   metrics: NodeMetrics,
-  { service, totals, requestFailures }: RepairMetricsSources
+  { service, requestFailures }: RepairMetricsSources
 ): void {
   metrics.labelledCount(
     'anneal_repair_request_failures_total',
@@ -72,7 +70,7 @@ function describeExchanges(
   )
   for (const [field, name, help] of counted) {
     metrics.labelledCount(name, help, ['peer'], () =>
-      [...totals.byPeer].map(([peer, { counters }]) => [{ peer }, counters[field]] as const)
+      [...service.totals.byPeer].map(([peer, { counters }]) => [{ peer }, counters[field]] as const)
     )
   }
   metrics.labelledCount(
@@ -80,7 +78,7 @@ function describeExchanges(
     'Exchanges that this node began and that ended, by outcome',
     ['peer', 'outcome'],
     () =>
-      [...totals.byPeer].flatMap(([peer, { ends }]) =>
+      [...service.totals.byPeer].flatMap(([peer, { ends }]) =>
         Object.entries(ends).map(([outcome, count]) => [{ peer, outcome }, count] as const)
       )
   )
@@ -88,7 +86,7 @@ function describeExchanges(
     'anneal_repair_exchanges_answered_total',
     'Exchanges that the peer began with this node and that ended',
     ['peer'],
-    () => [...totals.byPeer].map(([peer, { answered }]) => [{ peer }, answered] as const)
+    () => [...service.totals.byPeer].map(([peer, { answered }]) => [{ peer }, answered] as const)
   )
   metrics.gauge(
     'anneal_repair_exchanges_in_flight',
@@ -100,7 +98,7 @@ function describeExchanges(
     'Keys that differed among those in the partitions of the last exchange, an estimate of divergence',
     'peer',
     () =>
-      [...totals.byPeer].flatMap(([peer, { divergence }]) =>
+      [...service.totals.byPeer].flatMap(([peer, { divergence }]) =>
         divergence === null ? [] : [[peer, divergence] as const]
       )
   )
@@ -145,13 +143,13 @@ function oldestAges(service: RepairService, nowMs: number): Iterable<readonly [s
   return oldest
 }
 
-function describePace(metrics: NodeMetrics, { service, pacer }: RepairMetricsSources): void {
+function describePace(metrics: NodeMetrics, { service, governor }: RepairMetricsSources): void {
   metrics.labelledGauge(
     'anneal_repair_pace',
     'The state of background repair: 1 for the one that it is in',
     'state',
     () => {
-      const current = backgroundReport(service, pacer).state
+      const current = backgroundReport(service, governor).state
       return ['running', 'slowed', 'paused'].map(
         (state) => [state, current === state ? 1 : 0] as const
       )
@@ -160,15 +158,15 @@ function describePace(metrics: NodeMetrics, { service, pacer }: RepairMetricsSou
   metrics.gauge(
     'anneal_repair_rate_bytes_per_second',
     'How much repair and hints may send a second at the moment',
-    () => pacer.pace.bytesPerSecond
+    () => governor.pace.bytesPerSecond
   )
   metrics.labelledCount(
     'anneal_repair_paced_bytes_total',
     'Bytes that the governor let through: all of them, and those of them to other regions',
     ['scope'],
     () => [
-      [{ scope: 'all' }, pacer.passedBytes.all],
-      [{ scope: 'across_regions' }, pacer.passedBytes.acrossRegions]
+      [{ scope: 'all' }, governor.takenBytes.all],
+      [{ scope: 'across_regions' }, governor.takenBytes.acrossRegions]
     ]
   )
   metrics.labelledGauge(
@@ -176,13 +174,13 @@ function describePace(metrics: NodeMetrics, { service, pacer }: RepairMetricsSou
     'What requests for one key took within the last second, by percentile; absent where there were too few',
     'percentile',
     () => {
-      const { foregroundP99Ms } = pacer.observation
+      const { foregroundP99Ms } = governor.load
       return foregroundP99Ms === null ? [] : [['99', foregroundP99Ms / 1000]]
     }
   )
   metrics.gauge(
     'anneal_event_loop_delay_seconds',
     'How late the event loop ran what was due, as the governor saw it last',
-    () => pacer.observation.eventLoopDelayMs / 1000
+    () => governor.load.eventLoopDelayMs / 1000
   )
 }

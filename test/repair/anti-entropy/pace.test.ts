@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { Throttle } from '../../../repair/pacing/throttle.ts'
+import { TokenBucket } from '../../../repair/pacing/token-bucket.ts'
 import { Pair } from './pair.ts'
 import { keyOf, MemorySide, sideWith, version } from './side.ts'
 
@@ -83,26 +83,26 @@ describe('beside busy users', () => {
 })
 
 describe('while repair pauses', () => {
-  function paused(pair: Pair): Throttle {
-    const throttle = new Throttle({ clock: pair.time, timers: pair.time, bytesPerSecond: 1000 })
-    throttle.setRate(0)
-    return throttle
+  function paused(pair: Pair): TokenBucket {
+    const bucket = new TokenBucket({ clock: pair.time, timers: pair.time }, 1000)
+    bucket.setRate(0)
+    return bucket
   }
 
   test('exchanges that are cancelled before their turn take nothing of the rate that comes back', async () => {
     const pair = new Pair(sideWith(rows), sideWith(rows / 2))
-    const throttle = paused(pair)
-    pair.ourBudget = (bytes, _peer, isWanted) => throttle.pass(bytes, isWanted)
+    const bucket = paused(pair)
+    pair.ourBudget = (bytes, _peer, isWanted) => bucket.take(bytes, isWanted)
     for (let i = 0; i < 3; i++) {
       const running = pair.start({ partitions })
       await pair.time.pass(10_000)
-      assert.equal(throttle.waiting, 1)
+      assert.equal(bucket.waiting, 1)
       running.cancel('paused')
       await pair.time.until(running.ended)
     }
-    throttle.setRate(1000)
-    await pair.time.until(throttle.pass(1))
-    assert.equal(throttle.passedBytes, 1)
+    bucket.setRate(1000)
+    await pair.time.until(bucket.take(1))
+    assert.equal(bucket.takenBytes, 1)
   })
 
   test('what peers have asked for and given up leaves nothing behind', async () => {
@@ -111,12 +111,12 @@ describe('while repair pauses', () => {
       [sideWith(rows), withUpdates()]
     ] as const) {
       const pair = new Pair(ours, theirs)
-      const throttle = paused(pair)
-      pair.theirBudget = (bytes, _peer, isWanted) => throttle.pass(bytes, isWanted)
+      const bucket = paused(pair)
+      pair.theirBudget = (bytes, _peer, isWanted) => bucket.take(bytes, isWanted)
       for (let i = 0; i < 3; i++) assert.equal((await pair.run({ partitions })).end, 'busy')
       await pair.time.pass(1000)
-      void throttle.pass(1)
-      assert.equal(throttle.waiting, 1)
+      void bucket.take(1)
+      assert.equal(bucket.waiting, 1)
     }
   })
 })

@@ -1,35 +1,35 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { Governor, type GovernorObservation } from '../../../repair/pacing/rate-control.ts'
+import { type Load, RateControl } from '../../../repair/pacing/rate-control.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const limits = { bytesPerSecondMax: 1_000_000, latencyTargetMs: 50, pendingBytesTarget: 1000 }
 const lowest = limits.bytesPerSecondMax / 64
-const alone: GovernorObservation = {
+const alone: Load = {
   nowMs: 0,
   foregroundP99Ms: null,
   eventLoopDelayMs: 0,
   pendingBytes: 0,
   isUrgent: false
 }
-const calm: GovernorObservation = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
-const slow = (p99: number): GovernorObservation => ({ ...calm, foregroundP99Ms: p99 })
+const calm: Load = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
+const slow = (p99: number): Load => ({ ...calm, foregroundP99Ms: p99 })
 
-function stepped(observations: readonly GovernorObservation[]): Governor {
-  const governor = new Governor(limits)
-  for (const observation of observations) governor.step(observation)
-  return governor
+function stepped(observations: readonly Load[]): RateControl {
+  const control = new RateControl(limits)
+  for (const observation of observations) control.step(observation)
+  return control
 }
 
 const beatMs = 250
 
-const times = (count: number, observation: GovernorObservation) =>
+const times = (count: number, observation: Load) =>
   Array.from({ length: count }, (_, i) => ({ ...observation, nowMs: i * beatMs }))
 
 const mean = (values: readonly number[]) => values.reduce((a, b) => a + b, 0) / values.length
 
-describe('the governor', () => {
+describe('rate control', () => {
   it('gives the whole rate where nobody is disturbed, however late the event loop is', () => {
     const { pace } = stepped(times(20, { ...alone, eventLoopDelayMs: 500 }))
     assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: '' })
@@ -62,41 +62,41 @@ describe('the governor', () => {
   })
 
   it('does not pause where a node answers no reads before it is repaired, and says so', () => {
-    const governor = stepped(times(10, slow(400)))
-    const { state, bytesPerSecond, reason } = governor.step({ ...slow(400), isUrgent: true })
+    const control = stepped(times(10, slow(400)))
+    const { state, bytesPerSecond, reason } = control.step({ ...slow(400), isUrgent: true })
     assert.equal(state, 'slowed')
     assert.ok(bytesPerSecond > 0 && bytesPerSecond < 100_000)
     assert.match(reason, /foreground p99 400 ms is above 50 ms; .*answers no reads/)
-    assert.equal(governor.step(slow(400)).state, 'paused')
+    assert.equal(control.step(slow(400)).state, 'paused')
   })
 
   it('goes on by itself, slowly at first, and comes back to the whole rate', () => {
-    const governor = stepped(times(10, slow(400)))
-    assert.equal(governor.pace.state, 'paused')
-    assert.equal(governor.step(calm).state, 'slowed')
-    assert.match(governor.pace.reason, /400 ms is above 50 ms; that is over/)
-    assert.ok(governor.pace.bytesPerSecond > 0 && governor.pace.bytesPerSecond < 100_000)
-    for (const observation of times(41, calm)) governor.step(observation)
-    assert.equal(governor.pace.state, 'running')
+    const control = stepped(times(10, slow(400)))
+    assert.equal(control.pace.state, 'paused')
+    assert.equal(control.step(calm).state, 'slowed')
+    assert.match(control.pace.reason, /400 ms is above 50 ms; that is over/)
+    assert.ok(control.pace.bytesPerSecond > 0 && control.pace.bytesPerSecond < 100_000)
+    for (const observation of times(41, calm)) control.step(observation)
+    assert.equal(control.pace.state, 'running')
   })
 
   it('goes on where users wait as long without it, and takes what it saw then for its measure', () => {
-    const governor = stepped(times(60, slow(200)))
-    assert.equal(governor.pace.state, 'paused')
-    for (const observation of times(70, slow(200))) governor.step(observation)
-    assert.equal(governor.pace.state, 'slowed')
+    const control = stepped(times(60, slow(200)))
+    assert.equal(control.pace.state, 'paused')
+    for (const observation of times(70, slow(200))) control.step(observation)
+    assert.equal(control.pace.state, 'slowed')
     assert.match(
-      governor.pace.reason,
-      /200 ms is above 50 ms; users waited while repair stood still, too/
+      control.pace.reason,
+      /200 ms is above 50 ms; requests were slow without repair too/
     )
-    for (const observation of times(41, slow(290))) governor.step(observation)
-    assert.equal(governor.pace.state, 'running')
-    assert.equal(governor.step(slow(310)).state, 'slowed')
+    for (const observation of times(41, slow(290))) control.step(observation)
+    assert.equal(control.pace.state, 'running')
+    assert.equal(control.step(slow(310)).state, 'slowed')
   })
 
   it('stands still again now and then, to see whether users would be better off without it', () => {
-    const governor = new Governor(limits)
-    const states = times(5000, slow(200)).map((observation) => governor.step(observation).state)
+    const control = new RateControl(limits)
+    const states = times(5000, slow(200)).map((observation) => control.step(observation).state)
     const begun = states.filter((state, i) => state === 'paused' && states[i - 1] !== 'paused')
     const pausedFraction = states.filter((state) => state === 'paused').length / states.length
     assert.ok(begun.length > 5, `paused ${begun.length} times`)
@@ -104,31 +104,30 @@ describe('the governor', () => {
   })
 
   it('goes on where users wait as long at its lowest rate, if it may not pause', () => {
-    const governor = stepped(times(60, { ...slow(200), isUrgent: true }))
-    assert.equal(governor.pace.bytesPerSecond, lowest)
-    for (const seen of times(80, { ...slow(200), isUrgent: true })) governor.step(seen)
-    assert.match(governor.pace.reason, /users waited while repair hardly moved, too/)
-    for (const seen of times(41, { ...slow(200), isUrgent: true })) governor.step(seen)
-    assert.equal(governor.pace.state, 'running')
+    const control = stepped(times(60, { ...slow(200), isUrgent: true }))
+    assert.equal(control.pace.bytesPerSecond, lowest)
+    for (const seen of times(80, { ...slow(200), isUrgent: true })) control.step(seen)
+    assert.match(control.pace.reason, /requests were slow without repair too/)
+    for (const seen of times(41, { ...slow(200), isUrgent: true })) control.step(seen)
+    assert.equal(control.pace.state, 'running')
   })
 
   it('goes on where users wait without it for nine seconds of ten', () => {
-    const governor = new Governor(limits)
+    const control = new RateControl(limits)
     const rates = times(4000, slow(200)).map(
-      (seen, i) =>
-        governor.step(i % 40 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
+      (seen, i) => control.step(i % 40 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
     )
     assert.ok(mean(rates) > limits.bytesPerSecondMax / 2, `${mean(rates)} bytes per second`)
   })
 
   it('does not take what the repair of other nodes does to users for the way things are without it', () => {
-    const governors = [0, 1, 2].map(() => new Governor(limits))
+    const controls = [0, 1, 2].map(() => new RateControl(limits))
     const p99s = times(8000, calm).map(({ nowMs }) => {
-      const rates = governors.map(({ pace }) => pace.bytesPerSecond / limits.bytesPerSecondMax)
+      const rates = controls.map(({ pace }) => pace.bytesPerSecond / limits.bytesPerSecondMax)
       const p99 = 60 + 600 * mean(rates)
       // They start one after the other.
-      for (const [i, governor] of governors.entries()) {
-        if (nowMs >= i * 40_000) governor.step({ ...slow(p99), nowMs })
+      for (const [i, control] of controls.entries()) {
+        if (nowMs >= i * 40_000) control.step({ ...slow(p99), nowMs })
       }
       return p99
     })
@@ -137,8 +136,8 @@ describe('the governor', () => {
   })
 
   it('says of a disk that is behind nothing that was seen of users', () => {
-    const governor = stepped(times(140, slow(200)))
-    const { reason } = governor.step({ ...slow(200), pendingBytes: 2048 })
+    const control = stepped(times(140, slow(200)))
+    const { reason } = control.step({ ...slow(200), pendingBytes: 2048 })
     assert.equal(reason, '2 KiB wait for the disk, which is above 1 KiB')
   })
 
@@ -149,9 +148,9 @@ describe('the governor', () => {
   })
 
   it('keeps to the target again once that has been met for a while', () => {
-    const governor = stepped([...times(200, slow(200)), ...times(20, calm)])
-    assert.equal(governor.step(slow(60)).state, 'slowed')
-    assert.equal(governor.pace.reason, 'foreground p99 60 ms is above 50 ms')
+    const control = stepped([...times(200, slow(200)), ...times(20, calm)])
+    assert.equal(control.step(slow(60)).state, 'slowed')
+    assert.equal(control.pace.reason, 'foreground p99 60 ms is above 50 ms')
   })
 
   it('never exceeds its maximum, and is at 0 exactly while it is paused', () => {
@@ -164,10 +163,10 @@ describe('the governor', () => {
     })
     fc.assert(
       fc.property(fc.array(observation), (observations) => {
-        const governor = new Governor(limits)
+        const control = new RateControl(limits)
         for (const seen of observations) {
-          const before = governor.pace.bytesPerSecond
-          const { state, bytesPerSecond, reason } = governor.step(seen)
+          const before = control.pace.bytesPerSecond
+          const { state, bytesPerSecond, reason } = control.step(seen)
           assert.ok(bytesPerSecond <= limits.bytesPerSecondMax)
           assert.equal(bytesPerSecond === 0, state === 'paused')
           assert.ok(state !== 'paused' || !seen.isUrgent)

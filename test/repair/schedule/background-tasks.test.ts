@@ -16,12 +16,13 @@ function setUp(run: () => Promise<void>) {
       warn: (_fields, message) => warnings.push(message),
       error: () => {}
     },
-    tasks: [{ name: 'a task', everyMs: 1000, run }]
+    pollMs: 1000,
+    tasks: { task: () => run().then(() => 1000) }
   })
   return { time, warnings, backgroundTasks }
 }
 
-describe('upkeep', () => {
+describe('background tasks', () => {
   it('does a task again and again, also after it has failed', async () => {
     let times = 0
     const { time, warnings, backgroundTasks } = setUp(async () => {
@@ -31,7 +32,7 @@ describe('upkeep', () => {
     backgroundTasks.start()
     await time.advance(10_000)
     assert.ok(times >= 9 && times <= 11, `${times} times`)
-    assert.deepEqual(warnings, ['upkeep has failed'])
+    assert.deepEqual(warnings, ['a background task failed'])
     await backgroundTasks.stop()
     await time.advance(10_000)
     assert.ok(times <= 11)

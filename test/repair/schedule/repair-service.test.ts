@@ -83,9 +83,14 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
         }
       }
     },
-    onSession: () => {},
-    onMemberGone: () => {},
-    onRingChange: () => {}
+    keysIn: () => 0,
+    createResponder: () => ({
+      inProgress: [],
+      sessions: 0,
+      isOpenWith: () => false,
+      handle() {},
+      close() {}
+    })
   })
   return { time, service, begun, down, world, records }
 }

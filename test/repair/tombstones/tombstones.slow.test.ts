@@ -175,7 +175,7 @@ describe('tombstones in a simulated cluster', () => {
     for (let i = 0; i < 100; i++) {
       const page = cluster
         .nodeAt(2)
-        .walk.page({ ...range, cursor, r: 1, sloppy: true, timeoutMs: 2000 })
+        .requests.keyScan.page({ ...range, cursor, r: 1, sloppy: true, timeoutMs: 2000 })
       const [answer] = await cluster.settle(Promise.allSettled([page]))
       lastStatus = answer.status
       if (answer.status === 'fulfilled') for (const key of answer.value.keys) listed.add(key)

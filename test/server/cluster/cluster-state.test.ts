@@ -14,7 +14,7 @@ function upgradedMembers(): ClusterState[] {
     const log = { debug() {}, info() {}, warn() {}, error() {} }
     const ring = { partitions: 16, replication: { n: 3 } }
     const newId = String(index + 1).repeat(32)
-    const options = { self, ring, newId, log, persist: async () => {}, onChange() {} }
+    const options = { self, ring, newId, log, persist: async () => {} }
     return new ClusterState(options, stored)
   })
 }

@@ -47,8 +47,7 @@ function newState(id: string, zone: string, peer = `${id}:9801`): ClusterState {
       newId: toHex(hash128(Buffer.from(id))),
       ring: { partitions: 64, replication: { n: 3 } },
       log: { debug() {}, info() {}, warn() {}, error() {} },
-      persist: async () => {},
-      onChange() {}
+      persist: async () => {}
     },
     emptyMetadata
   )

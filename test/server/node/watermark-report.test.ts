@@ -10,10 +10,10 @@ function heldUpSources(clockMs: () => number, isHeldUp: () => boolean): Watermar
   const nothing = { pairsWithoutProof: [], pairsNotUpToDate: [] }
   const lagging = [makePair('n3', 'n1')]
   return {
-    watermarkAges: new WatermarkAges(clock),
     repair: { trees: { partitions: [0, 1, 5] } },
     cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
     arriving: {
+      watermarkAges: new WatermarkAges(clock),
       watermarks: {
         partitionsBehind: 1,
         withoutReport: () => ['n3'],
@@ -54,9 +54,9 @@ test('the age counts from when the watermark last rose, or was last seen free', 
   isHeldUp = true
   nowMs = 107_000
   assert.equal(watermarkReport(sources).oldestSeconds, 7)
-  sources.watermarkAges.rose([0])
+  sources.arriving.watermarkAges.rose([0])
   nowMs = 110_000
   assert.equal(watermarkReport(sources).oldestSeconds, 10, 'partition 1 has not risen')
-  sources.watermarkAges.rose([1])
+  sources.arriving.watermarkAges.rose([1])
   assert.equal(watermarkReport(sources).oldestSeconds, 3)
 })

@@ -68,7 +68,7 @@ describe('a listing in a simulated cluster', () => {
     assert.equal(await cluster.start(), true)
     await write(cluster, ['a', 'b'])
     isFlooded = true
-    const { keys } = await cluster.settle(cluster.nodeAt(0).walk.page(everything))
+    const { keys } = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
     assert.deepEqual(keys.toSorted(), ['a', 'b'])
     isFlooded = false
     await stop(cluster)
@@ -83,7 +83,9 @@ describe('a listing in a simulated cluster', () => {
       const bytes = Buffer.from(image.get(row) ?? [])
       image.set(row, bytes.fill(0xff, bytes.length - 1))
     })
-    const page = await cluster.settle(cluster.nodeAt(0).walk.page({ ...everything, r: 1 }))
+    const page = await cluster.settle(
+      cluster.nodeAt(0).requests.keyScan.page({ ...everything, r: 1 })
+    )
     assert.deepEqual(page.keys.toSorted(), ['a', 'b'])
     await stop(cluster)
   })
@@ -99,7 +101,7 @@ describe('a listing in a simulated cluster', () => {
       image.set(flipped.toString('latin1'), image.get(id) ?? Buffer.alloc(0))
       image.delete(id)
     })
-    const page = await cluster.settle(cluster.nodeAt(0).walk.page(everything))
+    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
     assert.deepEqual(page.keys.toSorted(), ['a', 'b'])
     await stop(cluster)
   })
@@ -108,10 +110,10 @@ describe('a listing in a simulated cluster', () => {
     const latencyMs = { minMs: 150, maxMs: 150 }
     const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
     assert.equal(await cluster.start(), true)
-    const { walk, data, clock } = cluster.nodeAt(0)
+    const { requests, data, clock } = cluster.nodeAt(0)
     const startedMs = clock.monotonic()
     const timeoutMs = 50
-    const listing = walk.page({ ...everything, r: 1, timeoutMs })
+    const listing = requests.keyScan.page({ ...everything, r: 1, timeoutMs })
     const reading = data.get('bucket', 'a', { r: 1, timeoutMs })
     const answers = await cluster.settle(Promise.allSettled([listing, reading]))
     for (const answer of answers)
@@ -133,7 +135,7 @@ describe('a listing in a simulated cluster', () => {
       let cursor: WalkRequest['cursor'] | null = start
       while (cursor !== null) {
         const request: WalkRequest = { ...everything, limit, cursor }
-        const page = await cluster.settle(cluster.nodeAt(0).walk.page(request))
+        const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
         assert.ok(page.keys.length <= limit, `${page.keys.length} keys for limit ${limit}`)
         found.push(...page.keys)
         cursor = page.next
@@ -157,7 +159,7 @@ describe('a listing in a simulated cluster', () => {
     for (; cursor !== null; pages++) {
       const request: WalkRequest = { ...everything, timeoutMs: 1000, cursor }
       const beganMs = cluster.time.nowMs
-      const page = await cluster.settle(cluster.nodeAt(0).walk.page(request))
+      const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
       assert.ok(cluster.time.nowMs - beganMs <= 1000, 'a page keeps to its time')
       found.push(...page.keys)
       cursor = page.next
@@ -170,7 +172,7 @@ describe('a listing in a simulated cluster', () => {
   it('gets further with each page also where a disk is slow', async () => {
     const cluster = new SimCluster({ seed: 2, nodes: 1, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
-    const { store, walk, data } = cluster.nodeAt(0)
+    const { store, requests, data } = cluster.nodeAt(0)
     const put = { contentType: 'text/plain', meta: [], w: 1, value: Buffer.from('v') } as const
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
     for (const key of keys) await cluster.settle(data.put('bucket', key, put))
@@ -184,7 +186,7 @@ describe('a listing in a simulated cluster', () => {
     let cursor: WalkRequest['cursor'] | null = start
     while (cursor !== null) {
       const request: WalkRequest = { ...everything, r: 1, timeoutMs: 1000, cursor }
-      const page = await cluster.settle(walk.page(request))
+      const page = await cluster.settle(requests.keyScan.page(request))
       found.push(...page.keys)
       cursor = page.next
     }
@@ -201,7 +203,7 @@ describe('a listing in a simulated cluster', () => {
       cluster.network.setLatency('n1', other, { minMs: 10, maxMs: 10 })
     }
     const beganMs = cluster.time.nowMs
-    const page = await cluster.settle(cluster.nodeAt(0).walk.page(everything))
+    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
     assert.deepEqual(page.keys.toSorted(), keys.toSorted())
     assert.equal(page.next, null)
     assert.ok(cluster.time.nowMs - beganMs < 500, 'fewer than 25 round trips')
@@ -214,11 +216,11 @@ describe('a listing in a simulated cluster', () => {
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
     await write(cluster, keys)
     cluster.nodes[1]?.pause()
-    const page = await cluster.settle(cluster.nodeAt(0).walk.page(everything))
+    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
     assert.ok(page.keys.length > 0)
     for (const hanging of [2, 3]) cluster.nodes[hanging]?.pause()
     const beganMs = cluster.time.nowMs
-    const refused = cluster.nodeAt(0).walk.page({ ...everything, timeoutMs: 400 })
+    const refused = cluster.nodeAt(0).requests.keyScan.page({ ...everything, timeoutMs: 400 })
     const [answer] = await cluster.settle(Promise.allSettled([refused]))
     assert.equal(answer?.status === 'rejected' && answer.reason.code, 'timeout')
     assert.ok(cluster.time.nowMs - beganMs < 500, 'the time is that of the whole call')
@@ -236,7 +238,7 @@ describe('a listing in a simulated cluster', () => {
     const first = cluster.nodeAt(0)
     await cluster.time.runUntil(() => !first.peers.isUp('n2'), 60_000)
     for (const r of ['local_quorum', 'each_quorum'] as const) {
-      const refused = first.walk.page({ ...everything, r })
+      const refused = first.requests.keyScan.page({ ...everything, r })
       const [answer] = await cluster.settle(Promise.allSettled([refused]))
       assert.ok(answer?.status === 'rejected', `${r} is not met`)
       assert.equal(answer.reason.code, 'quorum_unavailable')
@@ -244,7 +246,7 @@ describe('a listing in a simulated cluster', () => {
       assert.deepEqual([needed, answered, asked], [2, 1, 2], 'of the region that fell short')
       assert.deepEqual(down, ['n2'])
     }
-    const elsewhere = cluster.nodeAt(2).walk.page({ ...everything, r: 'local_quorum' })
+    const elsewhere = cluster.nodeAt(2).requests.keyScan.page({ ...everything, r: 'local_quorum' })
     assert.deepEqual((await cluster.settle(elsewhere)).keys, ['key'])
     await stop(cluster)
   })
@@ -252,7 +254,7 @@ describe('a listing in a simulated cluster', () => {
   it('shows what has not expired by the clock of the node that is asked, as reads do', async () => {
     const cluster = new SimCluster({ seed: 9, nodes: 5, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
-    const { data, walk } = cluster.nodeAt(0)
+    const { data, requests } = cluster.nodeAt(0)
     const put = { contentType: 'text/plain', meta: [], w: 'all', value: Buffer.from('v') } as const
     const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`)
     for (const key of keys) {
@@ -262,7 +264,7 @@ describe('a listing in a simulated cluster', () => {
     for (const key of keys) {
       assert.equal((await cluster.settle(data.get('bucket', key, {}))).state, 'found')
     }
-    const { keys: listed } = await cluster.settle(walk.page(everything))
+    const { keys: listed } = await cluster.settle(requests.keyScan.page(everything))
     assert.deepEqual(listed.toSorted(), keys.toSorted())
     await stop(cluster)
   })
@@ -270,7 +272,7 @@ describe('a listing in a simulated cluster', () => {
   it('shows of a bucket that keeps the latest write what a read finds', async () => {
     const cluster = new SimCluster({ seed: 5, nodes: 3, settings })
     assert.equal(await cluster.start(), true)
-    const { data, walk, cluster: state } = cluster.nodeAt(0)
+    const { data, requests, cluster: state } = cluster.nodeAt(0)
     const write = {
       contentType: 'text/plain',
       meta: [],
@@ -281,14 +283,14 @@ describe('a listing in a simulated cluster', () => {
     await cluster.settle(data.put('bucket', 'key', write))
     // Leaves the second value beside the tombstone.
     await cluster.settle(data.delete('bucket', 'key', { context: first.context, w: 'all' }))
-    assert.deepEqual((await cluster.settle(walk.page(everything))).keys, ['key'])
+    assert.deepEqual((await cluster.settle(requests.keyScan.page(everything))).keys, ['key'])
     state.setBucket('bucket', { conflict: 'lww', ttlSeconds: null, r: null, w: null })
     const spread = () =>
       [0, 1, 2].every((i) => cluster.nodeAt(i).cluster.conflictModeOf(bucket) === 'lww')
     assert.equal(await cluster.time.runUntil(spread, 60_000), true)
     assert.equal((await cluster.settle(data.get('bucket', 'key', { r: 'all' }))).state, 'deleted')
     for (const r of [1, 'all'] as const) {
-      assert.deepEqual((await cluster.settle(walk.page({ ...everything, r }))).keys, [])
+      assert.deepEqual((await cluster.settle(requests.keyScan.page({ ...everything, r }))).keys, [])
     }
     await stop(cluster)
   })

@@ -202,6 +202,10 @@ describe('replicas that come back', () => {
 async function listed({ cluster }: Outage, at: SimNode | undefined): Promise<readonly string[]> {
   const cursor = { partition: 0, from: Buffer.alloc(0) }
   const how = { cursor, limit: 100, r: 'quorum', sloppy: true, timeoutMs: 5000 } as const
-  const page = up(at).walk.page({ bucket: Buffer.from('b'), prefix: Buffer.alloc(0), ...how })
+  const page = up(at).requests.keyScan.page({
+    bucket: Buffer.from('b'),
+    prefix: Buffer.alloc(0),
+    ...how
+  })
   return (await cluster.settle(page)).keys
 }

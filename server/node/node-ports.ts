@@ -1,0 +1,29 @@
+import type { AnnealError } from '../../core/errors.ts'
+import type { Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
+import type { Database } from '../../storage/rows/database.ts'
+import type { Config } from '../config/schema.ts'
+import type { DiskSpace } from '../process/full-disk.ts'
+
+/** Everything a node needs from outside. Production passes real ports, the simulator its own. */
+export interface NodePorts {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: RandomSource
+  readonly transport: Transport
+  readonly database: Database
+  /** The database was salvaged from damaged files: any row may be missing or stale. */
+  readonly isSalvaged: boolean
+  readonly log: Log
+  readonly config: Config
+  /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
+  readonly directoryMark: string
+  readonly release: string
+  /** Null if there is no disk to watch. */
+  readonly readDisk: (() => Promise<DiskSpace>) | null
+  /** Returns the event-loop delay since the previous call. */
+  readonly eventLoopDelayMs: () => number
+  /** Lets the simulator reach the size limit of a causal context in a short life. */
+  readonly contextEntriesMax?: number
+  /** Called when the storage has failed and the node must stop. */
+  readonly onFailure: (error: AnnealError) => void
+}

@@ -1,0 +1,93 @@
+import { toHex } from '../../core/bytes.ts'
+import type { Member } from '../../ring/cluster-metadata.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
+import { ClusterState } from '../cluster/cluster-state.ts'
+import { type DataPlace, recognizeCopy } from '../cluster/copied-directory.ts'
+import { replicasSetting, replicationOf } from '../config/replicas-setting.ts'
+import type { Config } from '../config/schema.ts'
+import { Peers } from '../peers/peers.ts'
+import { spokenVersions } from '../peers/protocol-versions.ts'
+import type { NodePorts } from './node-ports.ts'
+import type { NodeStorage } from './open-storage.ts'
+
+/** The parts that all others build on: the ports, the storage, the cluster and the peer links. */
+export type NodeCore = Awaited<ReturnType<typeof openCore>>
+
+const processIdBytes = 16
+const pollMsMin = 1000
+const pollMsMax = 10_000
+
+export async function openCore(ports: NodePorts, storage: NodeStorage) {
+  const { config, log } = ports
+  const { store, keys } = storage
+  const { partitions, heartbeatMs } = config.cluster
+  const process = ports.random.bytes(processIdBytes)
+  const self = describeSelf(config)
+  const cluster = new ClusterState(
+    {
+      self,
+      newId: toHex(process),
+      ring: { partitions, replication: replicationOf(config.replication) },
+      log,
+      // Async, so that a failed store rejects instead of throwing into a peer's request.
+      persist: async (change) => writeCluster(store, change)
+    },
+    await recognizeCopy(store, await readCluster(store), placeOf(ports), log)
+  )
+  const peers = new Peers(
+    {
+      ...ports,
+      self: {
+        ...spokenVersions,
+        clusterName: config.cluster.name,
+        partitions,
+        replicas: replicasSetting(config.replication),
+        nodeId: self.id,
+        release: ports.release,
+        process,
+        peerAddress: self.peer
+      },
+      listenAddress: config.node.peer,
+      seeds: config.seeds,
+      heartbeatMs,
+      keys
+    },
+    cluster
+  )
+  cluster.onChange(() => peers.clusterChanged())
+  return {
+    ...ports,
+    ...storage,
+    cluster,
+    peers,
+    selfId: config.node.id,
+    partitions,
+    /** How often background work checks for something to do. */
+    lookEveryMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
+    ring: () => cluster.ring,
+    isReplica: (partition: number) => cluster.ring.replicas(partition).includes(config.node.id),
+    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket),
+    beforeWrite: () => cluster.seal()
+  }
+}
+
+function describeSelf({
+  node,
+  replication
+}: Config): Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'> {
+  return {
+    id: node.id,
+    http: node.advertiseHttp ?? node.http,
+    peer: node.advertisePeer ?? node.peer,
+    zone: node.zone ?? '',
+    region: node.region ?? (replication.regions === null ? '' : 'default'),
+    weight: node.weight
+  }
+}
+
+function placeOf({ config, directoryMark: mark }: NodePorts): DataPlace {
+  const { movedFrom, copiedFrom } = config.node
+  const { id: nodeId, peer: peerAddress } = describeSelf(config)
+  return { nodeId, mark, peerAddress, movedFrom, copiedFrom }
+}
