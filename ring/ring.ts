@@ -1,9 +1,9 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
-import { claimPartitions } from './claim.ts'
-import { clockwiseWalks } from './clockwise-walks.ts'
+import { claimPartitions } from './claim/claim-partitions.ts'
 import type { Member } from './member.ts'
+import { clockwiseWalks } from './preference-lists.ts'
 import { partitionsMax } from './token.ts'
 
 /** Copies of every key: in all, or in each region by name. */

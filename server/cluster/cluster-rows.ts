@@ -3,15 +3,15 @@ import { BucketSchema, ClusterMetadataSchema } from '../../proto/gen/anneal/peer
 import type { BucketRecord } from '../../ring/bucket-record.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import { type ClusterMetadata, emptyMetadata } from '../../ring/cluster-metadata.ts'
-import { bucketRowKey, bucketsRange, metaRowKey } from '../../storage/rows/keys.ts'
-import type { Store } from '../../storage/rows/store.ts'
-import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
   decodeBuckets,
   decodeMetadata,
   encodeBucket,
   encodeMetadata
-} from '../peers/wire/metadata-codec.ts'
+} from '../../ring/metadata-codec.ts'
+import { bucketRowKey, bucketsRange, metaRowKey } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 
 /** Holds everything but the buckets. */
 export const documentKey = metaRowKey('cluster-document')

@@ -2,7 +2,7 @@ import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import { describeOtherCluster, type OwnCluster } from './other-cluster.ts'
+import { describeOtherCluster, type OwnCluster } from './foreign-cluster.ts'
 import { agreedVersion, describeGap, type VersionRange } from './protocol-versions.ts'
 import {
   createGreeting,

@@ -1,8 +1,8 @@
 import type { Timers } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { metadataFor } from './metadata-for-peer.ts'
-import type { PeerLinks } from './peer-links.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
+import type { PeerLinks } from './remote-node.ts'
 
 const requestTimeoutMs = 5000
 

@@ -7,6 +7,7 @@ import type {
   TimerHandle,
   Timers
 } from '../../core/ports.ts'
+import { isLeftBehind } from './foreign-cluster.ts'
 import { FrameSender } from './frame-sender.ts'
 import {
   AcceptorHandshake,
@@ -14,7 +15,6 @@ import {
   type AgreedPeer,
   type RefusalCode
 } from './handshake.ts'
-import { isLeftBehind } from './other-cluster.ts'
 import { isRequest } from './peer-link.ts'
 import { RecentIds } from './recent-ids.ts'
 import { decodeLinkMessage, encodeFrame } from './wire/frame-codec.ts'

@@ -10,9 +10,9 @@ import type {
   Timers,
   Transport
 } from '../../core/ports.ts'
+import { isLeftBehind } from './foreign-cluster.ts'
 import { FrameSender } from './frame-sender.ts'
 import { DialerHandshake, type HandshakeOptions, type RefusalCode } from './handshake.ts'
-import { isLeftBehind } from './other-cluster.ts'
 import { PendingRequests } from './pending-requests.ts'
 import { decodeLinkMessage, encodeFrame } from './wire/frame-codec.ts'
 import type { Failure, Frame, Request, Response } from './wire/frames.ts'

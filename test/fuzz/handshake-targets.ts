@@ -1,6 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../core/secrets.ts'
+import type { OwnCluster } from '../../server/peers/foreign-cluster.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
@@ -8,7 +9,6 @@ import {
   type HandshakeOptions,
   type HandshakeOutcome
 } from '../../server/peers/handshake.ts'
-import type { OwnCluster } from '../../server/peers/other-cluster.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
 import {
   decodeHandshake,

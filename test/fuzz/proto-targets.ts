@@ -10,6 +10,7 @@ import {
   metadataDigest,
   validateMetadata
 } from '../../ring/cluster-metadata.ts'
+import { encodeMetadata } from '../../ring/metadata-codec.ts'
 import { buildRing } from '../../ring/ring.ts'
 import { decodeColdBody, encodeColdBody } from '../../server/peers/wire/cold-codec.ts'
 import {
@@ -24,7 +25,6 @@ import {
   encodeHandshake,
   type HandshakeStep
 } from '../../server/peers/wire/handshake-codec.ts'
-import { encodeMetadata } from '../../server/peers/wire/metadata-codec.ts'
 import { documents, memberOf } from '../ring/arbitraries.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/wire/bodies.ts'
 import { mutateFields } from './field-mutations.ts'

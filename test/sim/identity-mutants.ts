@@ -48,7 +48,7 @@ export const identityMutants: readonly Mutant[] = [
     test: twoClustersTest,
     edits: [
       {
-        file: 'server/peers/other-cluster.ts',
+        file: 'server/peers/foreign-cluster.ts',
         find: '!cluster.seesAllMembers()',
         replace: 'nodeId === ""'
       }

@@ -198,7 +198,7 @@ export const serverMutants: readonly Mutant[] = [
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
-        file: 'server/peers/stall-detector.ts',
+        file: 'server/peers/pause-detector.ts',
         find: 'return nowMs > this.#dueMs + stallMs || this.#endedMs > sinceMs',
         replace: 'return nowMs < sinceMs'
       }
@@ -263,7 +263,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'What a peer has told of its hints long ago says nothing any more.',
     test: returnedReplicasTest,
     edits: [
-      { file: 'server/peers/told-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }
+      { file: 'server/peers/reported-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }
     ]
   },
   {

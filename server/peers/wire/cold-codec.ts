@@ -3,9 +3,14 @@ import { assert } from '../../../core/assert.ts'
 import { DecodeError, errorCodes } from '../../../core/errors.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import {
+  decodeBuckets,
+  decodeMetadata,
+  encodeBucket,
+  encodeMetadata
+} from '../../../ring/metadata-codec.ts'
 import type { FullDisk, Request, Response } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
-import { decodeBuckets, decodeMetadata, encodeBucket, encodeMetadata } from './metadata-codec.ts'
 
 type HotKind = 'read' | 'readReply' | 'replicate' | 'acknowledged' | 'coordinate' | 'coordinated'
 

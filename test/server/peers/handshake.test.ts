@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { deriveKeys } from '../../../core/secrets.ts'
+import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   DialerHandshake,
   type HandshakeOutcome
 } from '../../../server/peers/handshake.ts'
-import type { OwnCluster } from '../../../server/peers/other-cluster.ts'
 import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
 import { decodeHandshake, encodeHandshake } from '../../../server/peers/wire/handshake-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'

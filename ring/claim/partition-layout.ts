@@ -1,4 +1,4 @@
-import { hash64 } from '../core/hash.ts'
+import { hash64 } from '../../core/hash.ts'
 
 /** What a claim on partitions depends on. The order of claimants is part of the outcome: sort them by id. */
 export interface Claimant {

@@ -1,4 +1,4 @@
-import { assert } from '../core/assert.ts'
+import { assert } from '../../core/assert.ts'
 
 /**
  * How many partitions each claimant is due: Webster's method of apportionment (Sainte-Laguë), which hands out one seat

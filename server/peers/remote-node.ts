@@ -1,7 +1,7 @@
 import type { Channel } from '../../core/ports.ts'
 import type { PeerClock } from './peer-clock.ts'
 import type { PeerLink } from './peer-link.ts'
-import { ToldHints } from './told-hints.ts'
+import { ToldHints } from './reported-hints.ts'
 import type { NodeCondition } from './wire/frames.ts'
 
 /** What is taken for true of a node that has just been reached. */

@@ -1,6 +1,6 @@
 import { apportionGains } from './apportion.ts'
+import { takeShare } from './join.ts'
 import { type PartitionLayout, spacingWanted } from './partition-layout.ts'
-import { takeShare } from './take-share.ts'
 
 /**
  * Lays the whole ring out from nothing for the members that were there first. As many of every zone as the smallest

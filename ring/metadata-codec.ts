@@ -6,9 +6,9 @@ import {
   type BucketProperties as WireBucketProperties,
   type ClusterMetadata as WireClusterMetadata,
   type Member as WireMember
-} from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { validateBucketRecord } from '../../../ring/bucket-record.ts'
-import { BucketTable } from '../../../ring/bucket-table.ts'
+} from '../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { validateBucketRecord } from './bucket-record.ts'
+import { BucketTable } from './bucket-table.ts'
 import {
   type BucketProperties,
   type BucketRecord,
@@ -16,7 +16,7 @@ import {
   type Member,
   type QuorumSpec,
   validateMetadata
-} from '../../../ring/cluster-metadata.ts'
+} from './cluster-metadata.ts'
 
 export function encodeMetadata(metadata: ClusterMetadata): WireClusterMetadata {
   const members = [...metadata.members.values()].map(

@@ -1,7 +1,7 @@
 import { layFounders } from './founders.ts'
-import { handOver } from './hand-over.ts'
+import { takeShare } from './join.ts'
+import { handOver } from './leave.ts'
 import { type Claimant, PartitionLayout } from './partition-layout.ts'
-import { takeShare } from './take-share.ts'
 
 /** A claimant with its place in the history of the ring. */
 export interface HistoricClaimant extends Claimant {

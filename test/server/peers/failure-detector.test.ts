@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { FailureDetector } from '../../ring/failure-detector.ts'
+import { FailureDetector } from '../../../server/peers/failure-detector.ts'
 
 const silenceMs = 100
 
