@@ -1,23 +1,30 @@
 import { areStrangers, shareClusterId } from './cluster-identity.ts'
-import { type ClusterMetadata, type Member, mergeMetadata } from './cluster-metadata.ts'
-
-const noMembers: ReadonlyMap<string, Member> = new Map()
+import { type ClusterMetadata, mergeMetadata } from './cluster-metadata.ts'
 
 /**
- * What a node holds once a peer has sent `theirs`. Null: both have data and are of different clusters, and stay so.
+ * Returns the metadata that a node holds after a peer has sent `theirs`, or null if the two hold
+ * data of different clusters.
  *
- * Who is a member of a cluster with data is said by its own documents only. Founders without data take themselves for members,
- * and so does a member that comes back with an empty disk: such a node takes over the cluster that it finds. Its buckets go
- * along if it was one of the founders. Otherwise they are dropped: what was tried on a new node must not change the settings
- * of a cluster that it meets.
+ * Only sealed metadata says who is a member of a cluster with data, because every node with an
+ * empty directory considers itself a founder. Such a node adopts the sealed metadata. It keeps its
+ * buckets only if it was a founder of that cluster: experiments on a new node must not change the
+ * settings of a cluster that it joins.
  */
 export function learnFromPeer(
   ours: ClusterMetadata,
   theirs: ClusterMetadata
 ): ClusterMetadata | null {
   if (areStrangers(ours, theirs)) return null
-  if (ours.sealed === theirs.sealed) return mergeMetadata(ours, theirs)
-  const [cluster, founder] = ours.sealed ? [ours, theirs] : [theirs, ours]
-  if (!shareClusterId(cluster.ids, founder.ids)) return cluster
-  return mergeMetadata(cluster, { ...founder, members: noMembers, ids: [] })
+  const lackIds = ours.ids.length === 0 || theirs.ids.length === 0
+  if (ours.sealed === theirs.sealed) {
+    const merged = mergeMetadata(ours, theirs)
+    // Release 0.1 passes on members but not ids. Founders that met through it would seal different
+    // ids and then refuse each other, so they drop theirs and get one after the upgrade.
+    return lackIds && !merged.sealed ? { ...merged, ids: [] } : merged
+  }
+  const [cluster, empty] = ours.sealed ? [ours, theirs] : [theirs, ours]
+  const isFounder = lackIds
+    ? empty.members.keys().some((id) => cluster.members.has(id))
+    : shareClusterId(cluster.ids, empty.ids)
+  return isFounder ? { ...cluster, buckets: cluster.buckets.merge(empty.buckets) } : cluster
 }

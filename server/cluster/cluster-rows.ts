@@ -15,6 +15,8 @@ import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 
 /** Holds everything but the buckets. */
 export const documentKey = metaRowKey('cluster-document')
+/** A second copy of the ids: after a rollback, release 0.1 rewrites the metadata without them. */
+const idsRow = 'cluster-ids'
 const rowsPerSlice = 256
 
 /** What has changed of a cluster document. */
@@ -33,6 +35,13 @@ export function writeCluster(store: Store, { metadata, buckets }: ClusterChange)
     return { type: 'put', key, content: toBinary(BucketSchema, encodeBucket([name, record])) }
   })
   if (metadata !== null) changes.push(documentRow(documentKey, metadata))
+  if (metadata?.sealed && metadata.ids.length > 0) {
+    changes.push({
+      type: 'put',
+      key: metaRowKey(idsRow),
+      content: Buffer.from(metadata.ids.join())
+    })
+  }
   return store.changeSystemRows(changes)
 }
 
@@ -55,7 +64,8 @@ export async function readCluster(store: Store): Promise<ClusterMetadata> {
   const metadata = readDocumentRow(store, documentKey) ?? emptyMetadata
   const inRows = await readBuckets(store)
   const buckets = inRows.merge(metadata.buckets)
-  const whole = { ...metadata, buckets }
+  const lostIds = metadata.sealed && metadata.ids.length === 0 ? store.readMeta(idsRow) : null
+  const whole = { ...metadata, buckets, ids: lostIds?.toString().split(',') ?? metadata.ids }
   if (metadata.buckets.size > 0) {
     await writeCluster(store, { metadata: whole, buckets: buckets.changesSince(inRows) })
   }

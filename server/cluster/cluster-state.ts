@@ -55,7 +55,7 @@ export class ClusterState {
   /** `stored`: what the changes given to `persist` add up to. */
   constructor(options: ClusterStateOptions, stored: ClusterMetadata) {
     this.#options = options
-    const isNew = !stored.sealed && stored.ids.length === 0
+    const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
     this.#metadata = isNew ? { ...stored, ids: [options.newId] } : stored
     this.#digest = digestWithoutBuckets(this.#metadata)
     this.#ring = buildRing(this.#metadata.members.values(), options.ring)
@@ -132,7 +132,7 @@ export class ClusterState {
    * between fixes what they are.
    */
   meet({ ids, sealed }: ClusterIdentity): void {
-    if (this.#metadata.sealed || sealed) return
+    if (this.#metadata.sealed || sealed || this.#metadata.ids.length === 0) return
     this.#replace({ ...this.#metadata, ids: mergeClusterIds(this.#metadata.ids, ids) })
   }
 

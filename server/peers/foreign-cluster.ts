@@ -57,8 +57,12 @@ export function isLeftBehind({ identity }: OwnCluster, { clusterIds }: Greeting)
 }
 
 /** Release 0.1 does not say whether it has data. */
-export function identityOf({ clusterIds, sealed }: Greeting): ClusterIdentity {
-  return { ids: clusterIds, sealed: sealed || clusterIds.length === 0 }
+export function identityOf({
+  clusterIds,
+  sealed,
+  latestProtocolVersion
+}: Greeting): ClusterIdentity {
+  return { ids: clusterIds, sealed: sealed || latestProtocolVersion === 0 }
 }
 
 function describe(

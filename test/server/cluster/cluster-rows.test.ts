@@ -73,3 +73,14 @@ test('a damaged row costs its own bucket and no other', async () => {
   assert.deepEqual(lost, [['bucket/7', record(1)]])
   assert.deepEqual(told.systemRowDamage, [key])
 })
+
+test('the cluster ids survive a rollback to release 0.1, which rewrites the metadata without them', async () => {
+  const opened = await openStore(await memoryDatabase())
+  const { store } = opened
+  const ids = ['1'.repeat(32), '2'.repeat(32)]
+  const old = { ...metadata, buckets: BucketTable.empty }
+  await settled(opened, writeCluster(store, { metadata: { ...old, ids }, buckets: new Map() }))
+  const row = toBinary(ClusterMetadataSchema, encodeMetadata(old))
+  await settled(opened, store.writeMeta('cluster-document', row))
+  assert.deepEqual((await readCluster(store)).ids, ids)
+})

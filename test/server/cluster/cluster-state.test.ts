@@ -1,15 +1,17 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { emptyMetadata } from '../../../ring/cluster-metadata.ts'
-import { ClusterState } from '../../../server/cluster/cluster-state.ts'
+import { type ClusterMetadata, emptyMetadata } from '../../../ring/cluster-metadata.ts'
+import { ClusterState, defaultProperties } from '../../../server/cluster/cluster-state.ts'
 import { foundersOf } from '../../ring/arbitraries.ts'
 
 const founders = foundersOf(3)
 
-/** Each with what release 0.1 has left on its disk: data, and no id. */
-function upgradedMembers(): ClusterState[] {
-  const members = new Map(founders.map((member) => [member.id, member]))
-  const stored = { ...emptyMetadata, members, sealed: true }
+const members = new Map(founders.map((member) => [member.id, member]))
+/** Metadata of release 0.1, which has no cluster ids. */
+const beforeFirstWrite = { ...emptyMetadata, members }
+const afterFirstWrite = { ...beforeFirstWrite, sealed: true }
+
+function startedWith(stored: ClusterMetadata): ClusterState[] {
   return founders.map((self, index) => {
     const log = { debug() {}, info() {}, warn() {}, error() {} }
     const ring = { partitions: 16, replication: { n: 3 } }
@@ -21,7 +23,7 @@ function upgradedMembers(): ClusterState[] {
 
 describe('a cluster whose data was written by release 0.1', () => {
   test('is given one id, once the others are known to have none', () => {
-    const members = upgradedMembers()
+    const members = startedWith(afterFirstWrite)
     const [lowest = assert.fail()] = members
     const areEqual = (id: string) =>
       members[founders.findIndex((founder) => founder.id === id)]?.digest === lowest.digest
@@ -38,5 +40,29 @@ describe('a cluster whose data was written by release 0.1', () => {
     for (const member of members) assert.ok(member.merge(lowest.metadata))
     assert.deepEqual(giveAll(areEqual), [1, 1, 1])
     for (const { identity } of members) assert.deepEqual(identity, lowest.identity)
+  })
+})
+
+describe('a cluster that release 0.1 has founded and that has no data yet', () => {
+  function assertOneCluster(nodes: readonly ClusterState[]): void {
+    for (const node of nodes) node.seal()
+    for (const node of nodes) for (const other of nodes) assert.ok(node.merge(other.metadata))
+  }
+
+  test('stays one if its members are upgraded and take writes while partitioned', () => {
+    assertOneCluster(startedWith(beforeFirstWrite))
+  })
+
+  test('stays one if newer founders know each other only through a node of release 0.1', () => {
+    const nodes = startedWith(emptyMetadata)
+    for (const node of nodes) node.merge(beforeFirstWrite)
+    assertOneCluster(nodes)
+  })
+
+  test('keeps its bucket properties if the first write reaches a member that lacks them', () => {
+    const [node = assert.fail()] = startedWith(beforeFirstWrite)
+    node.setBucket('b', { ...defaultProperties, conflict: 'lww' })
+    node.merge(afterFirstWrite)
+    assert.equal(node.propertiesOf('b').conflict, 'lww')
   })
 })
