@@ -7,10 +7,11 @@ import type { Ping } from './wire/frames.ts'
 /** What a heartbeat tells a peer that speaks this version, and what the peer's own is compared with. */
 export function digestsFor(
   version: number,
-  { digest, wholeDigest, metadata }: ClusterState
+  cluster: ClusterState
 ): Pick<Ping, 'metadataDigest' | 'bucketsDigest'> {
-  if (version < versionOfRelease02) return { metadataDigest: wholeDigest, bucketsDigest: noBytes }
-  return { metadataDigest: digest, bucketsDigest: metadata.buckets.digest }
+  if (version < versionOfRelease02)
+    return { metadataDigest: cluster.wholeDigest, bucketsDigest: noBytes }
+  return { metadataDigest: cluster.digest, bucketsDigest: cluster.metadata.buckets.digest }
 }
 
 /** The document as a peer that speaks this version is given it. `bucketNames`: those that the peer has sent, or is to know. */
