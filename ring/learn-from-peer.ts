@@ -24,7 +24,7 @@ export function learnFromPeer(
   }
   const [cluster, empty] = ours.sealed ? [ours, theirs] : [theirs, ours]
   const isFounder = lackIds
-    ? empty.members.keys().some((id) => cluster.members.has(id))
+    ? [...empty.members.keys()].some((id) => cluster.members.has(id))
     : shareClusterId(cluster.ids, empty.ids)
   return isFounder ? { ...cluster, buckets: cluster.buckets.merge(empty.buckets) } : cluster
 }

@@ -242,12 +242,13 @@ export class ClusterState {
   }
 
   /** Null takes the properties back to their defaults. Errors: `bad_parameter` where there are too many buckets. */
-  setBucket(bucket: string, properties: BucketProperties | null): void {
+  setBucket(bucket: string, properties: BucketProperties | null): BucketRecord {
     const known = this.#metadata.buckets.get(bucket)
     if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
     const version = nextVersion(known?.version ?? 0)
     const record: BucketRecord = { version, writer: this.#options.self.id, properties }
     this.mergeBuckets(BucketTable.of([[bucket, record]]))
+    return record
   }
 
   /** Takes in records of a node that is known to be of this cluster. */

@@ -185,11 +185,19 @@ export const bucketListAnswers: Answers = {
 }
 export const bucketPutAnswers: Answers = {
   ...bucketAnswers,
-  ...problems('bad_key', 'bad_body', 'value_too_large', 'quorum_unavailable', 'disk_full')
+  ...problems(
+    'bad_key',
+    'bad_body',
+    'value_too_large',
+    'not_ready',
+    'overloaded',
+    'quorum_unavailable',
+    'disk_full'
+  )
 }
 export const bucketDeleteAnswers: Answers = {
   204: empty('The defaults hold again'),
-  ...problems('bad_key', 'quorum_unavailable', 'disk_full')
+  ...problems('bad_key', 'not_ready', 'overloaded', 'quorum_unavailable', 'disk_full')
 }
 
 const nodeStatus = Type.Object({

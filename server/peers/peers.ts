@@ -16,7 +16,7 @@ import { FailureDetector } from './failure-detector.ts'
 import { identityOf, type OwnCluster } from './foreign-cluster.ts'
 import { FoundNodes } from './found-nodes.ts'
 import type { RefusalCode, SelfDescription } from './handshake.ts'
-import { digestsFor, metadataFor } from './metadata-for-peer.ts'
+import { digestsFor } from './metadata-for-peer.ts'
 import { MetadataGossip } from './metadata-gossip.ts'
 import { StallDetector } from './pause-detector.ts'
 import { PeerAcceptor, type RequestHandler } from './peer-acceptor.ts'
@@ -334,31 +334,6 @@ export class Peers implements PeerRequests {
     if (links === undefined) return
     links.hints.announced(hints, this.#options.clock.monotonic())
     if (links.condition.stopping !== stopping) this.#ping(links)
-  }
-
-  /** Gives these nodes a bucket's record. Resolves with how many have it on disk, once `needed` have or all have answered. */
-  spreadBucket(
-    name: string,
-    ids: readonly string[],
-    needed: number,
-    timeoutMs: number
-  ): Promise<number> {
-    const metadata = metadataFor(versionOfRelease02, this.#cluster, [name])
-    return new Promise((resolve) => {
-      let stored = 0
-      let outstanding = ids.length
-      if (needed <= 0 || outstanding === 0) resolve(0)
-      for (const id of ids) {
-        this.request(id, 'small', { kind: 'gossip', metadata }, timeoutMs, (outcome) => {
-          outstanding--
-          if (outcome.kind === 'gossiped') {
-            stored++
-            this.#cluster.merge(outcome.metadata)
-          }
-          if (stored >= needed || outstanding === 0) resolve(stored)
-        })
-      }
-    })
   }
 
   /** Dials who is new in the cluster document, drops who left, and tells everybody. */

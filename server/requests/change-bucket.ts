@@ -1,52 +1,86 @@
 import { AnnealError } from '../../core/errors.ts'
-import { majority } from '../../ring/bucket-record.ts'
-import type { BucketProperties } from '../../ring/cluster-metadata.ts'
-import type { Node } from '../node/node.ts'
+import type { Clock } from '../../core/ports.ts'
+import { type BucketProperties, type BucketRecord, majority } from '../../ring/bucket-record.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Config } from '../config/schema.ts'
+import type { Peers } from '../peers/peers.ts'
 
-/**
- * Answers once a majority of the members have the new properties on disk. One of them may have known of a change that this
- * node had not heard of, and that stands above it: then it is made once more, above that one. Not where this process has
- * stalled meanwhile, and the other change may be the newer one.
- */
-export async function changeBucket(
-  node: Node,
-  bucket: string,
-  properties: BucketProperties | null
-): Promise<void> {
-  const startedMs = node.clock.monotonic()
-  await changeOnce(node, bucket, properties)
-  if (node.peers.hasStalledSince(startedMs)) return
-  const { writer } = node.cluster.metadata.buckets.get(bucket) ?? {}
-  if (writer !== node.id) await changeOnce(node, bucket, properties)
+interface Coordinator {
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly config: Config
+  readonly clock: Clock
+  readonly servesData: boolean
+  checkDisk(): void
+  written(work: Promise<void>): Promise<void>
 }
 
-async function changeOnce(
-  node: Node,
+/**
+ * Sets the properties of a bucket and resolves with its record once a majority of the members has
+ * it on disk. If a member holds a greater record that this node had missed, a second round
+ * supersedes that record.
+ *
+ * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `disk_full`, `bad_parameter`.
+ */
+export async function changeBucket(
+  node: Coordinator,
   bucket: string,
   properties: BucketProperties | null
-): Promise<void> {
-  const { cluster, peers, config } = node
-  node.checkDisk()
-  cluster.setBucket(bucket, properties)
-  await node.written(cluster.persisted)
-  const { others } = cluster
-  const members = others.length + 1
-  const needed = majority(members)
-  const timeoutMs = config.http.defaultTimeoutMs
-  const answered = await peers.spreadBucket(
-    bucket,
-    others.map(({ id }) => id),
-    needed - 1,
-    timeoutMs
-  )
-  if (answered + 1 >= needed) return
+): Promise<BucketRecord> {
+  // A member with a new disk knows no other members yet, and would be a majority by itself.
+  if (!node.servesData) {
+    throw new AnnealError(
+      'not_ready',
+      'the node is not ready and did not change the bucket; retry, or use another node'
+    )
+  }
+  const { cluster, peers, clock } = node
+  const write = async () => {
+    node.checkDisk()
+    const record = cluster.setBucket(bucket, properties)
+    await node.written(cluster.persisted)
+    await replicate(node, bucket, record)
+    return record
+  }
+  const startedMs = clock.monotonic()
+  const record = await write()
+  if (cluster.metadata.buckets.get(bucket) === record) return record
+  // During a pause the client may have given up and made the other change itself.
+  if (!peers.hasStalledSince(startedMs)) return write()
   throw new AnnealError(
-    'quorum_unavailable',
-    `the properties of the bucket reached ${answered + 1} of ${members} nodes and need ${needed}; they may still spread`,
-    {
-      needed,
-      answered: answered + 1,
-      asked: members
-    }
+    'overloaded',
+    'the node was paused and another change of the bucket took precedence; retry'
   )
+}
+
+function replicate(
+  { cluster, peers, config }: Coordinator,
+  bucket: string,
+  { version }: BucketRecord
+): Promise<void> {
+  const { others } = cluster
+  const metadata = { ...cluster.metadata, buckets: cluster.metadata.buckets.pick([bucket]) }
+  const request = { kind: 'gossip', metadata } as const
+  const asked = others.length + 1
+  const needed = majority(asked)
+  let answered = 1
+  let slow = 0
+  let outstanding = others.length
+  return new Promise((resolve, reject) => {
+    if (answered >= needed) resolve()
+    for (const { id } of others) {
+      peers.request(id, 'small', request, config.http.defaultTimeoutMs, (outcome) => {
+        if (outcome.kind === 'gossiped' && cluster.merge(outcome.metadata)) {
+          // A cluster with data ignores the buckets of a node that has not joined it yet.
+          if ((outcome.metadata.buckets.get(bucket)?.version ?? 0) >= version) answered++
+        } else if (outcome.kind === 'noResponse' && peers.isUp(id)) slow++
+        if (answered >= needed) return resolve()
+        if (--outstanding > 0) return
+        const code =
+          answered + slow >= needed || peers.hasStalled ? 'overloaded' : 'quorum_unavailable'
+        const message = `the bucket properties reached ${answered} of ${asked} nodes and need ${needed}; they may still spread, retry to be sure`
+        reject(new AnnealError(code, message, { needed, answered, asked }))
+      })
+    }
+  })
 }

@@ -77,15 +77,9 @@ export class BucketChanges {
     if (node === null || isPaused) return
     const ttlSeconds = ++this.#changes
     const properties = { conflict: 'siblings', ttlSeconds, r: null, w: null } as const
-    try {
-      await changeBucket(node, name, isReset ? null : properties)
-    } catch {
-      // It may have been made all the same.
-      return
-    }
-    const record = node.cluster.metadata.buckets.get(name)
+    const record = await changeBucket(node, name, isReset ? null : properties).catch(() => null)
+    if (record === null) return
     const known = this.#acknowledged.get(name)
-    if (record === undefined) return
     if (known === undefined || compareBucketRecords(record, known) > 0) {
       this.#acknowledged.set(name, record)
     }

@@ -82,3 +82,41 @@ it('a change is acknowledged once a majority has it on disk, and does not wait f
   cluster.nodes[2]?.crash()
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', null))
 })
+
+it('a change and the heartbeats after it do not iterate over all buckets', async (t) => {
+  const cluster = await clusterWithBuckets()
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', lww))
+  const scans = t.mock.fn(BucketTable.prototype[Symbol.iterator])
+  cluster.nodeAt(0).cluster.metadata.buckets[Symbol.iterator] = scans
+  await cluster.time.advance(3000)
+  assert.equal(scans.mock.callCount(), 0)
+})
+
+it('a change through a restored node supersedes the changes that the node has forgotten', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await cluster.start())
+  const forgotten = BucketTable.of([['b', { ...record, version: 5 }]])
+  for (const index of [1, 2]) cluster.nodeAt(index).cluster.mergeBuckets(forgotten)
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ...lww, ttlSeconds: 60 }))
+  assert.ok(await cluster.time.runUntil(() => agree(cluster), 60_000))
+  assert.equal(cluster.nodeAt(1).cluster.propertiesOf('b').ttlSeconds, 60)
+})
+
+it('a change fails as overloaded if the other members are up but too slow', async () => {
+  const diskMs = { min: 0.1, max: 0.5 }
+  const settings = ['cluster.heartbeatMs=60000', 'http.defaultTimeoutMs=1000']
+  const cluster = new SimCluster({ seed: 1, nodes: 3, diskMs, settings })
+  assert.ok(await cluster.start())
+  await cluster.time.advance(1000)
+  diskMs.min = diskMs.max = 2000
+  const change = changeBucket(cluster.nodeAt(0), 'b', lww)
+  await assert.rejects(cluster.settle(change), { code: 'overloaded' })
+})
+
+it('a member with a new disk confirms no change before it has found its cluster', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  const [alone = assert.fail()] = cluster.nodes
+  await cluster.settle(alone.start())
+  const change = changeBucket(cluster.nodeAt(0), 'b', lww)
+  await assert.rejects(cluster.settle(change), { code: 'not_ready' })
+})

@@ -41,7 +41,7 @@ class BucketCluster extends SimCluster {
     await this.time.advance(60_000)
   }
 
-  change(conflict: BucketProperties['conflict']): Promise<void> {
+  change(conflict: BucketProperties['conflict']): Promise<unknown> {
     const properties = { conflict, ttlSeconds: null, r: null, w: null }
     return this.settle(changeBucket(this.nodeAt(0), 'b', properties))
   }
