@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/client.ts'
 import type { Environment } from '../../server/config/environment-layer.ts'
-import { removeOpeningMark } from '../../server/process/opening-mark.ts'
+import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
 
 export interface DemoNodePlan {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { AnnealError } from '../../core/errors.ts'
-import { salvageLevel, tryLevel } from '../../storage/leveldb/salvage/level-salvage.ts'
-import type { DatabasePlan, SalvageAnswer } from './node-database.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { salvageLevel, tryLevel } from './copy-readable-rows.ts'
+import type { DatabasePlan, SalvageAnswer } from './database-directory.ts'
 
 /** The program of a process that has to do with one damaged database: LevelDB may end it without a word. */
 

@@ -6,13 +6,13 @@ import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
-import { AnnealError } from '../../../core/errors.ts'
-import { NodeDatabase } from '../../../server/process/node-database.ts'
+import { AnnealError } from '../../../../core/errors.ts'
+import { NodeDatabase } from '../../../../storage/leveldb/salvage/database-directory.ts'
 
 const options = { cacheBytes: 1024 * 1024, writeBufferBytes: 256 * 1024, maxOpenTables: 64 }
 const damage = new AnnealError('internal', 'a file is damaged')
 const never = new AbortController().signal
-const databaseProgram = new URL('../../../server/process/node-database.ts', import.meta.url).href
+const databaseProgram = new URL('../../../../storage/leveldb/salvage/database-directory.ts', import.meta.url).href
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const key = Buffer.from('m kept')
 const known = Buffer.from('k known')

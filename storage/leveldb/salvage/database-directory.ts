@@ -2,20 +2,20 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { access, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { AnnealError } from '../../core/errors.ts'
-import type { Log } from '../../core/ports.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Log } from '../../../core/ports.ts'
 import {
   filesOfRows,
   holdsRows,
   type LevelOptions,
   openLevel,
   reasonOf
-} from '../../storage/leveldb/level.ts'
-import { bytesDropped, type SalvageWay } from '../../storage/leveldb/salvage/level-salvage.ts'
-import { forgetKnowledge } from '../../storage/leveldb/salvage/salvaged-rows.ts'
-import { isForWantOfSpace } from '../../storage/rows/damage.ts'
-import type { Database } from '../../storage/rows/database.ts'
-import { programBeside } from './program-beside.ts'
+} from '../level.ts'
+import { bytesDropped, type SalvageWay } from './copy-readable-rows.ts'
+import { forgetKnowledge } from './salvaged-rows.ts'
+import { isForWantOfSpace } from '../../rows/damage.ts'
+import type { Database } from '../../rows/database.ts'
+import { programBeside } from '../../../server/process/program-beside.ts'
 
 /** What the other process is told, and how it answers. */
 export type DatabasePlan = SalvagePlan | TrialPlan
