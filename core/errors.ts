@@ -53,9 +53,13 @@ export class AnnealError extends Error {
   /** The one place where anything thrown becomes an AnnealError; what is not known yet is `internal`. */
   static from(thrown: unknown): AnnealError {
     if (thrown instanceof AnnealError) return thrown
-    const message = thrown instanceof Error ? thrown.message : String(thrown)
-    return new AnnealError('internal', message, {}, thrown)
+
+    return new AnnealError('internal', messageOf(thrown), {}, thrown)
   }
+}
+
+export function messageOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown)
 }
 
 const decodeErrorCharactersMax = 500

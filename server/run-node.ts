@@ -5,13 +5,11 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { collectDefaultMetrics, type Metric, Registry } from 'prom-client'
-import { AnnealError } from '../core/errors.ts'
+import type { AnnealError } from '../core/errors.ts'
 import { messageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
-import { explainFirstReads } from '../storage/leveldb/level.ts'
-import { diedMerging } from '../storage/leveldb/salvage/copy-readable-rows.ts'
+import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
-import type { Database } from '../storage/rows/database.ts'
 import { parseAddress } from './config/address.ts'
 import type { Config } from './config/schema.ts'
 import { type HttpServer, startHttpServer } from './http/http-server.ts'
@@ -24,9 +22,7 @@ import { lockDirectory } from './process/directory-lock.ts'
 import { limitHeap } from './process/heap-limits.ts'
 import { lowerHelperThreads } from './process/helper-threads.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
-import { NodeDatabase } from '../storage/leveldb/salvage/database-directory.ts'
 import { keepObjectShapes } from './process/object-shapes.ts'
-import { leaveOpeningMark, removeOpeningMark } from '../storage/leveldb/salvage/run-with-database.ts'
 import { packageVersion } from './process/package-root.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 
@@ -35,10 +31,6 @@ const readyPollMs = 100
 const behindPollMs = 1000
 const noticeFraction = 0.1
 const eventLinesPerMinute = 60
-// A disk that goes on losing what was written to it is none that a node can be trusted to.
-const salvagesMax = 3
-// What LevelDB does by itself after it was opened is done by then.
-const openedWellMs = 15_000
 const othersStartWithinMs = 10_000
 
 // Gauges that are called totals, which Prometheus' own linter refuses; the figures are sums of others that stay.
@@ -66,101 +58,30 @@ export async function runNode(config: Config): Promise<void> {
   const stopping = untilStopped(log)
   const lock = await lockDirectory(config.node.data)
   try {
-    await runOn(config, log, stopping, lock.mark)
+    const running = {
+      log,
+      stopping,
+      directoryMark: lock.mark,
+      eventLoopDelayMs: watchEventLoop(),
+      processMetrics: watchProcess()
+    }
+    await runWithDatabase(
+      { data: config.node.data, level: config.storage, log, signal: stopping.signal },
+      (opened, onServing) => serve(config, { ...running, onServing }, opened)
+    )
   } finally {
     await lock.release()
   }
 }
 
-/** Runs the node on its data directory, which no other process has. */
-async function runOn(
-  config: Config,
-  log: Log,
-  stopping: Stopping,
-  directoryMark: string
-): Promise<void> {
-  const { data } = config.node
-  const database = new NodeDatabase(data, config.storage, log)
-  const { directory } = database
-  const timesEnded = await leaveOpeningMark(data)
-  if (timesEnded === 1) log.info({ directory }, endedEarly)
-  if (timesEnded > 1) log.warn({ directory, times: timesEnded }, diedOpening)
-  const running = {
-    log,
-    database,
-    stopping,
-    directoryMark,
-    eventLoopDelayMs: watchEventLoop(),
-    processMetrics: watchProcess(),
-    onServing: () => removeLater(data)
-  }
-  try {
-    if (timesEnded > 0 && (await diedMerging(directory))) {
-      await database.tryOut('merge', stopping.signal)
-    }
-    // Reading takes a while, and most processes that end without a word were killed.
-    if (timesEnded > 0 && timesEnded % endsBeforeReading === 0) {
-      await database.tryOut('read', stopping.signal)
-    }
-    for (let salvages = 0; ; ) {
-      const isSalvaged = await database.settle(stopping.signal)
-      const failure = await runUntilStopped(config, running, isSalvaged)
-      if (failure === null) return
-      if (hasMetFullDisk(failure)) continue
-      if (salvages++ === salvagesMax) throw failure
-      await database.condemn(failure)
-    }
-  } catch (thrown) {
-    // A salvage goes on with the next start.
-    if (!stopping.signal.aborted || thrown !== stopping.signal.reason) throw thrown
-  } finally {
-    await removeOpeningMark(data)
-  }
-}
-
-const endsBeforeReading = 3
-
-const endedEarly =
-  'the last process of this node ended without a word soon after its start, killed or out of memory'
-
-const diedOpening =
-  'the last processes of this node all ended without a word while they opened its database, or shortly after; where damaged files are to blame, the node finds out and salvages the database; if it ends again all the same, move the directory away and start again, and the node comes back empty and takes its data from the other replicas'
-
-function removeLater(data: string): void {
-  void setTimeout(openedWellMs, null, { ref: false }).then(() => removeOpeningMark(data))
-}
-
 interface Running {
   readonly log: Log
-  readonly database: NodeDatabase
+
   readonly stopping: Stopping
   readonly directoryMark: string
   readonly eventLoopDelayMs: () => number
   readonly processMetrics: readonly Metric[]
   readonly onServing: () => void
-}
-
-/**
- * Resolves with null after a stop, and with what was met where the database has to be salvaged, or only opened anew; all is
- * closed then.
- */
-async function runUntilStopped(
-  config: Config,
-  running: Running,
-  isSalvaged: boolean
-): Promise<AnnealError | null> {
-  const { database, stopping } = running
-  let opened: Database | null = null
-  try {
-    const { isComplete, ...found } = await database.open()
-    opened = found.database
-    return await serve(config, running, { ...found, isSalvaged: isSalvaged || !isComplete })
-  } catch (thrown) {
-    await opened?.close().catch(() => {})
-    const explained = explainFirstReads(database.directory, thrown)
-    if (areFilesDamaged(explained) && !stopping.signal.aborted) return AnnealError.from(explained)
-    throw explained
-  }
 }
 
 /** Errors: what is met where the node cannot start. */

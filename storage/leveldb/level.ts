@@ -1,13 +1,23 @@
-import { mkdir, readdir, stat } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdir, readdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { AbstractLevel } from 'abstract-level'
 import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { areFilesDamaged, isDamage } from '../rows/damage.ts'
-import { bytesOf, type Database, isCutShort, sliceBytesMax } from '../rows/database.ts'
-import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
+import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
+import type { Database } from '../rows/database.ts'
+import { bytesOf, isCutShort, sliceBytesMax } from '../rows/database.ts'
+import type { RowRange } from '../rows/keys.ts'
+import { fenceRowKeys } from '../rows/keys.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
+
+/** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */
+export interface LevelDb extends Level<Buffer, Buffer> {
+  compactRange(start: Buffer, end: Buffer): Promise<void>
+  getProperty(name: string): string
+}
+type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 
 export interface LevelOptions {
   readonly cacheBytes: number
@@ -43,40 +53,40 @@ export async function openLevel(directory: string, options: LevelOptions): Promi
   }
 }
 
-async function prepare(level: Level<Buffer, Buffer>, options: LevelOptions): Promise<Database> {
+async function prepare(level: LevelDb, options: LevelOptions): Promise<Database> {
   const database = adaptLevel(level)
-  if (!isCompactable(level)) return database
+
   // Compacting a range writes out what is in memory before it finds that the range is empty.
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes } = options
-  const merge = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
-    if (Math.max(writeBufferBytes, bytesToMerge(level)) > freeBytes) return false
+  const compact = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
+    if (Math.max(writeBufferBytes, compactionBytes(level)) > freeBytes) return false
     // The log of what is in memory goes once that is a table, which may be one of level 0.
     await flush()
-    if (bytesToMerge(level) > freeBytes) return false
+    if (compactionBytes(level) > freeBytes) return false
     await level.compactRange(from, to)
     return true
   }
-  let merging = Promise.resolve(true)
+  let compacting = Promise.resolve(true)
   return {
     ...withSyncBarrier(database, () => syncLogs(level.location)),
-    merge: (range, freeBytes) => {
-      merging = merge(range, freeBytes)
-      return merging
+    compact: (range, freeBytes) => {
+      compacting = compact(range, freeBytes)
+      return compacting
     },
-    // The library closes the database under a merge that is in progress.
-    close: () => merging.catch(() => false).then(() => database.close())
+    // The library closes the database under a compact that is in progress.
+    close: () => compacting.catch(() => false).then(() => database.close())
   }
 }
 
 /**
- * What merging takes before it deletes any table. Each of the tables of level 0 may have rows of every range: they are merged
+ * What compacting takes before it deletes any table. Each of the tables of level 0 may have rows of every range: they are merged
  * with one another and with those of level 1. Deeper down it is one table with those that it overlaps of the next level.
  */
-function bytesToMerge(level: Compactable): number {
+function compactionBytes(level: LevelDb): number {
   const [newest = 0, first = 0] = levelBytes(level.getProperty('leveldb.stats'))
-  return Math.max(newest === 0 ? 0 : newest + first, tablesPerMerge * tableBytes)
+  return Math.max(newest === 0 ? 0 : newest + first, tablesPerCompaction * tableBytes)
 }
 
 /** By level, from the table that LevelDB makes for people. */
@@ -88,7 +98,7 @@ function levelBytes(stats: string): readonly number[] {
 }
 
 /** Each level has ten times the tables of the one before. */
-const tablesPerMerge = 12
+const tablesPerCompaction = 12
 
 /** In a table of their own: one with other rows as well would overlap with all objects, and be merged with them. */
 async function putFences(database: Database, flush: () => Promise<void>): Promise<void> {
@@ -111,12 +121,12 @@ function isReadable(database: Database, key: Buffer): boolean {
 }
 
 /** As `openLevel`, the database itself. Errors: its own. */
-export async function openFiles(
-  directory: string,
-  options: LevelOptions
-): Promise<Level<Buffer, Buffer>> {
+export async function openFiles(directory: string, options: LevelOptions): Promise<LevelDb> {
   await makeDirectory(directory)
-  await checkFiles(directory)
+  // LevelDB treats a directory without CURRENT as new, and deletes its tables.
+  if (!(await readdir(directory)).includes('CURRENT') && (await dataFiles(directory)).length > 0) {
+    throw new Error('Corruption: the file CURRENT is gone, but there are tables')
+  }
   const level = new Level<Buffer, Buffer>(directory, {
     ...bufferEncodings,
     cacheSize: options.cacheBytes,
@@ -125,13 +135,11 @@ export async function openFiles(
     maxOpenFiles: options.maxOpenTables + openFilesBesideTables
   })
   await level.open()
-  return level
+  return level as LevelDb
 }
 
 /** Anything of the abstract-level family, opened with buffers for keys and values, as a Database. */
-export function adaptLevel(
-  level: AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
-): Database {
+export function adaptLevel(level: AnyLevel): Database {
   return {
     // Without options it does not look up encodings, for each row again.
     getSync: (key) => level.getSync(key),
@@ -192,27 +200,13 @@ const leftBytesMax = 16 * 1024
  * What an iterator shows may be an older copy, where the newest is in a block that cannot be read: then null. `otherwise`
  * where there is none but for an iterator.
  */
-export function newestOf(
-  level: AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>,
-  key: Buffer,
-  otherwise: Buffer
-): Buffer | null {
+export function newestOf(level: AnyLevel, key: Buffer, otherwise: Buffer): Buffer | null {
   try {
     return level.getSync(key, bufferEncodings) ?? otherwise
   } catch (thrown) {
     if (!isDamage(thrown)) throw thrown
     return null
   }
-}
-
-/** Of classic-level, which `level` is on Node, but says only of itself that it is abstract. */
-interface Compactable {
-  compactRange(start: Buffer, end: Buffer): Promise<void>
-  getProperty(name: string): string
-}
-
-function isCompactable(level: object): level is Compactable {
-  return 'compactRange' in level
 }
 
 const belowAllKeys = Buffer.of(0)
@@ -231,25 +225,10 @@ async function readAll(
   return rows
 }
 
-// LevelDB takes a directory without CURRENT for a new one, and deletes the tables that it finds there.
-async function checkFiles(directory: string): Promise<void> {
-  const files = await readdir(directory)
-  if (files.includes('CURRENT') || !files.some(isOfRows)) return
-  throw new Error('Corruption: the file CURRENT is gone, but there are tables')
-}
-
-/** The files from which a salvage could take rows; none where there is no directory. */
-export async function filesOfRows(directory: string): Promise<readonly string[]> {
-  return (await readdir(directory).catch(() => [])).filter(isOfRows).sort()
-}
-
-/** Whether there are any. */
-export async function holdsRows(directory: string): Promise<boolean> {
-  return (await filesOfRows(directory)).length > 0
-}
-
-function isOfRows(file: string): boolean {
-  return /\.(ldb|log)$/.test(file)
+/** Lists the tables and logs in a directory, which need not exist. */
+export async function dataFiles(directory: string): Promise<readonly string[]> {
+  const files = await readdir(directory).catch(() => [])
+  return files.filter((file) => /\.(ldb|log)$/.test(file)).sort()
 }
 
 /**
@@ -260,40 +239,22 @@ function isOfRows(file: string): boolean {
  */
 export function explainFirstReads(directory: string, thrown: unknown): unknown {
   if (thrown instanceof AnnealError) return thrown
-  return databaseFailure.test(causeOf(thrown).reason) ? explain(directory, thrown) : thrown
+  return /^(IO error|Corruption)/.test(rootMessage(thrown)) ? explain(directory, thrown) : thrown
 }
 
-const databaseFailure = /^(IO error|Corruption)/
-
 function explain(directory: string, thrown: unknown): AnnealError {
-  const { reason } = causeOf(thrown)
   const whatToDo = isLocked(thrown)
     ? 'Another process has it open: stop that one, or give this node a data directory of its own.'
     : areFilesDamaged(thrown)
-      ? 'The files are damaged. Move the directory away and start again: the node comes back empty and takes its data from the other replicas.'
+      ? 'The files are damaged. Move the directory away and start again: the node fetches its data from the other replicas.'
       : 'Check that the directory exists, is writable and that its disk is not full.'
-  return new AnnealError(
-    'internal',
-    `cannot open the database in ${directory}: ${reason}. ${whatToDo}`,
-    {},
-    thrown
-  )
-}
-
-/** What LevelDB said of it: without the advice, which is for somebody who has to mend it. */
-export function reasonOf(failure: AnnealError): string {
-  return causeOf(failure.cause ?? failure).reason
+  const message = `cannot open the database in ${directory}: ${rootMessage(thrown)}. ${whatToDo}`
+  return new AnnealError('internal', message, {}, thrown)
 }
 
 /** Whether that was thrown because another process has the database open. */
 export function isLocked(thrown: unknown): boolean {
-  return causeOf(thrown).code === 'LEVEL_LOCKED'
-}
-
-function causeOf(thrown: unknown): { readonly reason: string; readonly code: unknown } {
-  const cause = thrown instanceof Error && thrown.cause instanceof Error ? thrown.cause : thrown
-  const reason = cause instanceof Error ? cause.message : String(cause)
-  return { reason, code: cause instanceof Error && 'code' in cause ? cause.code : undefined }
+  return Object(rootCause(thrown)).code === 'LEVEL_LOCKED'
 }
 
 /**
@@ -303,11 +264,7 @@ function causeOf(thrown: unknown): { readonly reason: string; readonly code: unk
  * Errors: those of `mkdir`. Where a file has the name of the directory, whoever uses it finds that out.
  */
 export async function makeDirectory(path: string): Promise<void> {
-  const isThere = await stat(path).then(
-    () => true,
-    () => false
-  )
-  if (isThere) return
+  if (existsSync(path)) return
   if (dirname(path) !== path) await makeDirectory(dirname(path))
   await mkdir(path).catch((thrown: NodeJS.ErrnoException) => {
     // Somebody else was faster.

@@ -1,7 +1,8 @@
 import type { Clock } from '../../core/ports.ts'
 import { allHints, isHintRowKey } from '../hints/hint-row.ts'
 import type { Database, DatabaseOperation } from '../rows/database.ts'
-import { isDeletion, leafRange, pieceOf, type RowRange, valuesOfRange } from '../rows/keys.ts'
+import type { RowRange } from '../rows/keys.ts'
+import { isDeletion, leafRange, pieceOf, valuesOfRange } from '../rows/keys.ts'
 
 /** The ring in so many equal pieces. */
 const pieceBits = 10
@@ -16,7 +17,7 @@ const callMs = 500
  * written anew.
  */
 export class SpaceReclaim {
-  readonly #database: Pick<Database, 'merge'>
+  readonly #database: Pick<Database, 'compact'>
   readonly #clock: Clock
   /** Whether rows were deleted in a piece since it was merged. What happened before the start is not known. */
   readonly #isDue = new Uint8Array(pieceCount).fill(1)
@@ -24,7 +25,7 @@ export class SpaceReclaim {
   /** So many neighbouring pieces are merged at once: a small store is done in a few calls, a large one in many. */
   #width = 1
 
-  constructor(database: Pick<Database, 'merge'>, clock: Clock) {
+  constructor(database: Pick<Database, 'compact'>, clock: Clock) {
     this.#database = database
     this.#clock = clock
   }
@@ -44,31 +45,31 @@ export class SpaceReclaim {
    */
   async mergeSome(freeBytes: number): Promise<boolean> {
     const first = this.#isDue.indexOf(1)
-    if (first >= 0) return this.#mergePieces(first, freeBytes)
+    if (first >= 0) return this.#compactPieces(first, freeBytes)
     if (!this.#areHintsDue) return false
     this.#areHintsDue = false
-    const isDone = await this.#merge([allHints], freeBytes)
+    const isDone = await this.#compact([allHints], freeBytes)
     if (!isDone) this.#areHintsDue = true
     return isDone
   }
 
-  async #mergePieces(first: number, freeBytes: number): Promise<boolean> {
+  async #compactPieces(first: number, freeBytes: number): Promise<boolean> {
     let end = first + 1
     while (end < pieceCount && end < first + this.#width && this.#isDue[end] === 1) end++
     // Before they are merged: what is deleted meanwhile may not be merged along.
     this.#isDue.fill(0, first, end)
     const startedMs = this.#clock.monotonic()
     const objects = leafRange({ partition: 0, first, end }, 1, pieceCount)
-    const isDone = await this.#merge([objects, valuesOfRange(objects)], freeBytes)
+    const isDone = await this.#compact([objects, valuesOfRange(objects)], freeBytes)
     if (!isDone) this.#isDue.fill(1, first, end)
     else if (this.#clock.monotonic() - startedMs < callMs) this.#width *= 2
     else this.#width = Math.max(1, this.#width >>> 1)
     return isDone
   }
 
-  async #merge(ranges: readonly RowRange[], freeBytes: number): Promise<boolean> {
+  async #compact(ranges: readonly RowRange[], freeBytes: number): Promise<boolean> {
     for (const range of ranges) {
-      if ((await this.#database.merge?.(range, freeBytes)) !== true) return false
+      if ((await this.#database.compact?.(range, freeBytes)) !== true) return false
     }
     return true
   }

@@ -1,72 +1,49 @@
-import { AnnealError } from '../../core/errors.ts'
-import { compareDots, type Dot } from '../versions/version-vector.ts'
+import { AnnealError, messageOf } from '../../core/errors.ts'
+import type { Dot } from '../versions/version-vector.ts'
+import { compareDots } from '../versions/version-vector.ts'
 
 /** Everything of a key's row, or only these values that are kept apart. */
 export type Damage = 'row' | readonly Dot[]
 
 /** A row that cannot be trusted. */
 export class DamagedRowError extends Error {
-  constructor(reason: string) {
-    super(reason)
-    this.name = 'DamagedRowError'
-  }
+  override readonly name = 'DamagedRowError'
 }
 
-// Of the system, in which LevelDB names them.
-const passing = /IO error: .*(Too many open files|Cannot allocate memory)|^E[MN]FILE/
-
-/**
- * What hinders the node from opening files, descriptors or memory that others have taken, says nothing of what is in them.
- *
- * Errors: `overloaded` where `thrown` is that. Whoever takes what cannot be read for damaged, and so for lost, asks first.
- */
-export function checkDamage(thrown: unknown): void {
-  if (!isPassing(thrown)) return
-  const problem = 'the database cannot open its files now, as the process has none left to open'
-  throw new AnnealError('overloaded', `${problem}: ${reasonOf(thrown)}`, {}, thrown)
+/** The innermost cause of an error. LevelDB tells its failures apart only by the message of that cause. */
+export function rootCause(thrown: unknown): unknown {
+  return thrown instanceof Error && thrown.cause instanceof Error ? rootCause(thrown.cause) : thrown
 }
 
-/** Whether that was thrown for want of descriptors or memory, so that the same may succeed a little later. */
-export function isPassing(thrown: unknown): boolean {
-  return passing.test(reasonOf(thrown))
+export function rootMessage(thrown: unknown): string {
+  return messageOf(rootCause(thrown))
 }
 
-/** Whether LevelDB, in these words of it, could not write for want of space on the disk. */
-export function isForWantOfSpace(reason: string): boolean {
-  return /No space left/.test(reason)
-}
+const matches = (pattern: RegExp) => (thrown: unknown) => pattern.test(rootMessage(thrown))
 
-/**
- * Whether LevelDB has had no room for merging tables, which it does by itself, also where somebody only reads. From then on it
- * takes nothing that is to be written, though there may be room again, until it is opened anew.
- */
-export function hasMetFullDisk(thrown: unknown): boolean {
-  return /IO error: .*\.ldb: No space left/.test(reasonOf(thrown))
-}
+/** The process ran out of file descriptors or memory. A retry may succeed. */
+export const isPassing = matches(
+  /IO error: .*(Too many open files|Cannot allocate memory)|^E[MN]FILE/
+)
 
-function reasonOf(thrown: unknown): string {
-  return thrown instanceof Error ? `${thrown.message} ${causeOf(thrown)}`.trim() : ''
-}
+/** A compaction ran out of space. LevelDB then refuses all writes until it is reopened. */
+export const hasMetFullDisk = matches(/IO error: .*\.ldb: No space left/)
 
-function causeOf({ cause }: Error): string {
-  return cause instanceof Error ? cause.message : ''
-}
+/** Only a salvage helps. LevelDB reports a table of zero bytes as an invalid argument. */
+export const areFilesDamaged = matches(
+  /corrupt|IO error: .*(No such file|\.ldb: Invalid argument)/i
+)
 
-/** Whether blocks or whole files cannot be read, in the words of LevelDB. */
+/** Blocks or whole files are unreadable. */
 export function isDamage(thrown: unknown): boolean {
-  if (!(thrown instanceof Error) || passing.test(thrown.message)) return false
-  return /corrupt|IO error|\.ldb: /i.test(thrown.message) || isDamage(thrown.cause)
+  return /corrupt|IO error|\.ldb: /i.test(rootMessage(thrown)) && !isPassing(thrown)
 }
 
-// Of a table that was cut off to nothing, which cannot be mapped, LevelDB only says that an argument is invalid.
-const damagedFiles = /corrupt|IO error: .*(No such file|\.ldb: Invalid argument)/i
-
-/** Whether files of the database are damaged or gone, in the words of LevelDB, so that a salvage helps, and nothing else. */
-export function areFilesDamaged(thrown: unknown): boolean {
-  if (!(thrown instanceof Error)) return false
-  return thrown.cause === undefined
-    ? damagedFiles.test(thrown.message)
-    : areFilesDamaged(thrown.cause)
+/** Throws `overloaded` for a transient error. Call it before treating an unreadable row as lost. */
+export function throwIfTransient(thrown: unknown): void {
+  if (!isPassing(thrown)) return
+  const message = `the database cannot open its files now: ${rootMessage(thrown)}`
+  throw new AnnealError('overloaded', message, {}, thrown)
 }
 
 const keysMax = 65_536

@@ -22,7 +22,7 @@ export interface Database {
    * Merges the tables that have rows of the range, so that what was deleted there takes no more space. Answers false, having
    * done nothing, where that might need more than `freeBytes` before it frees any. Absent where there are no tables.
    */
-  merge?(range: RowRange, freeBytes: number): Promise<boolean>
+  compact?(range: RowRange, freeBytes: number): Promise<boolean>
   /** Something on the disk is not what was written: rows that are kept in memory are to be read from there again. */
   forgetCached?(): void
   close(): Promise<void>

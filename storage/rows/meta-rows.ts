@@ -1,6 +1,7 @@
 import type { Log } from '../../core/ports.ts'
-import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
-import { checkDamage } from './damage.ts'
+import type { Identity } from '../versions/dot-generator.ts'
+import { decodeIdentity } from '../versions/dot-generator.ts'
+import { throwIfTransient } from './damage.ts'
 import type { Database } from './database.ts'
 import { metaRowKey } from './keys.ts'
 import { decodeSealed } from './row-codec.ts'
@@ -30,7 +31,7 @@ export function readMetaRow(options: MetaRowOptions, key: Buffer): Buffer | null
     const bytes = options.database.getSync(key)
     return bytes === undefined ? null : decodeSealed(key, bytes)
   } catch (error) {
-    checkDamage(error)
+    throwIfTransient(error)
     options.log.error(
       { row: key.subarray(1).toString(), error },
       'a row of the node itself is damaged'

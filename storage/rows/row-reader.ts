@@ -1,19 +1,17 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Version, Versions } from '../versions/version.ts'
-import { compareDots, type Dot } from '../versions/version-vector.ts'
-import { checkDamage, DamagedRowError, type DamageList } from './damage.ts'
+import type { Dot } from '../versions/version-vector.ts'
+import { compareDots } from '../versions/version-vector.ts'
+import { DamagedRowError, type DamageList, throwIfTransient } from './damage.ts'
 import type { Database } from './database.ts'
-import { type ObjectKey, parseObjectKey, type RowRange, valueRowKey } from './keys.ts'
-import {
-  decodeObjectHash,
-  decodePassedRow,
-  decodeRow,
-  decodeSealed,
-  type Row
-} from './row-codec.ts'
+import type { ObjectKey, RowRange } from './keys.ts'
+import { parseObjectKey, valueRowKey } from './keys.ts'
+import type { Row } from './row-codec.ts'
+import { decodeObjectHash, decodePassedRow, decodeRow, decodeSealed } from './row-codec.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
-import type { FoundRow, StagedRows } from './staged-rows.ts'
+import type { FoundRow } from './staged-rows.ts'
+import type { StagedRows } from './staged-rows.ts'
 import { isStrayValue } from './stray-values.ts'
 
 /** A staged row: of an object, or one of the rows of other kinds. */
@@ -102,7 +100,7 @@ export class RowReader {
     try {
       return this.#valueOf(key, version)
     } catch (thrown) {
-      checkDamage(thrown)
+      throwIfTransient(thrown)
       if (!this.#holds(key, version)) {
         throw new AnnealError('internal', 'a value was wanted whose version is there no more')
       }
@@ -232,7 +230,7 @@ export class RowReader {
       this.#valueOf(key, version)
       return true
     } catch (thrown) {
-      checkDamage(thrown)
+      throwIfTransient(thrown)
       return false
     }
   }
@@ -252,7 +250,7 @@ export class RowReader {
       const bytes = this.#options.database.getSync(key.row)
       return bytes === undefined ? null : decodeRow(key.row, bytes)
     } catch (thrown) {
-      checkDamage(thrown)
+      throwIfTransient(thrown)
       throw this.#damaged(key, thrown, this.#options.damage.addRow(key.id))
     }
   }

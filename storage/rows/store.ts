@@ -1,43 +1,30 @@
 import { AnnealError } from '../../core/errors.ts'
-import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
+import type { Identity } from '../versions/dot-generator.ts'
+import { DotGenerator, encodeIdentity } from '../versions/dot-generator.ts'
 import { encodeObject, isKeptApart, isPlainObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
-import { checkDamage, DamageList } from './damage.ts'
+import { DamageList, throwIfTransient } from './damage.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import { GroupCommit } from './group-commit.ts'
-import {
-  fenceRowKeys,
-  metaRowKey,
-  type ObjectKey,
-  parseObjectKey,
-  type RowRange,
-  valuesOfKey
-} from './keys.ts'
+import type { ObjectKey, RowRange } from './keys.ts'
+import { fenceRowKeys, metaRowKey, parseObjectKey, valuesOfKey } from './keys.ts'
 import { identityKey, readIdentity, readMetaRow } from './meta-rows.ts'
-import { encodeSealed, type Row } from './row-codec.ts'
+import type { Row } from './row-codec.ts'
+import { encodeSealed } from './row-codec.ts'
+import type { StoredRow } from './row-operations.ts'
 import {
   indexChanges,
   makeRow,
   removalsOfDamage,
   rowOperations,
-  type StoredRow,
   withIntact
 } from './row-operations.ts'
-import {
-  type HashedRow,
-  lacksValue,
-  RowReader,
-  type ScannedRow,
-  type StagedRow
-} from './row-reader.ts'
+import type { HashedRow, ScannedRow, StagedRow } from './row-reader.ts'
+import { lacksValue, RowReader } from './row-reader.ts'
 import { StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreOptions } from './store-options.ts'
-import {
-  type SystemRow,
-  type SystemRowChange,
-  SystemRows,
-  systemRowOperations
-} from './system-rows.ts'
+import type { SystemRow, SystemRowChange } from './system-rows.ts'
+import { SystemRows, systemRowOperations } from './system-rows.ts'
 import { keepsLargeValue, needsBarrier } from './write-order.ts'
 
 export { DamagedRowError } from './damage.ts'
@@ -478,7 +465,7 @@ async function isEmpty(database: Database): Promise<boolean> {
     const rows = await database.slice(Buffer.of(0), Buffer.of(0xff), fenceRowKeys.length + 1)
     return rows.every(([key]) => fenceRowKeys.some((fence) => fence.equals(key)))
   } catch (thrown) {
-    checkDamage(thrown)
+    throwIfTransient(thrown)
     return false
   }
 }

@@ -1,10 +1,11 @@
 import type { Log } from '../../core/ports.ts'
-import { checkDamage, DamageList } from './damage.ts'
+import { DamageList, throwIfTransient } from './damage.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import type { RowRange } from './keys.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
 import type { StagedRow } from './row-reader.ts'
-import type { FoundRow, StagedRows } from './staged-rows.ts'
+import type { FoundRow } from './staged-rows.ts'
+import type { StagedRows } from './staged-rows.ts'
 
 /**
  * A change of a row that is no object: hints, indexes, marks, proofs. Its owner chooses the key (first byte: the kind,
@@ -79,7 +80,7 @@ export class SystemRows {
       const bytes = read()
       return bytes === undefined ? null : decodeSealed(key, bytes)
     } catch (error) {
-      checkDamage(error)
+      throwIfTransient(error)
       if (this.#damage.addRow(key.toString('latin1'))) {
         const fields = { kind: String.fromCharCode(key[0] ?? 0), row: key.toString('hex'), error }
         this.#options.log.error(fields, 'a row of the node itself is damaged; it counts as none')

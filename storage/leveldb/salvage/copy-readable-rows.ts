@@ -1,12 +1,12 @@
-import { link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { link, mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
+import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
-import { type LevelOptions, newestOf, openFiles } from '../level.ts'
+import type { LevelDb, LevelOptions } from '../level.ts'
+import { newestOf, openFiles } from '../level.ts'
 import { syncLogs } from '../sync-barrier.ts'
 import { survivesSalvage } from './salvaged-rows.ts'
-
-type OpenedFiles = Level<Buffer, Buffer>
 
 const rowsAtOnce = 256
 
@@ -50,39 +50,8 @@ export async function salvageLevel(
   }
 }
 
-/** Whether LevelDB was merging tables when the process that had the database open ended. */
-export async function diedMerging(directory: string): Promise<boolean> {
-  const log = await readFile(join(directory, 'LOG'), 'latin1').catch(() => '')
-  const begun = log.lastIndexOf('Compacting ')
-  return begun > Math.max(log.lastIndexOf('compacted to'), log.lastIndexOf('Compaction error'))
-}
-
-/** How many bytes of its log LevelDB could not read, and went past without a word, when it opened the database last. */
-export async function bytesDropped(directory: string): Promise<number> {
-  const log = await readFile(join(directory, 'LOG'), 'latin1').catch(() => '')
-  const drops = [...log.matchAll(/: dropping (\d+) bytes/g)]
-  return drops.reduce((sum, [, bytes]) => sum + Number(bytes), 0)
-}
-
-/**
- * Opens a database, reads its rows as long as `readsOn`, lets LevelDB merge tables for a while, and closes it. Where its files
- * bring LevelDB to end the process, it is this one. Errors: as LevelDB.
- */
-export async function tryLevel(
-  directory: string,
-  options: LevelOptions,
-  readsOn: () => boolean,
-  wait: () => Promise<void>
-): Promise<void> {
-  const level = await openFiles(directory, options)
-  if (readsOn()) for await (const _ of readableEntries(level)) if (!readsOn()) break
-  await wait()
-  await level.close()
-}
-
 /** All tables in one level of a database of its own, which LevelDB reads, but cannot merge. */
 async function gatherTables(from: string, to: string, leftOut: readonly string[]): Promise<void> {
-  if (!canRepair(Level)) throw new Error('this kind of database cannot be put together anew')
   await mkdir(to, { recursive: true })
   // Files are replaced there, and never changed.
   const entries = await readdir(from, { withFileTypes: true })
@@ -90,28 +59,20 @@ async function gatherTables(from: string, to: string, leftOut: readonly string[]
   const files = entries.filter((entry) => entry.isFile() && !unwanted.has(entry.name))
   if (files.length === 0) throw new Error('there are no files')
   for (const { name } of files) await link(join(from, name), join(to, name))
+  assert('repair' in Level && typeof Level.repair === 'function', 'level is classic-level')
   await Level.repair(to)
   // Merging is where keys out of order end the process. Where its tables would go there are directories.
   const numbers = (await readdir(to)).map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
   const last = Math.max(0, ...numbers.filter(Number.isInteger))
-  for (let number = last + 1; number <= last + tablesKeptFromMerging; number++) {
+  for (let number = last + 1; number <= last + blockedTableNames; number++) {
     await mkdir(join(to, `${String(number).padStart(6, '0')}.ldb`))
   }
 }
 
 // LevelDB gives up at the first one that it cannot write.
-const tablesKeptFromMerging = 64
+const blockedTableNames = 64
 
-/** Of classic-level, which `level` is on Node, but says only of itself that it is abstract. */
-interface Repairer {
-  repair(directory: string): Promise<void>
-}
-
-function canRepair(level: object): level is Repairer {
-  return 'repair' in level
-}
-
-async function copyReadable(source: OpenedFiles, target: OpenedFiles): Promise<number> {
+async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
   let rows = 0
   for await (const entries of readableEntries(source)) {
     const batch = target.batch()
@@ -132,8 +93,8 @@ async function copyReadable(source: OpenedFiles, target: OpenedFiles): Promise<n
  * All rows, in pieces. An iterator goes past blocks that it cannot read, and only at its end says so, instead of the last
  * rows: those are read once more, one by one.
  */
-async function* readableEntries(
-  level: OpenedFiles
+export async function* readableEntries(
+  level: LevelDb
 ): AsyncGenerator<readonly (readonly [Buffer, Buffer])[]> {
   let last: Buffer | null = null
   for (const size of [rowsAtOnce, 1]) {

@@ -1,253 +1,189 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { access, readFile, rename, rm, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { existsSync } from 'node:fs'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { extname, join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
-import {
-  filesOfRows,
-  holdsRows,
-  type LevelOptions,
-  openLevel,
-  reasonOf
-} from '../level.ts'
-import { bytesDropped, type SalvageWay } from './copy-readable-rows.ts'
-import { forgetKnowledge } from './salvaged-rows.ts'
-import { isForWantOfSpace } from '../../rows/damage.ts'
+import { rootMessage } from '../../rows/damage.ts'
 import type { Database } from '../../rows/database.ts'
-import { programBeside } from '../../../server/process/program-beside.ts'
+import type { LevelOptions } from '../level.ts'
+import { dataFiles, openLevel } from '../level.ts'
+import type { SalvageWay } from './copy-readable-rows.ts'
+import type { SalvageRequest } from './salvage-process.ts'
+import { deleteDerivedRows } from './salvaged-rows.ts'
 
-/** What the other process is told, and how it answers. */
-export type DatabasePlan = SalvagePlan | TrialPlan
-interface SalvagePlan {
+/** A node's LevelDB directory, and the marker files beside it that let a salvage resume after a crash. */
+export class DatabaseDirectory {
   readonly directory: string
-  readonly into: string
-  readonly options: LevelOptions
-  readonly way: SalvageWay
-  readonly leftOut: readonly string[]
-}
-interface TrialPlan {
-  readonly directory: string
-  readonly options: LevelOptions
-  /** For how long rows are read at the most. */
-  readonly readMs: number
-  /** For how long tables are merged then. */
-  readonly mergeMs: number
-}
-export interface OpenedDatabase {
-  readonly database: Database
-  /** False where its log was damaged: rows of any partition may be missing, or old. */
-  readonly isComplete: boolean
-}
-export type SalvageAnswer = { readonly rows: number } | { readonly reason: string }
-
-// LevelDB begins to merge tables as soon as it is open.
-const merging = { readMs: 0, mergeMs: 2000 }
-// Some GiB: nobody waits longer for a node that something else has ended.
-const reading = { readMs: 60_000, mergeMs: 0 }
-
-/**
- * The database of a node on its disk, and what becomes of it when files of it are damaged: all that can be read is copied
- * into a new one, which takes its place. From the decision to do so until it is done a mark lies beside it, so that
- * whoever opens it next goes on there.
- */
-export class NodeDatabase {
-  readonly directory: string
-  /** There while the database is opened, with the bytes of its log that earlier tries could not read. */
-  readonly #dropped: string
-  readonly #mark: string
-  /** The new one, once it is complete and until it takes its place. */
-  readonly #salvaged: string
-  /** The old one, from then on. */
-  readonly #damaged: string
+  /** Exists while the database is opening. Holds the bytes of log that earlier attempts dropped. */
+  readonly #droppedMark: string
+  readonly #corruptMark: string
   readonly #options: LevelOptions
   readonly #log: Log
 
   constructor(data: string, options: LevelOptions, log: Log) {
     this.directory = join(data, 'db')
-    this.#dropped = join(data, 'dropped')
-    this.#mark = join(data, 'salvaging')
-    this.#salvaged = join(data, 'db.salvaged')
-    this.#damaged = join(data, 'db.before-salvage')
+    this.#droppedMark = join(data, 'dropped')
+    this.#corruptMark = join(data, 'salvaging')
     this.#options = options
     this.#log = log
   }
 
-  /** Errors: as `openLevel`. */
-  async open(): Promise<OpenedDatabase> {
-    const before = await this.#noteDropped()
-    const database = await openLevel(this.directory, this.#options)
-    const bytes = before + (await bytesDropped(this.directory))
+  /** Opens the database. `isComplete` is false if its write-ahead log was damaged. Errors: as `openLevel`. */
+  async open(): Promise<{ database: Database; isComplete: boolean }> {
+    const { directory } = this
+    const before = await this.#recordDropped()
+    const database = await openLevel(directory, this.#options)
+    const bytes = before + (await this.#bytesDropped())
     if (bytes > 0) {
       this.#log.error(
-        { directory: this.directory, bytes },
-        'the log of the database is damaged: rows that were written last are missing, and are taken from the other replicas'
+        { directory, bytes },
+        'the log of the database is damaged: fetching the lost rows from the other replicas'
       )
-      await forgetKnowledge(database).catch(async (thrown) => {
+      await deleteDerivedRows(database).catch(async (thrown) => {
         await database.close()
         throw thrown
       })
     }
-    await rm(this.#dropped, { force: true })
+    await remove(this.#droppedMark)
     return { database, isComplete: bytes === 0 }
   }
 
-  /**
-   * LevelDB goes past what it cannot read once, when it opens the database. A process that ended right then, or only tried
-   * it out, has not forgotten what was known of the rows. To be called before it is opened; answers with what was dropped
-   * so far.
-   */
-  async #noteDropped(): Promise<number> {
-    const mark = await readFile(this.#dropped, 'latin1').catch(() => null)
-    const before = mark === null ? 0 : Number(mark) + (await bytesDropped(this.directory))
-    // Where there is no directory yet, nothing was lost. A full disk must not keep the node from starting.
-    await writeMark(this.#dropped, String(before)).catch(() => {})
-    return before
-  }
-
-  /**
-   * The database, which is closed, is to be salvaged before it is opened again. Errors: rejects with the damage where
-   * nothing is left to be salvaged; where the mark cannot be written.
-   */
-  async condemn(damage: AnnealError): Promise<void> {
-    if (!(await holdsRows(this.directory))) throw damage
+  /** Schedules a salvage of the closed database. Errors: `damage` if no file is left to salvage. */
+  async markCorrupt(damage: AnnealError): Promise<void> {
+    const { directory } = this
+    if (!(await holdsRows(directory))) throw damage
     this.#log.error(
-      { directory: this.directory, reason: reasonOf(damage) },
-      'files of the database are damaged: what can be read of them is copied into a new one, and what is missing is taken from the other replicas'
+      { directory, reason: rootMessage(damage) },
+      'files of the database are damaged: copying the readable rows and fetching the rest from the other replicas'
     )
-    await writeMark(this.#mark, '')
+    await writeFile(this.#corruptMark, '', { flush: true })
   }
 
-  /**
-   * Where the database may have ended processes before, as they merged its tables or read its rows: condemns it if that ends
-   * another one. Errors: as `condemn`; rejects with the signal's reason once that is aborted.
-   */
-  async tryOut(how: 'merge' | 'read', signal: AbortSignal): Promise<void> {
+  /** Whether the last process ended during a compaction. */
+  async wasCompacting(): Promise<boolean> {
+    const log = await this.#infoLog()
+    const ended = Math.max(log.lastIndexOf('compacted to'), log.lastIndexOf('Compaction error'))
+    return log.lastIndexOf('Compacting ') > ended
+  }
+
+  /** Compacts or reads the database in a child process, and marks it corrupt if the child crashes. */
+  async probe(kind: 'compact' | 'read', signal: AbortSignal): Promise<void> {
     if (!(await holdsRows(this.directory))) return
-    await this.#noteDropped()
-    const times = how === 'merge' ? merging : reading
-    const plan = { directory: this.directory, options: this.#options, ...times }
-    const answer = await askElsewhere(plan, signal)
-    if (answer !== null) return
-    await this.condemn(
-      new AnnealError('internal', 'LevelDB ends the process that opens the database, or reads it')
-    )
+    await this.#recordDropped()
+    if ((await this.#inChild({ kind }, signal)) !== crashed) return
+    await this.markCorrupt(new AnnealError('internal', crashed))
   }
 
   /**
-   * Salvages a database that was condemned, by this process or an earlier one. Answers whether it is another one now. Where
-   * there is none any more somebody has moved it away, and the node comes back empty.
+   * Replaces a database that is marked corrupt by a copy of its readable rows. Returns whether it did.
    *
-   * Errors: AnnealError where nothing can be read, or the disk is full, with what to do; rejects with the signal's reason once
-   * that is aborted.
+   * Errors: AnnealError if nothing is readable or the disk is full; the reason of the aborted signal.
    */
-  async settle(signal: AbortSignal): Promise<boolean> {
-    if (!(await this.#isCondemned())) return false
+  async recover(signal: AbortSignal): Promise<boolean> {
+    if (!existsSync(this.#corruptMark)) return false
+    const { directory } = this
+    const [salvaged, damaged] = [`${directory}.salvaged`, `${directory}.before-salvage`]
     const beganMs = performance.now()
-    const isThere = (await holdsRows(this.#salvaged)) || (await this.#copy(signal))
-    if (isThere) {
-      // The last process may have ended anywhere in between.
-      if (await holdsRows(this.directory)) {
-        await rm(this.#damaged, { recursive: true, force: true })
-        await rename(this.directory, this.#damaged)
-      }
-      await rm(this.directory, { recursive: true, force: true })
-      await rename(this.#salvaged, this.directory)
+    // An earlier process may have stopped after any step, and an operator may have moved the directory away.
+    const hasCopy = await holdsRows(salvaged)
+    const hasOriginal = await holdsRows(directory)
+    if (hasOriginal) {
+      if (!hasCopy) await this.#copyTo(salvaged, signal)
+      await remove(damaged)
+      await rename(directory, damaged)
+    }
+    if (hasOriginal || hasCopy) {
+      await remove(directory)
+      await rename(salvaged, directory)
       const seconds = Math.round(performance.now() - beganMs) / 1000
       this.#log.warn(
-        { directory: this.directory, damaged: this.#damaged, seconds },
-        'the database was salvaged; the damaged one lies beside it, and can be deleted'
+        { directory, damaged, seconds },
+        'the database was salvaged; the damaged one beside it can be deleted'
       )
     }
-    await rm(this.#mark, { force: true })
-    return isThere
+    await remove(this.#corruptMark)
+    return hasOriginal || hasCopy
   }
 
-  /** Those over which LevelDB ends a process that reads nothing else: one takes the rows of all others with it. */
-  async #deadlyFiles(into: string, signal: AbortSignal): Promise<readonly string[]> {
+  async #copyTo(salvaged: string, signal: AbortSignal): Promise<void> {
     const { directory } = this
-    const files = await filesOfRows(directory)
-    const deadly: string[] = []
-    for (const file of files) {
-      const leftOut = files.filter((other) => other !== file)
-      const plan = { directory, into, options: this.#options, way: 'tables', leftOut } as const
-      if ((await askElsewhere(plan, signal)) === null) deadly.push(file)
+    const into = `${salvaged}.part`
+    const failures: string[] = []
+    const copy = async (kind: SalvageWay, leftOut: readonly string[] = []): Promise<boolean> => {
+      const failure = await this.#inChild({ kind, into, leftOut }, signal)
+      if (failure === null) return true
+      failures.push(failure)
+      await remove(into)
+      if (!failure.includes('No space left')) return false
+      throw new AnnealError(
+        'disk_full',
+        `cannot salvage the database in ${directory}, because its disk is full: ${failure}. Free as much space as the database takes, and start again.`
+      )
     }
-    this.#log.warn(
-      { directory, files: deadly },
-      'files that end any process that reads them are left out'
-    )
-    return deadly
-  }
-
-  async #isCondemned(): Promise<boolean> {
-    try {
-      await access(this.#mark)
-      return true
-    } catch {
-      return false
-    }
-  }
-
-  /** Answers false where there is nothing to be copied. Errors: as `settle`; while the disk is full the mark stays. */
-  async #copy(signal: AbortSignal): Promise<boolean> {
-    const { directory } = this
-    if (!(await holdsRows(directory))) return false
-    const into = `${this.#salvaged}.part`
-    const reasons: string[] = []
-    const copied = async (way: SalvageWay, leftOut: readonly string[] = []): Promise<boolean> => {
-      const plan = { directory, into, options: this.#options, way, leftOut }
-      const answer = await askElsewhere(plan, signal)
-      if (answer !== null && 'rows' in answer) {
-        await rename(into, this.#salvaged)
-        return true
-      }
-      if (answer !== null && isForWantOfSpace(answer.reason)) {
-        await rm(into, { recursive: true, force: true })
-        throw new AnnealError(
-          'disk_full',
-          `the damaged database in ${directory} is to be copied, and its disk is full: ${answer.reason}. Free as much space as the database takes, and start again: the node goes on there.`
-        )
-      }
-      reasons.push(answer === null ? endedIt : answer.reason)
-      return false
-    }
-    if ((await copied('levels')) || (await copied('tables'))) return true
-    if (reasons.at(-1) === endedIt) {
-      const deadly = await this.#deadlyFiles(into, signal)
-      if (deadly.length > 0 && (await copied('tables', deadly))) return true
-    }
-    await rm(into, { recursive: true, force: true })
-    await rm(this.#mark, { force: true })
+    if ((await copy('levels')) || (await copy('tables'))) return rename(into, salvaged)
+    const crashing = failures.at(-1) === crashed ? await this.#crashingFiles(into, signal) : []
+    if (crashing.length > 0 && (await copy('tables', crashing))) return rename(into, salvaged)
+    await remove(into)
+    await remove(this.#corruptMark)
     throw new AnnealError(
       'internal',
-      `the damaged database in ${directory} could not be salvaged: ${reasons.join('; ')}. Move the directory away and start again: the node comes back empty and takes its data from the other replicas.`
+      `the damaged database in ${directory} could not be salvaged: ${failures.join('; ')}. Move the directory away and start again: the node fetches its data from the other replicas.`
     )
+  }
+
+  /** Reads each file alone, to find the files that crash LevelDB. */
+  async #crashingFiles(into: string, signal: AbortSignal): Promise<readonly string[]> {
+    const all = await dataFiles(this.directory)
+    const files: string[] = []
+    for (const file of all) {
+      const leftOut = all.filter((other) => other !== file)
+      const failure = await this.#inChild({ kind: 'tables', into, leftOut }, signal)
+      if (failure === crashed) files.push(file)
+    }
+    this.#log.warn({ directory: this.directory, files }, 'skipping files that crash LevelDB')
+    return files
+  }
+
+  /** Returns why the task failed, or null on success. */
+  async #inChild(task: SalvageRequest['task'], signal: AbortSignal): Promise<string | null> {
+    signal.throwIfAborted()
+    // The extension differs between the source and the bundle.
+    const program = new URL(`./salvage-process${extname(import.meta.url)}`, import.meta.url)
+    const child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
+    const kill = () => child.kill('SIGKILL')
+    let failure: string | null = crashed
+    child.on('message', (reply: { failure: string | null }) => {
+      failure = reply.failure
+    })
+    signal.addEventListener('abort', kill)
+    child.send({ directory: this.directory, options: this.#options, task } satisfies SalvageRequest)
+    await once(child, 'close')
+    signal.removeEventListener('abort', kill)
+    signal.throwIfAborted()
+    return failure
+  }
+
+  /** LevelDB reports dropped log records only once. This carries the count over a probe or a crash during `open`. */
+  async #recordDropped(): Promise<number> {
+    const mark = await readFile(this.#droppedMark, 'latin1').catch(() => null)
+    const bytes = mark === null ? 0 : Number(mark) + (await this.#bytesDropped())
+    // A full disk must not prevent the start.
+    await writeFile(this.#droppedMark, String(bytes), { flush: true }).catch(() => {})
+    return bytes
+  }
+
+  async #bytesDropped(): Promise<number> {
+    const drops = (await this.#infoLog()).matchAll(/: dropping (\d+) bytes/g)
+    return [...drops].reduce((sum, [, bytes]) => sum + Number(bytes), 0)
+  }
+
+  #infoLog(): Promise<string> {
+    return readFile(join(this.directory, 'LOG'), 'latin1').catch(() => '')
   }
 }
 
-const endedIt = 'LevelDB ended the process'
-
-/** For the next process, should this one end. Errors: as the file system. */
-function writeMark(path: string, text: string): Promise<void> {
-  return writeFile(path, text, { flush: true })
-}
-
-/** Has another process do it. Answers null where LevelDB has ended that. */
-async function askElsewhere(
-  plan: DatabasePlan,
-  signal: AbortSignal
-): Promise<SalvageAnswer | null> {
-  const program = programBeside(import.meta.url, 'salvage-process')
-  const child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
-  const kill = () => child.kill('SIGKILL')
-  const answers: SalvageAnswer[] = []
-  // Only the child can send here, and it is the same program.
-  child.on('message', (received) => answers.push(received as SalvageAnswer))
-  signal.addEventListener('abort', kill)
-  child.send(plan)
-  await once(child, 'exit')
-  signal.removeEventListener('abort', kill)
-  signal.throwIfAborted()
-  return answers[0] ?? null
-}
+const crashed = 'LevelDB crashed the process'
+const remove = (path: string) => rm(path, { recursive: true, force: true })
+const holdsRows = async (directory: string) => (await dataFiles(directory)).length > 0

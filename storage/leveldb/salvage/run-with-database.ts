@@ -1,24 +1,100 @@
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Log } from '../../../core/ports.ts'
+import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
+import type { Database } from '../../rows/database.ts'
+import type { LevelOptions } from '../level.ts'
+import { explainFirstReads } from '../level.ts'
+import { DatabaseDirectory } from './database-directory.ts'
 
-const markIn = (data: string) => join(data, 'opening')
+/** The database for one start of the node. */
+export interface OpenedDatabase {
+  readonly database: Database
+  /** Rows of any partition may be missing or outdated. */
+  readonly isSalvaged: boolean
+}
+
+/** Runs the node. Closes the database, then resolves with null after a stop or with the storage error that ended the node. */
+type Serve = (opened: OpenedDatabase, onServing: () => void) => Promise<AnnealError | null>
+
+/** A disk that keeps corrupting data must be replaced. */
+const salvagesMax = 3
+/** LevelDB has finished its initial compactions by then. */
+const openingMs = 15_000
+/** A read probe is slow, and most processes that end unexpectedly were killed. */
+const crashesPerReadProbe = 3
 
 /**
- * Leaves a file in the data directory that is there while the database is opened, and for a while after. LevelDB ends the
- * whole process where damaged files bring it to what it takes for impossible; so only the next process can say, and do,
- * something about it. Answers how many processes in a row have left it behind.
+ * Opens the database and calls `serve`. If files turn out to be damaged, salvages the database and calls `serve` again.
+ * This is the entry point of the salvage; see docs/decisions/0010-salvage.md.
  *
- * It is a hint: where the file cannot be written nothing follows.
+ * Errors: AnnealError if the database cannot be opened or salvaged; any error of `serve`.
  */
-export async function leaveOpeningMark(data: string): Promise<number> {
-  const file = markIn(data)
+export async function runWithDatabase(
+  {
+    data,
+    level,
+    log,
+    signal
+  }: { data: string; level: LevelOptions; log: Log; signal: AbortSignal },
+  serve: Serve
+): Promise<void> {
+  const files = new DatabaseDirectory(data, level, log)
+  const { directory } = files
+  const onServing = () => setTimeout(() => removeOpeningMark(data), openingMs).unref()
+  const serveOnce = async (isSalvaged: boolean): Promise<AnnealError | null> => {
+    let opened: Database | null = null
+    try {
+      const { database, isComplete } = await files.open()
+      opened = database
+      return await serve({ database, isSalvaged: isSalvaged || !isComplete }, onServing)
+    } catch (thrown) {
+      await opened?.close().catch(() => {})
+      const explained = explainFirstReads(directory, thrown)
+      if (areFilesDamaged(explained) && !signal.aborted) return AnnealError.from(explained)
+      throw explained
+    }
+  }
+  try {
+    const times = await leaveOpeningMark(data)
+    if (times === 1) log.info({ directory }, crashedOnce)
+    if (times > 1) log.warn({ directory, times }, crashedRepeatedly)
+    if (times > 0 && (await files.wasCompacting())) await files.probe('compact', signal)
+    if (times > 0 && times % crashesPerReadProbe === 0) await files.probe('read', signal)
+    for (let salvages = 0; ; ) {
+      const failure = await serveOnce(await files.recover(signal))
+      if (failure === null) return
+      if (hasMetFullDisk(failure)) continue
+      if (salvages++ === salvagesMax) throw failure
+      await files.markCorrupt(failure)
+    }
+  } catch (thrown) {
+    // The next start resumes an interrupted salvage.
+    if (!signal.aborted || thrown !== signal.reason) throw thrown
+  } finally {
+    await removeOpeningMark(data)
+  }
+}
+
+const crashedOnce =
+  'the previous process ended unexpectedly soon after its start: it was killed or ran out of memory'
+const crashedRepeatedly =
+  'several processes in a row ended unexpectedly soon after opening the database; the node checks its files and salvages them if needed; if it keeps crashing, move the directory away and start again to fetch the data from the other replicas'
+
+/**
+ * Writes a file that exists while the database is opening, and returns how many processes in a row have left it behind.
+ * Some damage makes LevelDB abort the process, so only the next process can react.
+ */
+async function leaveOpeningMark(data: string): Promise<number> {
+  const file = join(data, 'opening')
   const left = await readFile(file, 'utf8').catch(() => null)
   const times = left === null ? 0 : (Number(left) || 0) + 1
   await writeFile(file, String(times)).catch(() => {})
   return times
 }
 
-/** The database has been opened well, or the process has said why not. */
+/** Records that the database did not crash the process. */
 export function removeOpeningMark(data: string): Promise<void> {
-  return rm(markIn(data), { force: true }).catch(() => {})
+  return rm(join(data, 'opening'), { force: true }).catch(() => {})
 }

@@ -1,29 +1,38 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { AnnealError } from '../../../core/errors.ts'
-import { salvageLevel, tryLevel } from './copy-readable-rows.ts'
-import type { DatabasePlan, SalvageAnswer } from './database-directory.ts'
+import { messageOf } from '../../../core/errors.ts'
+import type { LevelOptions } from '../level.ts'
+import { openFiles } from '../level.ts'
+import type { SalvageWay } from './copy-readable-rows.ts'
+import { readableEntries, salvageLevel } from './copy-readable-rows.ts'
 
-/** The program of a process that has to do with one damaged database: LevelDB may end it without a word. */
+// The child process that opens a damaged database, because LevelDB may abort it.
 
-// Ctrl-C reaches every process of the terminal; the parent decides when this one ends.
+export interface SalvageRequest {
+  readonly directory: string
+  readonly options: LevelOptions
+  readonly task:
+    | { readonly kind: 'compact' | 'read' }
+    | { readonly kind: SalvageWay; readonly into: string; readonly leftOut: readonly string[] }
+}
+
+/** LevelDB starts to compact as soon as it is open. */
+const compactProbeMs = 2000
+/** Enough for a few GiB. */
+const readProbeMs = 60_000
+
+// Ctrl-C reaches the whole process group, but the parent decides when this process ends.
 process.on('SIGINT', () => {})
 process.on('disconnect', () => process.exit())
-
-process.once('message', async (received) => {
-  // Only the parent can send here, and it is the same program.
-  const answer: SalvageAnswer = await carryOut(received as DatabasePlan).then(
-    (rows) => ({ rows }),
-    (thrown: unknown) => ({ reason: AnnealError.from(thrown).message })
-  )
-  process.send?.(answer, () => process.exit())
+process.once('message', async (request: SalvageRequest) => {
+  const failure = await perform(request).then(() => null, messageOf)
+  process.send?.({ failure }, () => process.exit())
 })
 
-async function carryOut(plan: DatabasePlan): Promise<number> {
-  const { directory, options } = plan
-  if ('way' in plan) return salvageLevel(directory, plan.into, options, plan.way, plan.leftOut)
-  const { readMs, mergeMs } = plan
-  const endMs = performance.now() + readMs
-  const readsOn = () => performance.now() < endMs
-  await tryLevel(directory, options, readsOn, () => sleep(mergeMs))
-  return 0
+async function perform({ directory, options, task }: SalvageRequest): Promise<unknown> {
+  if ('into' in task) return salvageLevel(directory, task.into, options, task.kind, task.leftOut)
+  const level = await openFiles(directory, options)
+  const endMs = performance.now() + readProbeMs
+  if (task.kind === 'compact') await sleep(compactProbeMs)
+  else for await (const _ of readableEntries(level)) if (performance.now() > endMs) break
+  return level.close()
 }

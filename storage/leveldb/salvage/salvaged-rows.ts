@@ -14,7 +14,7 @@ export function survivesSalvage(rowKey: Buffer): boolean {
 }
 
 /** Deletes, where rows have been lost, what a salvage would leave out. Errors: what the database throws. */
-export async function forgetKnowledge(database: Database): Promise<void> {
+export async function deleteDerivedRows(database: Database): Promise<void> {
   for (const { from, to } of knowledge) {
     for (;;) {
       const rows = await database.slice(from, to, rowsAtOnce)

@@ -118,7 +118,7 @@ test('a process that is refused takes away nothing by which the next one learns 
   const [, , , , http = '', peer = ''] = ports
   const node = new ServerProcess({ ...settings('beset'), http, peer })
   t.after(() => node.end('SIGKILL'))
-  const saysThatItDied = ({ msg }: { readonly msg: string }) => /ended without a word/.test(msg)
+  const saysThatItDied = ({ msg }: { readonly msg: string }) => /ended unexpectedly/.test(msg)
   await node.start()
   const second = new ServerProcess({ ...settings('beset') })
   second.spawn()

@@ -7,79 +7,82 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { NodeDatabase } from '../../../../storage/leveldb/salvage/database-directory.ts'
+import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/database-directory.ts'
 
 const options = { cacheBytes: 1024 * 1024, writeBufferBytes: 256 * 1024, maxOpenTables: 64 }
 const damage = new AnnealError('internal', 'a file is damaged')
 const never = new AbortController().signal
-const databaseProgram = new URL('../../../../storage/leveldb/salvage/database-directory.ts', import.meta.url).href
+const databaseProgram = new URL(
+  '../../../../storage/leveldb/salvage/database-directory.ts',
+  import.meta.url
+).href
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const key = Buffer.from('m kept')
 const known = Buffer.from('k known')
 
 /** A data directory whose database holds a row, and one of what was known of the rows. */
-async function condemned(t: TestContext) {
+async function markedCorrupt(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
-  const database = new NodeDatabase(data, options, silent)
+  const database = new DatabaseDirectory(data, options, silent)
   const { database: level } = await database.open()
   const operations = [key, known].map((k) => ({ type: 'put', key: k, value: k }) as const)
   await level.batch([...operations], { sync: true })
   await level.close()
-  await database.condemn(damage)
+  await database.markCorrupt(damage)
   return { data, database }
 }
 
-async function rowsIn(database: NodeDatabase): Promise<string[]> {
+async function rowsIn(database: DatabaseDirectory): Promise<string[]> {
   const { database: level } = await database.open()
   const rows = await level.slice(Buffer.of(0), Buffer.from('n'), 10)
   await level.close()
   return rows.map(([row]) => row.toString())
 }
 
-describe('a condemned database', () => {
+describe('a markedCorrupt database', () => {
   test('is salvaged once, whoever opens it, and stays beside the new one', async (t) => {
-    const { data, database } = await condemned(t)
-    const next = new NodeDatabase(data, options, silent)
-    assert.equal(await next.settle(never), true)
+    const { data, database } = await markedCorrupt(t)
+    const next = new DatabaseDirectory(data, options, silent)
+    assert.equal(await next.recover(never), true)
     assert.deepEqual(await rowsIn(next), [String(key)])
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
-    assert.equal(await database.settle(never), false)
+    assert.equal(await database.recover(never), false)
   })
 
   for (const isGone of [false, true]) {
     test(`is replaced by the copy that is complete already (old one ${isGone ? 'gone' : 'there'})`, async (t) => {
-      const { data, database } = await condemned(t)
+      const { data, database } = await markedCorrupt(t)
       await cp(join(data, 'db'), join(data, 'db.salvaged'), { recursive: true })
       if (isGone) await rename(join(data, 'db'), join(data, 'db.before-salvage'))
-      assert.equal(await database.settle(never), true)
+      assert.equal(await database.recover(never), true)
       assert.deepEqual(await rowsIn(database), [String(known), String(key)])
       assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
     })
   }
 
   test('that was moved away is none any more', async (t) => {
-    const { data, database } = await condemned(t)
+    const { data, database } = await markedCorrupt(t)
     await rename(join(data, 'db'), join(data, 'elsewhere'))
-    assert.equal(await database.settle(never), false)
+    assert.equal(await database.recover(never), false)
     assert.deepEqual(await rowsIn(database), [])
     assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere'])
   })
 
   test('is salvaged by the next process where this one is to stop', async (t) => {
-    const { data, database } = await condemned(t)
+    const { data, database } = await markedCorrupt(t)
     const stopping = new AbortController()
-    const settled = database.settle(stopping.signal)
+    const settled = database.recover(stopping.signal)
     stopping.abort()
     await assert.rejects(settled, (thrown) => thrown === stopping.signal.reason)
-    assert.equal(await new NodeDatabase(data, options, silent).settle(never), true)
+    assert.equal(await new DatabaseDirectory(data, options, silent).recover(never), true)
     assert.deepEqual(await rowsIn(database), [String(key)])
   })
 })
 
 /** A database that holds `key`, and `known`, and has lost a row to a flipped bit in its log. */
 async function withDamagedLog(t: TestContext) {
-  const { data, database } = await condemned(t)
+  const { data, database } = await markedCorrupt(t)
   await rm(join(data, 'salvaging'))
   const sound = await database.open()
   assert.equal(sound.isComplete, true)
@@ -97,9 +100,9 @@ async function withDamagedLog(t: TestContext) {
 /** Opens it in a process that ends as soon as it has something to say. */
 async function openAndDie(data: string): Promise<void> {
   const program = `
-    const { NodeDatabase } = await import(${JSON.stringify(databaseProgram)})
+    const { DatabaseDirectory } = await import(${JSON.stringify(databaseProgram)})
     const log = { debug() {}, info() {}, warn() {}, error: () => process.kill(process.pid, 'SIGKILL') }
-    await new NodeDatabase(${JSON.stringify(data)}, ${JSON.stringify(options)}, log).open()`
+    await new DatabaseDirectory(${JSON.stringify(data)}, ${JSON.stringify(options)}, log).open()`
   const child = spawn(process.execPath, ['--input-type=module', '-e', program], {
     stdio: 'inherit'
   })
@@ -124,7 +127,7 @@ for (const deaths of [0, 2]) {
 
 test('what the log has lost is also known where another process has tried the database out before', async (t) => {
   const { data, database } = await withDamagedLog(t)
-  await database.tryOut('merge', never)
+  await database.probe('compact', never)
   const damaged = await database.open()
   await damaged.database.close()
   assert.equal(damaged.isComplete, false)
@@ -132,30 +135,30 @@ test('what the log has lost is also known where another process has tried the da
   assert.deepEqual(await readdir(data), ['db'])
 })
 
-test('a database of which no file of rows is left cannot be condemned', async (t) => {
-  const { data, database } = await condemned(t)
-  await database.settle(never)
+test('a database of which no file of rows is left cannot be markedCorrupt', async (t) => {
+  const { data, database } = await markedCorrupt(t)
+  await database.recover(never)
   for (const name of await readdir(join(data, 'db'))) {
     if (/\.(ldb|log)$/.test(name)) await rm(join(data, 'db', name))
   }
-  await assert.rejects(database.condemn(damage), (thrown) => thrown === damage)
+  await assert.rejects(database.markCorrupt(damage), (thrown) => thrown === damage)
   assert.ok(!(await readdir(data)).includes('salvaging'))
 })
 
 test('a log is enough to salvage a database from', async (t) => {
-  const { data, database } = await condemned(t)
+  const { data, database } = await markedCorrupt(t)
   for (const name of await readdir(join(data, 'db'))) {
     if (!name.endsWith('.log')) await rm(join(data, 'db', name))
   }
-  assert.equal(await database.settle(never), true)
+  assert.equal(await database.recover(never), true)
   assert.deepEqual(await rowsIn(database), [String(key)])
 })
 
 test('where nothing can be read the operator is told what to do, and all stays as it is', async (t) => {
-  const { data, database } = await condemned(t)
+  const { data, database } = await markedCorrupt(t)
   for (const name of await readdir(join(data, 'db'))) await rm(join(data, 'db', name))
   await mkdir(join(data, 'db', '000003.log'))
-  await assert.rejects(database.settle(never), {
+  await assert.rejects(database.recover(never), {
     code: 'internal',
     message: /could not be salvaged: .*; .*Move the directory away/
   })
@@ -171,7 +174,7 @@ test('where nothing can be read the operator is told what to do, and all stays a
 async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
-  const database = new NodeDatabase(data, options, silent)
+  const database = new DatabaseDirectory(data, options, silent)
   for (let table = 0; table < 4; table++) {
     const { database: level } = await database.open()
     const names = Array.from({ length: 50 }, (_, i) => `m ${100 + i} ${table}`)
@@ -197,9 +200,9 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
 describe('a database that ends the process which merges its tables', () => {
   test('is found out by another process, and salvaged', async (t) => {
     const { data, database } = await outOfOrder(t)
-    await database.tryOut('merge', never)
+    await database.probe('compact', never)
     assert.ok((await readdir(data)).includes('salvaging'))
-    assert.equal(await database.settle(never), true)
+    assert.equal(await database.recover(never), true)
     const { database: level } = await database.open()
     t.after(() => level.close())
     const rows = await level.slice(Buffer.from('m'), Buffer.from('n'), 1000)
@@ -207,8 +210,8 @@ describe('a database that ends the process which merges its tables', () => {
   })
 
   test('is found out where it is only reading that ends it', async (t) => {
-    const { data, database } = await condemned(t)
-    assert.equal(await database.settle(never), true)
+    const { data, database } = await markedCorrupt(t)
+    assert.equal(await database.recover(never), true)
     for (const name of ['m 100', 'm 101']) {
       const { database: level } = await database.open()
       await level.batch([{ type: 'put', key: Buffer.from(name), value: randomBytes(200) }], {
@@ -228,19 +231,19 @@ describe('a database that ends the process which merges its tables', () => {
     assert.equal(bytes[length], 5 + 8)
     bytes[length] = 3
     await writeFile(file, bytes)
-    await database.tryOut('merge', never)
+    await database.probe('compact', never)
     assert.ok(!(await readdir(data)).includes('salvaging'))
-    await database.tryOut('read', never)
+    await database.probe('read', never)
     assert.ok((await readdir(data)).includes('salvaging'))
-    assert.equal(await database.settle(never), true)
+    assert.equal(await database.recover(never), true)
     assert.deepEqual(await rowsIn(database), ['m 100', String(key)])
   })
 
   test('is salvaged but for the table over which every way of reading it ends', async (t) => {
     const { data, database } = await outOfOrder(t, true)
     await rm(join(data, 'db', 'CURRENT'))
-    await database.condemn(damage)
-    assert.equal(await database.settle(never), true)
+    await database.markCorrupt(damage)
+    assert.equal(await database.recover(never), true)
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
     const { database: level } = await database.open()
     t.after(() => level.close())
@@ -249,10 +252,10 @@ describe('a database that ends the process which merges its tables', () => {
   })
 
   test('is left alone where it is none', async (t) => {
-    const { data, database } = await condemned(t)
-    assert.equal(await database.settle(never), true)
-    await database.tryOut('merge', never)
-    assert.equal(await database.settle(never), false)
+    const { data, database } = await markedCorrupt(t)
+    assert.equal(await database.recover(never), true)
+    await database.probe('compact', never)
+    assert.equal(await database.recover(never), false)
     assert.deepEqual(await rowsIn(database), [String(key)])
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
   })

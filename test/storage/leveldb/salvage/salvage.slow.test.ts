@@ -2,8 +2,11 @@ import assert from 'node:assert/strict'
 import { readdir, rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
-import { holdsRows, openLevel } from '../../../../storage/leveldb/level.ts'
-import { type SalvageWay, salvageLevel } from '../../../../storage/leveldb/salvage/copy-readable-rows.ts'
+import { dataFiles, openLevel } from '../../../../storage/leveldb/level.ts'
+import {
+  type SalvageWay,
+  salvageLevel
+} from '../../../../storage/leveldb/salvage/copy-readable-rows.ts'
 import type { Database } from '../../../../storage/rows/database.ts'
 import { checkpointRowKey, dirtyRowKey } from '../../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../../storage/rows/watermark-store.ts'
@@ -80,12 +83,12 @@ describe('a salvage', () => {
 
   test('has nothing to begin with where there are no files of rows', async (t) => {
     const { directory } = await damagedLevel(t)
-    assert.equal(await holdsRows(directory), true)
+    assert.equal((await dataFiles(directory)).length > 0, true)
     for (const name of await readdir(directory)) {
       if (/\.(ldb|log)$/.test(name)) await rm(join(directory, name))
     }
-    assert.equal(await holdsRows(directory), false)
-    assert.equal(await holdsRows(join(directory, 'nowhere')), false)
+    assert.equal((await dataFiles(directory)).length > 0, false)
+    assert.equal((await dataFiles(join(directory, 'nowhere'))).length > 0, false)
   })
 
   test('keeps nothing of what was known of the rows, and all the rest', async (t) => {
