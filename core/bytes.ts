@@ -15,21 +15,13 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 // Up to the length of a digest, a call out of JavaScript takes longer than the comparison.
 const loopedBytesMax = 32
 
-/** As `to.set(from, at)`, in less time where the bytes are few: then the call takes longer than copying them does. */
-export function copyBytes(from: Uint8Array, to: Uint8Array, at: number): void {
-  if (from.length > copiedEachMax) return to.set(from, at)
-  for (let i = 0; i < from.length; i++) to[at + i] = from[i] ?? 0
-}
-
-const copiedEachMax = 48
-
 /**
  * A copy in memory of its own, for what is kept for long: the memory of small Buffers is cut from pieces of 64 KiB, and each
  * piece stays as long as one of them does.
  */
 export function ownBytes(bytes: Uint8Array): Buffer {
   const own = Buffer.allocUnsafeSlow(bytes.length)
-  copyBytes(bytes, own, 0)
+  own.set(bytes, 0)
   return own
 }
 
@@ -41,16 +33,6 @@ export function toHex(bytes: Uint8Array): string {
 export function asBuffer(bytes: Uint8Array): Buffer {
   if (Buffer.isBuffer(bytes)) return bytes
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-}
-
-/** Errors: DecodeError where the bytes are not UTF-8. */
-export function decodeText(bytes: Buffer): string {
-  const text = bytes.toString('utf8')
-  // What cannot be decoded becomes U+FFFD, which may also stand there by right.
-  if (text.includes('\ufffd') && !equalBytes(Buffer.from(text), bytes)) {
-    throw new DecodeError('text that is not UTF-8')
-  }
-  return text
 }
 
 /** The room that a writer makes for a varint, which takes no more than that. */
@@ -86,11 +68,7 @@ export class ByteWriter {
 
   /** The bytes written so far, in memory of their own size or larger; the writer must not be used afterwards. */
   finish(): Buffer {
-    return this.#length === this.#buffer.length ? this.#buffer : this.#viewed()
-  }
-
-  /** As `finish`, for a writer that is used again and again. Mostly it has written as much as the last time. */
-  #viewed(): Buffer {
+    if (this.#length === this.#buffer.length) return this.#buffer
     if (this.#view.length !== this.#length) this.#view = this.#buffer.subarray(0, this.#length)
     return this.#view
   }
@@ -143,7 +121,7 @@ export class ByteWriter {
 
   bytes(value: Uint8Array): this {
     this.#grow(value.length)
-    copyBytes(value, this.#buffer, this.#length)
+    this.#buffer.set(value, this.#length)
     this.#length += value.length
     return this
   }
@@ -154,17 +132,12 @@ export class ByteWriter {
 
   latin1(value: string): this {
     this.#grow(value.length)
-    if (value.length > copiedEachMax) {
-      this.#length += this.#buffer.write(value, this.#length, 'latin1')
-      return this
-    }
-    for (let i = 0; i < value.length; i++) this.#buffer[this.#length++] = value.charCodeAt(i)
+    this.#length += this.#buffer.write(value, this.#length, 'latin1')
     return this
   }
 
   /** A length-prefixed UTF-8 string. */
   string(value: string): this {
-    if (isShortAscii(value)) return this.varint(value.length).latin1(value)
     const length = Buffer.byteLength(value)
     this.varint(length)
     this.#grow(length)
@@ -180,23 +153,6 @@ export class ByteWriter {
     this.#buffer = larger
     this.#view = noBytes
   }
-}
-
-/** Nearly all strings are, and for them two calls out of JavaScript can be saved. */
-function isShortAscii(value: string): boolean {
-  if (value.length > copiedEachMax) return false
-  for (let i = 0; i < value.length; i++) if (value.charCodeAt(i) > 0x7f) return false
-  return true
-}
-
-/**
- * So long are the strings that rows and messages are full of: who wrote what. Given all at once, V8 makes a string of the characters
- * in a quarter of the time that a call out of JavaScript takes.
- */
-function latin1Of14(bytes: Buffer, at: number): string {
-  const { fromCharCode: of } = String
-  const c = (i: number): number => bytes[at + i] as number
-  return of(c(0), c(1), c(2), c(3), c(4), c(5), c(6), c(7), c(8), c(9), c(10), c(11), c(12), c(13))
 }
 
 /** Reads what ByteWriter wrote. Errors: DecodeError wherever the bytes end early or a number is out of range. */
@@ -276,16 +232,6 @@ export class ByteReader {
     return length
   }
 
-  /** Reads over what `lengthPrefixed` would bring where that is short and equal to `expected`; otherwise it stays where it is. */
-  skipPrefixedIf(expected: Uint8Array): boolean {
-    const { length } = expected
-    const at = this.#offset + 1
-    if (length > 0x7f || at + length > this.#end || this.#buffer[at - 1] !== length) return false
-    for (let i = 0; i < length; i++) if (this.#buffer[at + i] !== expected[i]) return false
-    this.#offset = at + length
-    return true
-  }
-
   /** A reader of what `lengthPrefixed` would bring. */
   prefixedPart(): ByteReader {
     const length = this.varint()
@@ -300,13 +246,22 @@ export class ByteReader {
 
   latin1(length: number): string {
     const at = this.#take(length)
-    if (length === 14) return latin1Of14(this.#buffer, at)
+
     return this.#buffer.toString('latin1', at, at + length)
   }
 
   /** Errors: also DecodeError where the bytes are not UTF-8. */
   string(): string {
-    return decodeText(this.lengthPrefixed())
+    const at = this.#take(this.varint())
+    const text = this.#buffer.toString('utf8', at, this.#offset)
+    // Invalid bytes decode to U+FFFD, but valid text may contain it too.
+    if (
+      text.includes('\ufffd') &&
+      !equalBytes(Buffer.from(text), this.#buffer.subarray(at, this.#offset))
+    ) {
+      throw new DecodeError('text that is not UTF-8')
+    }
+    return text
   }
 
   /** Declares the end: trailing bytes mean that writer and reader disagree about the format. */

@@ -3,7 +3,11 @@ import { join } from 'node:path'
 import { build } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
-const programs = ['cli/main.ts', 'storage/leveldb/salvage/salvage-process.ts', 'bench/generator-process.ts']
+const programs = [
+  'cli/main.ts',
+  'storage/leveldb/salvage/salvage-process.ts',
+  'bench/generator-process.ts'
+]
 /** Whoever is bundled too must share the classes of the database with it, which brings a native part of its own. */
 const separate = ['classic-level', 'abstract-level']
 // Libraries that are no ES modules ask for those of Node.js in the old way.

@@ -8,6 +8,7 @@ import { collectDefaultMetrics, type Metric, Registry } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
 import { messageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
+import { deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { parseAddress } from './config/address.ts'
@@ -97,6 +98,7 @@ async function serve(
   if (stopping.signal.aborted) ended.resolve(null)
   const node = await createNode({
     ...opened,
+    keys: await deriveKeys(config.cluster.name, config.cluster.secret ?? ''),
     clock: systemClock,
     timers: systemTimers,
     random: systemRandom,

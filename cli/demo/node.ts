@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/client.ts'
 import type { Environment } from '../../server/config/environment-layer.ts'
-import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
+import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
 
 export interface DemoNodePlan {
   readonly id: string

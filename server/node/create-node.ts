@@ -1,4 +1,3 @@
-import { deriveKeys } from '../../core/secrets.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { describeHealingMetrics } from './metrics/healing-metrics.ts'
@@ -22,9 +21,8 @@ import { QuarantineAdmin } from './quarantine-admin.ts'
  * the database is unreadable. The caller then closes the database.
  */
 export async function createNode(ports: NodePorts): Promise<Node> {
-  const { name, secret } = ports.config.cluster
   const storage = await openNodeStorage(ports, {
-    keys: deriveKeys(name, secret ?? ''),
+    keys: ports.keys,
     metrics: new NodeMetrics(),
     early: new PriorityMarks()
   })

@@ -4,7 +4,6 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { withRowCache } from '../../storage/leveldb/cached-database.ts'
-import { withKeyFilter } from '../../storage/leveldb/key-filter.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import {
@@ -42,8 +41,6 @@ export type StoragePorts = Pick<
 >
 
 const pendingBytesMax = 32 * 1024 * 1024
-/** By default 3 MiB of filter: a bit for each of 25 million rows. */
-const cacheBytesPerFilterByte = 16
 const identityRow = 'cluster-identity'
 
 /**
@@ -178,8 +175,8 @@ async function openStore(
 ): Promise<Store> {
   const { timers, random, log, config } = ports
   const { rowCacheBytes } = config.storage
-  const filterBytes = Math.floor(rowCacheBytes / cacheBytesPerFilterByte)
-  const database = withRowCache(await withKeyFilter(ports.database, filterBytes), rowCacheBytes)
+
+  const database = withRowCache(ports.database, rowCacheBytes)
   return Store.open({
     database,
     timers: behindSending(timers),

@@ -85,7 +85,7 @@ const head = Buffer.alloc(8)
 function authenticate(hasher: Hasher, key: ObjectKey, content: Uint8Array): Uint8Array {
   head.writeUInt32BE(key.bucket.length, 0)
   head.writeUInt32BE(key.key.length, 4)
-  return hasher.brief(head, key.bucket, key.key, content)
+  return hasher(head, key.bucket, key.key, content)
 }
 
 function refuse(why: string): AnnealError {

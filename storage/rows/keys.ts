@@ -1,6 +1,7 @@
-import { asBuffer, ByteReader, compareBytes, copyBytes } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, compareBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { type Dot, incarnationLength } from '../versions/version-vector.ts'
+import type { Dot } from '../versions/version-vector.ts'
+import { incarnationLength } from '../versions/version-vector.ts'
 
 /**
  * The layout of the database. Tokens come first, so that a partition, and within it a leaf, is one range of keys. What every
@@ -57,10 +58,10 @@ export interface ObjectKey {
 export function makeObjectKey(token: Uint8Array, bucket: Uint8Array, key: Uint8Array): ObjectKey {
   const row = Buffer.allocUnsafe(bucketOffset + bucket.length + key.length)
   row[0] = objectPrefix
-  copyBytes(token, row, tokenOffset)
+  row.set(token, tokenOffset)
   row.writeUInt16BE(bucket.length, bucketLengthOffset)
-  copyBytes(bucket, row, bucketOffset)
-  copyBytes(key, row, bucketOffset + bucket.length)
+  row.set(bucket, bucketOffset)
+  row.set(key, bucketOffset + bucket.length)
   return new RowKey(bucket, key, row, token)
 }
 

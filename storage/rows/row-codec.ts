@@ -1,9 +1,10 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { checksumBytes, checksumOf, digestBytes } from '../../core/hash.ts'
+import { checksum64, checksumBytes, digestBytes } from '../../core/hash.ts'
 import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
-import { type Actor, decodeActor } from '../versions/version-vector.ts'
+import type { Actor } from '../versions/version-vector.ts'
+import { decodeActor } from '../versions/version-vector.ts'
 
 /** An object as this node keeps it. */
 export interface Row {
@@ -104,14 +105,13 @@ export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
 }
 
 function seal(rowKey: Uint8Array, bytes: Buffer): Buffer {
-  const checksum = checksumOf(rowKey, bytes)
-  for (let i = 0; i < checksumBytes; i++) bytes[i] = checksum[i] ?? 0
+  bytes.set(checksum64(rowKey, bytes.subarray(checksumBytes)))
   return bytes
 }
 
 function open(rowKey: Uint8Array, bytes: Buffer): ByteReader {
   if (bytes.length < checksumBytes) throw new DecodeError('a row shorter than its checksum')
-  const checksum = checksumOf(rowKey, bytes)
+  const checksum = checksum64(rowKey, bytes.subarray(checksumBytes))
   for (let i = 0; i < checksumBytes; i++) {
     if (bytes[i] !== checksum[i]) throw new DecodeError('the checksum does not match')
   }

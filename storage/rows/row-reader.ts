@@ -10,8 +10,7 @@ import { parseObjectKey, valueRowKey } from './keys.ts'
 import type { Row } from './row-codec.ts'
 import { decodeObjectHash, decodePassedRow, decodeRow, decodeSealed } from './row-codec.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
-import type { FoundRow } from './staged-rows.ts'
-import type { StagedRows } from './staged-rows.ts'
+import type { FoundRow, StagedRows } from './staged-rows.ts'
 import { isStrayValue } from './stray-values.ts'
 
 /** A staged row: of an object, or one of the rows of other kinds. */

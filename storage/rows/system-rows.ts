@@ -4,8 +4,7 @@ import type { Database, DatabaseOperation } from './database.ts'
 import type { RowRange } from './keys.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
 import type { StagedRow } from './row-reader.ts'
-import type { FoundRow } from './staged-rows.ts'
-import type { StagedRows } from './staged-rows.ts'
+import type { FoundRow, StagedRows } from './staged-rows.ts'
 
 /**
  * A change of a row that is no object: hints, indexes, marks, proofs. Its owner chooses the key (first byte: the kind,

@@ -2,7 +2,8 @@ import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerMark, leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
-import { dirtyRowKey, leafRange, type ObjectKey, pieceOf } from '../rows/keys.ts'
+import type { ObjectKey } from '../rows/keys.ts'
+import { dirtyRowKey, leafRange, pieceOf } from '../rows/keys.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import type { LeafFollower, LeafRecount } from './leaf-recount.ts'
@@ -75,12 +76,8 @@ export class HashTrees implements RowWatcher {
   }
 
   /** What a row adds to its leaf: 16 bytes over its key and its object hash. */
-  entryDigest(
-    rowKey: Uint8Array,
-    objectHash: Uint8Array,
-    hash: Hasher['brief'] = this.#hasher
-  ): Uint8Array {
-    return hash(rowKey, objectHash)
+  entryDigest(rowKey: Uint8Array, objectHash: Uint8Array): Uint8Array {
+    return this.#hasher(rowKey, objectHash)
   }
 
   /** Rows in the partition. */
@@ -142,11 +139,10 @@ export class HashTrees implements RowWatcher {
     if (before !== null && after !== null && equalBytes(before, after)) return noChanges
     const { partition, leaf } = this.leafOf(key)
     const tree = this.#treeOf(partition)
-    // Nobody looks at these digests later, unless there are followers.
-    const hash = this.#followers.size > 0 ? this.#hasher : this.#hasher.brief
-    const removed = before === null ? null : this.entryDigest(key.row, before, hash)
+
+    const removed = before === null ? null : this.entryDigest(key.row, before)
     if (removed !== null) tree.leaves.subtract(leaf, removed)
-    const added = after === null ? null : this.entryDigest(key.row, after, hash)
+    const added = after === null ? null : this.entryDigest(key.row, after)
     if (added !== null) tree.leaves.add(leaf, added)
     tree.keys += (added === null ? 0 : 1) - (removed === null ? 0 : 1)
     tree.touch(leaf, ++this.#lastStamp)

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { digestBytes } from '../../core/hash.ts'
 import {
@@ -7,8 +7,8 @@ import {
   metaEntriesMax,
   storedMetaBytesMax
 } from '../../core/limits.ts'
-import { RecurringString } from '../../core/recurring-string.ts'
-import { hasItsContent, type Meta, timeMsMax, type Version, type Versions } from './version.ts'
+import type { Meta, Version, Versions } from './version.ts'
+import { hashContent, timeMsMax } from './version.ts'
 import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /**
@@ -122,7 +122,7 @@ export function decodeForeignObject(bytes: Uint8Array): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
     if (!version.tombstone && version.value === null) throw new DecodeError('a value is missing')
-    if (!hasItsContent(version)) {
+    if (!equalBytes(hashContent(version.dot, version), version.contentHash)) {
       throw new DecodeError('a version does not match its content hash')
     }
   }
@@ -188,11 +188,8 @@ function decodeExpiry(reader: ByteReader): number {
   return expiresAtMs
 }
 
-/** Most values of a cluster have the same. */
-const contentTypes = new RecurringString()
-
 function decodeContentType(reader: ByteReader): string {
-  const contentType = contentTypes.read(reader)
+  const contentType = reader.string()
   if (contentType === '' || contentType.length > contentTypeBytesMax) {
     throw new DecodeError('a content type that is empty or too long')
   }

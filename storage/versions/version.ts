@@ -2,20 +2,17 @@ import { assert } from '../../core/assert.ts'
 import { firstIndex } from '../../core/binary-search.ts'
 import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { type Hasher, hash128 } from '../../core/hash.ts'
+import { hash128 } from '../../core/hash.ts'
+import type { Actor, Dot, Incarnation, VersionVector } from './version-vector.ts'
 import {
-  type Actor,
   addDot,
   addVector,
   compareDots,
   covers,
-  type Dot,
   encodeDot,
   epochOf,
   formatDot,
-  type Incarnation,
-  incarnationOf,
-  type VersionVector
+  incarnationOf
 } from './version-vector.ts'
 
 export type ConflictMode = 'siblings' | 'lww'
@@ -54,15 +51,6 @@ export interface Version extends Payload {
 export type Versions = readonly Version[]
 
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
-  return contentDigest(dot, payload, hash128)
-}
-
-/** Whether the content hash is that of dot and payload. */
-export function hasItsContent(version: Version): boolean {
-  return equalBytes(contentDigest(version.dot, version, hash128.brief), version.contentHash)
-}
-
-function contentDigest(dot: Dot, payload: Payload, hash: Hasher['brief']): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
   writer
@@ -74,9 +62,9 @@ function contentDigest(dot: Dot, payload: Payload, hash: Hasher['brief']): Uint8
   writer.varint(payload.size)
   if (payload.value === null) {
     assert(payload.size === 0, 'the content of a version is hashed with its value at hand')
-    return hash(writer.finish())
+    return hash128(writer.finish())
   }
-  return hash(writer.finish(), payload.value)
+  return hash128(writer.finish(), payload.value)
 }
 
 // Never seen by anyone else: it is filled and hashed within one call.

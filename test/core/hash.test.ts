@@ -3,15 +3,7 @@ import { test } from 'node:test'
 import { blake3 } from '@noble/hashes/blake3.js'
 import fc from 'fast-check'
 import { toHex } from '../../core/bytes.ts'
-import {
-  checksum64,
-  checksumBytes,
-  checksumOf,
-  createHasher,
-  digestBytes,
-  hash64,
-  hash128
-} from '../../core/hash.ts'
+import { checksum64, createHasher, digestBytes, hash64, hash128 } from '../../core/hash.ts'
 import { lawRuns } from './law-runs.ts'
 
 // Around 1024 bytes BLAKE3 goes from one chunk to a tree of them, and 16 KiB are handed over at a time.
@@ -36,7 +28,7 @@ test('the digest of parts is BLAKE3 of their concatenation', () => {
 
 test('parts that just fit together, and just not, are hashed as if they were one', () => {
   const short = Buffer.alloc(384, 'short')
-  for (const length of [15_999, 16_000, 16_001]) {
+  for (const length of [1279, 1280, 1281, 15_999, 16_000, 16_001]) {
     const long = Buffer.alloc(length, 'long')
     const expected = toHex(blake3(Buffer.concat([short, long, short]), { dkLen: digestBytes }))
     assert.equal(toHex(hash128(short, long, short)), expected)
@@ -50,10 +42,9 @@ test('a keyed digest is keyed BLAKE3', async () => {
       fc.constantFrom(8, 16, 32),
       parts,
       async (key, length, given) => {
-        const hasher = createHasher(length, key)
+        const hasher = await createHasher(length, key)
         const expected = blake3(Buffer.concat(given), { dkLen: length, key })
         assert.equal(toHex(hasher(...given)), toHex(expected))
-        assert.equal(toHex(hasher.brief(...given)), toHex(expected))
       }
     ),
     lawRuns(100)
@@ -70,15 +61,4 @@ test('a digest stays what it was when the next one is computed', () => {
 test('a checksum is XXH3', () => {
   assert.equal(toHex(checksum64()), '2d06800538d394c2')
   assert.equal(toHex(checksum64(Buffer.from('a'), Buffer.from('bc'))), '78af5f94892f3950')
-})
-
-test('the checksum of a row is that of its key and of all behind the place of the checksum', () => {
-  fc.assert(
-    fc.property(content, content, (key, rest) => {
-      const row = Buffer.concat([Buffer.alloc(checksumBytes, 'any'), rest])
-      const expected = toHex(checksum64(key, rest))
-      assert.equal(toHex(checksumOf(key, row).subarray(0, checksumBytes)), expected)
-    }),
-    lawRuns(200)
-  )
 })

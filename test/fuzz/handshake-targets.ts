@@ -24,8 +24,8 @@ function fixedRandom(byte: number): RandomSource {
 }
 
 const clusterName = 'fuzzed'
-const keys = deriveKeys(clusterName, 'secret')
-const otherKeys = deriveKeys(clusterName, 'another secret')
+const keys = await deriveKeys(clusterName, 'secret')
+const otherKeys = await deriveKeys(clusterName, 'another secret')
 
 interface Who {
   readonly nodeId: string

@@ -14,7 +14,7 @@ import { attempt, type FuzzTarget, isAmong, mustHold, type Verdict } from './fuz
 import { mostlySmall, sampleObjects } from './samples.ts'
 import { mutateBase64, mutateText } from './text-mutations.ts'
 
-const { context: hasher } = deriveKeys('fuzzed', 'secret')
+const { context: hasher } = await deriveKeys('fuzzed', 'secret')
 const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
 const otherKey = keyOf(Buffer.from('bucketk'), Buffer.from('ey'))
 const macBytes = 16

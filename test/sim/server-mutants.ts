@@ -127,7 +127,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/context-token.ts',
-        find: 'return hasher.brief(head, key.bucket, key.key, content)',
+        find: 'return hasher(head, key.bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
     ]

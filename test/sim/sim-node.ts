@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
+import { deriveKeys } from '../../core/secrets.ts'
 import type { Config } from '../../server/config/schema.ts'
 import { createNode } from '../../server/node/create-node.ts'
 import type { Node } from '../../server/node/node.ts'
@@ -95,6 +96,7 @@ export class SimNode {
     const database = await this.disk.open(nodeTime.timers)
     try {
       const node = await createNode({
+        keys: simulatedKeys,
         clock: nodeTime.clock,
         timers: nodeTime.timers,
         random: lifeRandom,
@@ -201,3 +203,6 @@ export class SimNode {
     this.#options.network.crash(this.host)
   }
 }
+
+/** The keys of every simulated cluster. Deriving them takes real time, so it cannot happen during a life. */
+export const simulatedKeys = await deriveKeys('anneal', 'simulated')

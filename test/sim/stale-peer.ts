@@ -1,4 +1,3 @@
-import { deriveKeys } from '../../core/secrets.ts'
 import { type Question, type Reply, rootBytes } from '../../repair/anti-entropy/messages.ts'
 import { encodeQuestion } from '../../repair/anti-entropy/question-codec.ts'
 import { decodeReply } from '../../repair/anti-entropy/reply-codec.ts'
@@ -9,6 +8,7 @@ import { spokenVersions } from '../../server/peers/protocol-versions.ts'
 import type { Request } from '../../server/peers/wire/frames.ts'
 import { NodeTime } from './node-time.ts'
 import type { SimCluster } from './sim-cluster.ts'
+import { simulatedKeys } from './sim-node.ts'
 
 const oldEpoch = '0123456789abcdef'
 const answerLimitMs = 20_000
@@ -132,7 +132,7 @@ async function converse(
   }
   const { identity } = cluster.nodeAt(index).cluster
   const ownCluster = { identity, member: () => undefined, seesAllMembers: () => true }
-  const keys = deriveKeys('anneal', 'simulated')
+  const keys = simulatedKeys
   const random = cluster.random.fork(`stale/${index}`)
   return new Promise((resolve, reject) => {
     const link = new PeerLink({

@@ -32,7 +32,7 @@ import {
 } from '../../../storage/versions/version.ts'
 import { compareDots, type Dot, makeActor } from '../../../storage/versions/version-vector.ts'
 
-const hasher = createHasher(16, Buffer.alloc(32, 7))
+const hasher = await createHasher(16, Buffer.alloc(32, 7))
 
 export const tableName: FactName = 'aa'.repeat(8)
 export const tableContent = Buffer.from('the table')

@@ -10,7 +10,7 @@ import { isObjectRowKey } from '../../../storage/rows/keys.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/open-store.ts'
 
-function open(
+async function open(
   database: Database,
   { early = new PriorityMarks(), metrics = new NodeMetrics(), isSalvaged = false }
 ): Promise<NodeStorage> {
@@ -34,7 +34,7 @@ function open(
       readDisk: null,
       onFailure: (error) => assert.fail(error)
     },
-    { metrics, keys: deriveKeys('a cluster', 'a secret'), early }
+    { metrics, keys: await deriveKeys('a cluster', 'a secret'), early }
   )
 }
 

@@ -14,7 +14,7 @@ import { decodeHandshake, encodeHandshake } from '../../../server/peers/wire/han
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
 
-const keys = deriveKeys('anneal', 'secret')
+const keys = await deriveKeys('anneal', 'secret')
 
 /** A node whose random bytes are all `byte`. */
 function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHandshakeOptions {

@@ -70,7 +70,7 @@ describe('the root of a hash tree', () => {
   })
 
   test('of equal rows is another one under another secret', async () => {
-    const { tree } = deriveKeys('trees', 'another secret')
+    const { tree } = await deriveKeys('trees', 'another secret')
     const rows = [{ token: 1, hash: new Uint8Array(16) }]
     const others = new HashTrees({ partitions, hasher: tree })
     others.change(keyOf(1), null, new Uint8Array(16))

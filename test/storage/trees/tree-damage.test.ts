@@ -504,7 +504,7 @@ describe('checkpoints', () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.close()
-    const otherHasher = deriveKeys('trees', 'another secret').tree
+    const otherHasher = (await deriveKeys('trees', 'another secret')).tree
     const other = await openWorld(await disk.afterCrash(0), { hasher: otherHasher })
     assert.ok([0, 1, 2, 3].every((p) => !other.keeper.isReady(p)))
     assert.deepEqual(other.warnings, [
@@ -529,7 +529,7 @@ test('a checkpoint of another secret is not believed later either, when that sec
   const disk = await JournaledDatabase.open()
   const world = await filledWorld(disk)
   await world.keeper.close()
-  const otherHasher = deriveKeys('trees', 'another secret').tree
+  const otherHasher = (await deriveKeys('trees', 'another secret')).tree
   const otherDisk = await disk.afterCrash(0)
   const other = await openWorld(otherDisk, { hasher: otherHasher })
   put(other.store, key(9), writeOf('meanwhile'))

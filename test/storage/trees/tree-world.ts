@@ -7,7 +7,7 @@ import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../../storage/trees/tree-keeper.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
 
-export const { tree: hasher } = deriveKeys('trees', 'a secret')
+export const { tree: hasher } = await deriveKeys('trees', 'a secret')
 
 export interface TreeWorld extends OpenedStore {
   readonly trees: HashTrees
