@@ -1,4 +1,4 @@
-import type { PairReport, PairState } from '../repair/schedule/repair-report.ts'
+import type { PairReport, PairState } from '../server/node/repair-report.ts'
 
 /** How a partition of this node stands with all its other replicas together. */
 export interface PartitionStanding {

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
 import { partitionStandings } from '../../dashboard/partition-states.ts'
 import { RequestRates } from '../../dashboard/request-figures.ts'
-import type { PairReport } from '../../repair/schedule/repair-report.ts'
+import type { PairReport } from '../../server/node/repair-report.ts'
 
 test('rates and percentiles are those since the last look, over all operations', () => {
   const gets = new LatencyHistogram()

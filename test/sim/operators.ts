@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { hintsReport } from '../../repair/hints/hints-report.ts'
-import { repairReport, runReport } from '../../repair/schedule/repair-report.ts'
+import { repairReport, runReport } from '../../server/node/repair-report.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { Node } from '../../server/node/node.ts'
 import { watermarkReport } from '../../server/node/watermark-report.ts'

@@ -4,7 +4,7 @@ import {
   backgroundReport,
   pairReports,
   pairStates
-} from '../../../repair/schedule/repair-report.ts'
+} from '../repair-report.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import type { NodeMetrics } from './node-metrics.ts'
 

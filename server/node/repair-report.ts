@@ -1,9 +1,9 @@
-import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
-import type { Governor } from '../pacing/governor.ts'
-import type { Pace } from '../pacing/rate-control.ts'
-import type { LedgerEntry } from './ledger.ts'
-import type { RunStatus } from './repair-run.ts'
-import type { RepairService } from './repair-service.ts'
+import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
+import type { Governor } from '../../repair/pacing/governor.ts'
+import type { Pace } from '../../repair/pacing/rate-control.ts'
+import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
+import type { RunStatus } from '../../repair/schedule/repair-run.ts'
+import type { RepairService } from '../../repair/schedule/repair-service.ts'
 
 export const pairStates = ['equal', 'differs', 'running', 'waiting', 'never'] as const
 export type PairState = (typeof pairStates)[number]
