@@ -1,7 +1,7 @@
 import type { LatencyHistogram } from '../core/latency-histogram.ts'
 import { hintsReport } from '../repair/hints/hints-report.ts'
-import { type PairReport, repairReport, runReport } from '../server/node/repair-report.ts'
 import type { Node } from '../server/node/node.ts'
+import { type PairReport, repairReport, runReport } from '../server/node/repair-report.ts'
 import { type WatermarkReport, watermarkReport } from '../server/node/watermark-report.ts'
 import { alarmsOf } from './alarms.ts'
 import type { EventTexts } from './event-feed.ts'

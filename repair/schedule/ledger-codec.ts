@@ -7,7 +7,7 @@ export interface LedgerRecord {
   /** Wall clock; null: never found equal. */
   readonly lastEqualMs: number | null
   /** Why it is to be compared before its time; null where it is not. */
-  readonly early: PriorityReason | null
+  readonly priority: PriorityReason | null
 }
 
 /** Why a partition is compared before its time. Stored by position: only ever append. */
@@ -16,13 +16,13 @@ export type PriorityReason = (typeof priorityReasons)[number]
 
 const format = 1
 
-/** format | count | (partition, last equal + 1 or 0, early reason + 1 or 0)... */
+/** format | count | (partition, last equal + 1 or 0, priority reason + 1 or 0)... */
 export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
   const writer = new ByteWriter().uint8(format).varint(records.length)
-  for (const { partition, lastEqualMs, early } of records) {
+  for (const { partition, lastEqualMs, priority } of records) {
     writer.varint(partition)
     writer.varint(lastEqualMs === null ? 0 : Math.max(0, Math.floor(lastEqualMs)) + 1)
-    writer.uint8(early === null ? 0 : priorityReasons.indexOf(early) + 1)
+    writer.uint8(priority === null ? 0 : priorityReasons.indexOf(priority) + 1)
   }
   return writer.finish()
 }
@@ -38,9 +38,9 @@ export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
     const partition = reader.varint()
     const equal = reader.varint()
     const reason = reader.uint8()
-    const early = reason === 0 ? null : priorityReasons[reason - 1]
-    if (early === undefined) throw new DecodeError(`unknown reason ${reason} in the ledger`)
-    records.push({ partition, lastEqualMs: equal === 0 ? null : equal - 1, early })
+    const priority = reason === 0 ? null : priorityReasons[reason - 1]
+    if (priority === undefined) throw new DecodeError(`unknown reason ${reason} in the ledger`)
+    records.push({ partition, lastEqualMs: equal === 0 ? null : equal - 1, priority })
   }
   reader.finish()
   return records

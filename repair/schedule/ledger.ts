@@ -1,54 +1,45 @@
 import { DecodeError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
-import { decodeLedger, encodeLedger, type PriorityReason } from './ledger-codec.ts'
+import {
+  decodeLedger,
+  encodeLedger,
+  type LedgerRecord,
+  type PriorityReason
+} from './ledger-codec.ts'
 
-/** Where the ledger is kept: one record for each peer. */
+/** Stores one record per peer. */
 export interface LedgerStorage {
-  /** Null where there is none. */
   read(peer: string): Uint8Array | null
-  /** Resolves once it is durable. */
   write(peer: string, record: Uint8Array): Promise<void>
 }
 
-/** What is known of one partition and one peer that shares it. Counts are since this process started. */
-export interface LedgerEntry {
-  /** Wall clock: when an exchange of the two last ended equal; null: never. Survives a restart. */
-  readonly lastEqualMs: number | null
-  /** How the last exchange ended; `unknown`: there was none in this process. */
+/** The repair history of one partition with one peer. Only the `LedgerRecord` part is stored. */
+export interface LedgerEntry extends LedgerRecord, Omit<PartitionOutcome, 'verdict'> {
+  /** The result of the last session that compared the partition. */
   readonly last: 'equal' | 'differs' | 'unknown'
-  /** Why it is not equal; empty where it is. */
-  readonly reason: string
-  readonly early: PriorityReason | null
-  readonly exchanges: number
-  readonly differences: number
-  readonly rowsSent: number
-  readonly rowsReceived: number
-  readonly bytesSent: number
-  readonly bytesReceived: number
-  /** Of the exchanges that it took part in; those that it took part in together with others count for each. */
-  readonly roundTrips: number
-}
-
-const blank: LedgerEntry = {
-  lastEqualMs: null,
-  last: 'unknown',
-  reason: '',
-  early: null,
-  exchanges: 0,
-  ...nothingShipped
+  readonly sessions: number
 }
 
 interface PeerLedger {
   readonly entries: Map<number, LedgerEntry>
-  /** By partition, the number of the mark that is set: an exchange only clears marks that were set before it began. */
+  /** By partition: the sequence number of its priority mark. */
   readonly marks: Map<number, number>
 }
 
+const blank: Omit<LedgerEntry, 'partition'> = {
+  lastEqualMs: null,
+  priority: null,
+  last: 'unknown',
+  reason: '',
+  sessions: 0,
+  ...nothingShipped
+}
+
 /**
- * The account of repair: per partition and peer when the two were last found equal, and what is to be looked at before
- * its time. From it come the ages shown to operators, the order of work, and what a restarted node still has to do.
- * What makes tombstones collectable is kept elsewhere and depends on no clock.
+ * Records, per partition and peer, when the two replicas were last found equal and whether the
+ * partition has priority. It informs operators and the scheduler. Tombstone collection does not
+ * depend on it, so a lost record only costs a session.
  */
 export class Ledger {
   readonly #storage: LedgerStorage
@@ -61,114 +52,95 @@ export class Ledger {
     this.#log = log
   }
 
-  entry(partition: number, peer: string): LedgerEntry {
-    return this.#of(peer).entries.get(partition) ?? blank
-  }
-
-  /** The partitions that are to be compared with the peer before their time. */
-  earlyWith(peer: string): readonly number[] {
-    return [...this.#of(peer).marks.keys()]
-  }
-
-  /** To be handed to `note` when an exchange that begins now ends. */
-  get now(): number {
+  /** The sequence number of the latest priority mark. */
+  get lastMark(): number {
     return this.#lastMark
   }
 
-  /** Resolves once the mark is durable. A mark that is set already is set anew: what it says happened again. */
-  async mark(partition: number, peers: readonly string[], early: PriorityReason): Promise<void> {
-    const number = ++this.#lastMark
-    const changed = peers.filter((peer) => {
+  entry(partition: number, peer: string): LedgerEntry {
+    return this.#of(peer).entries.get(partition) ?? { partition, ...blank }
+  }
+
+  priorityAmong(partitions: readonly number[], peer: string): readonly number[] {
+    const { marks } = this.#of(peer)
+    return marks.size === 0 ? [] : partitions.filter((partition) => marks.has(partition))
+  }
+
+  /** Sets or renews the priority mark of the partition. */
+  mark(partition: number, peers: readonly string[], priority: PriorityReason): void {
+    for (const peer of peers) {
       const { entries, marks } = this.#of(peer)
-      const before = entries.get(partition) ?? blank
-      marks.set(partition, number)
-      entries.set(partition, { ...before, early: before.early ?? early })
-      return before.early === null
-    })
-    await Promise.all(changed.map((peer) => this.#write(peer)))
+      const before = this.entry(partition, peer)
+      marks.set(partition, ++this.#lastMark)
+      if (before.priority !== null) continue
+      entries.set(partition, { ...before, priority })
+      void this.#write(peer)
+    }
   }
 
   /**
-   * Takes in how an exchange with the peer ended that began when the ledger stood at `since`. `nowMs` is wall clock.
-   * Resolves once it is durable.
+   * Records the results of a session at wall-clock time `nowMs`. `since` is `lastMark` at the start
+   * of the session: later marks stay, because the session may not have seen their cause.
    */
-  async note(
+  record(
     peer: string,
     outcomes: ReadonlyMap<number, PartitionOutcome>,
     { since, nowMs }: { readonly since: number; readonly nowMs: number }
-  ): Promise<void> {
+  ): void {
     const { entries, marks } = this.#of(peer)
-    let isNews = false
     for (const [partition, outcome] of outcomes) {
-      const before = entries.get(partition) ?? blank
-      const isEqual = outcome.verdict === 'equal'
-      const clearsMark = isEqual && (marks.get(partition) ?? 0) <= since
-      if (clearsMark) marks.delete(partition)
+      const { verdict, reason } = outcome
+      const before = this.entry(partition, peer)
+      const wasCompared = verdict === 'equal' || verdict === 'differs'
+      if (verdict === 'equal' && (marks.get(partition) ?? 0) <= since) marks.delete(partition)
       entries.set(partition, {
-        ...added(before, outcome),
-        lastEqualMs: isEqual ? nowMs : before.lastEqualMs,
-        early: clearsMark ? null : before.early
+        partition,
+        lastEqualMs: verdict === 'equal' ? nowMs : before.lastEqualMs,
+        priority: marks.has(partition) ? before.priority : null,
+        last: wasCompared ? verdict : before.last,
+        reason,
+        sessions: before.sessions + (wasCompared ? 1 : 0),
+        differences: before.differences + outcome.differences,
+        rowsSent: before.rowsSent + outcome.rowsSent,
+        rowsReceived: before.rowsReceived + outcome.rowsReceived,
+        bytesSent: before.bytesSent + outcome.bytesSent,
+        bytesReceived: before.bytesReceived + outcome.bytesReceived,
+        roundTrips: before.roundTrips + outcome.roundTrips
       })
-      isNews ||= isEqual
     }
-    if (isNews) await this.#write(peer)
+    if ([...outcomes.values()].some(({ verdict }) => verdict === 'equal')) void this.#write(peer)
   }
 
-  /** The peer is no member any more. */
-  async forget(peer: string): Promise<void> {
+  forget(peer: string): void {
     this.#peers.set(peer, { entries: new Map(), marks: new Map() })
-    await this.#write(peer)
-    this.#peers.delete(peer)
+    void this.#write(peer)
   }
 
   #of(peer: string): PeerLedger {
-    let ledger = this.#peers.get(peer)
-    if (ledger === undefined) {
-      ledger = this.#load(peer)
-      this.#peers.set(peer, ledger)
-    }
-    return ledger
+    return this.#peers.get(peer) ?? this.#load(peer)
   }
 
-  // What cannot be read counts as never compared, which costs an exchange and nothing else.
   #load(peer: string): PeerLedger {
-    const entries = new Map<number, LedgerEntry>()
-    const marks = new Map<number, number>()
+    const ledger: PeerLedger = { entries: new Map(), marks: new Map() }
     const bytes = this.#storage.read(peer)
-    if (bytes === null) return { entries, marks }
     try {
-      for (const { partition, lastEqualMs, early } of decodeLedger(bytes)) {
-        entries.set(partition, { ...blank, lastEqualMs, early })
-        if (early !== null) marks.set(partition, ++this.#lastMark)
+      for (const record of bytes === null ? [] : decodeLedger(bytes)) {
+        ledger.entries.set(record.partition, { ...blank, ...record })
+        if (record.priority !== null) ledger.marks.set(record.partition, ++this.#lastMark)
       }
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       this.#log.error({ peer, reason: thrown.message }, 'the repair ledger cannot be read')
     }
-    return { entries, marks }
+    this.#peers.set(peer, ledger)
+    return ledger
   }
 
-  #write(peer: string): Promise<void> {
-    const records = [...this.#of(peer).entries]
-      .filter(([, { lastEqualMs, early }]) => lastEqualMs !== null || early !== null)
-      .map(([partition, { lastEqualMs, early }]) => ({ partition, lastEqualMs, early }))
-    return this.#storage.write(peer, encodeLedger(records))
-  }
-}
-
-function added(before: LedgerEntry, outcome: PartitionOutcome): LedgerEntry {
-  const { verdict } = outcome
-  const wasCompared = verdict === 'equal' || verdict === 'differs'
-  return {
-    ...before,
-    last: wasCompared ? verdict : before.last,
-    reason: outcome.reason,
-    exchanges: before.exchanges + (wasCompared ? 1 : 0),
-    differences: before.differences + outcome.differences,
-    rowsSent: before.rowsSent + outcome.rowsSent,
-    rowsReceived: before.rowsReceived + outcome.rowsReceived,
-    bytesSent: before.bytesSent + outcome.bytesSent,
-    bytesReceived: before.bytesReceived + outcome.bytesReceived,
-    roundTrips: before.roundTrips + outcome.roundTrips
+  async #write(peer: string): Promise<void> {
+    try {
+      await this.#storage.write(peer, encodeLedger([...this.#of(peer).entries.values()]))
+    } catch (thrown) {
+      this.#log.warn({ peer, error: String(thrown) }, 'could not write the repair ledger')
+    }
   }
 }

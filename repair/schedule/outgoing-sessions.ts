@@ -1,122 +1,129 @@
+import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import {
-  noCounters,
-  type PartitionOutcome,
-  type SessionCounters,
-  type SessionOutcome
-} from '../anti-entropy/session-outcome.ts'
-import type { OutgoingSession, StartSession } from './session.ts'
+import type { RunningSession } from '../anti-entropy/initiator.ts'
+import { noCounters, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import type { Ledger } from './ledger.ts'
 
-/** One exchange in progress that this node began. */
-export interface ExchangeInFlight {
+export interface SessionRequest {
   readonly peer: string
-  /** Those that it is not done with. */
   readonly partitions: readonly number[]
-  /** The run that wanted it; null: background repair. */
+  /** The partitions whose trees both sides first recompute from the rows. */
+  readonly recompute?: readonly number[]
+  readonly dryRun?: boolean
+  /** Reports finished partitions while the session continues with the others. */
+  readonly onSettled?: (outcomes: SessionOutcome['partitions']) => void
+}
+
+export interface OutgoingSessionsOptions {
+  readonly clock: Clock
+  readonly concurrency: number
+  /** Fetches the members' reports, which bound what the next session can prove. */
+  readonly refreshReports: () => Promise<unknown>
+  readonly startSession: (request: SessionRequest) => Session
+}
+
+type Session = Pick<RunningSession, 'counters' | 'cancel' | 'ended'>
+
+interface Entry {
+  readonly peer: string
+  /** The repair run that wants the session; null for background repair. */
   readonly run: string | null
   /** Wall clock. */
   readonly startedAtMs: number
-  readonly counters: SessionCounters
-}
-
-export interface ExchangeSpec {
-  readonly peer: string
-  readonly partitions: readonly number[]
-  readonly run: string | null
-  readonly recompute: readonly number[]
-  readonly dryRun: boolean
-  readonly onProgress: (counters: SessionCounters) => void
-  /** How partitions have ended, of each once: as soon as it is known, which may be long before `onEnd`. */
-  readonly onSettled: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
-  readonly onEnd: (outcome: SessionOutcome) => void
-}
-
-interface Entry {
-  readonly spec: ExchangeSpec
-  readonly running: OutgoingSession
-  readonly startedAtMs: number
-  readonly progress: { counters: SessionCounters }
-  readonly settled: ReadonlySet<number>
+  readonly unfinished: Set<number>
+  /** Null while the reports are being fetched. */
+  session: Session | null
+  cancelReason: string | null
 }
 
 /**
- * The exchanges that this node has begun: bounded in number, and one with a peer at the most, since two would only
- * wait for each other's partitions.
+ * The anti-entropy sessions that this node initiates. There is at most one per peer, because a
+ * second would only wait for the partitions of the first.
  */
 export class OutgoingSessions {
-  readonly #begin: StartSession
-  readonly #clock: Clock
-  readonly #concurrency: number
-  readonly #entries = new Set<Entry>()
+  readonly #options: OutgoingSessionsOptions
+  readonly #ledger: Ledger
+  readonly #onEnd: (peer: string, outcome: SessionOutcome) => void
+  readonly #byPeer = new Map<string, Entry>()
 
-  constructor(begin: StartSession, clock: Clock, concurrency: number) {
-    this.#begin = begin
-    this.#clock = clock
-    this.#concurrency = concurrency
+  constructor(
+    options: OutgoingSessionsOptions,
+    ledger: Ledger,
+    onEnd: (peer: string, outcome: SessionOutcome) => void
+  ) {
+    this.#options = options
+    this.#ledger = ledger
+    this.#onEnd = onEnd
   }
 
   get freeSlots(): number {
-    return this.#concurrency - this.#entries.size
+    return this.#options.concurrency - this.#byPeer.size
   }
 
-  get inFlight(): readonly ExchangeInFlight[] {
-    return [...this.#entries].map(describe)
-  }
-
-  /** Those of the partitions that none of the exchanges in progress is still about. */
-  free(partitions: readonly number[]): readonly number[] {
-    const taken = new Set<number>()
-    for (const entry of this.#entries) for (const id of partitionsLeft(entry)) taken.add(id)
-    return taken.size === 0 ? partitions : partitions.filter((id) => !taken.has(id))
+  get inFlight() {
+    return [...this.#byPeer.values()].map(({ session, ...entry }) => ({
+      ...entry,
+      counters: session?.counters ?? noCounters
+    }))
   }
 
   isRunningWith(peer: string): boolean {
-    for (const { spec } of this.#entries) if (spec.peer === peer) return true
-    return false
+    return this.#byPeer.has(peer)
   }
 
-  begin(spec: ExchangeSpec): void {
-    const progress = { counters: noCounters }
-    const settled = new Set<number>()
-    const settle = (outcomes: ReadonlyMap<number, PartitionOutcome>): void => {
-      const news = new Map([...outcomes].filter(([partition]) => !settled.has(partition)))
-      for (const partition of news.keys()) settled.add(partition)
-      spec.onSettled(news)
+  isFree(partition: number): boolean {
+    return ![...this.#byPeer.values()].some(({ unfinished }) => unfinished.has(partition))
+  }
+
+  /** Runs a session and records each partition in the ledger as it finishes. Never rejects. */
+  async run(request: SessionRequest, run: string | null): Promise<SessionOutcome> {
+    const { peer } = request
+    const { clock } = this.#options
+    const entry: Entry = {
+      peer,
+      run,
+      startedAtMs: clock.now(),
+      unfinished: new Set(request.partitions),
+      session: null,
+      cancelReason: null
     }
-    const running = this.#begin({
-      peer: spec.peer,
-      partitions: spec.partitions,
-      recompute: spec.recompute,
-      dryRun: spec.dryRun,
-      onProgress: (counters) => {
-        progress.counters = counters
-        spec.onProgress(counters)
-      },
-      onSettled: settle
-    })
-    const entry: Entry = { spec, running, startedAtMs: this.#clock.now(), progress, settled }
-    this.#entries.add(entry)
-    void running.done.then((outcome) => {
-      this.#entries.delete(entry)
-      settle(outcome.partitions)
-      spec.onEnd(outcome)
-    })
+    // A dry run proves nothing, so it must not clear any priority mark.
+    const since = request.dryRun ? 0 : this.#ledger.lastMark
+    const onSettled = (outcomes: SessionOutcome['partitions']) => {
+      const fresh = new Map([...outcomes].filter(([id]) => entry.unfinished.delete(id)))
+      this.#ledger.record(peer, fresh, { since, nowMs: clock.now() })
+      request.onSettled?.(fresh)
+    }
+    this.#byPeer.set(peer, entry)
+    const outcome = await this.#perform(entry, { ...request, onSettled })
+    this.#byPeer.delete(peer)
+    onSettled(outcome.partitions)
+    this.#onEnd(peer, outcome)
+    return outcome
   }
 
-  /** Ends the exchanges that this is true of. */
-  cancel(reason: string, isMeant: (exchange: ExchangeInFlight) => boolean = () => true): void {
-    for (const entry of this.#entries) {
-      if (isMeant(describe(entry))) entry.running.cancel(reason)
+  /** Cancels all sessions, or only those of one run (null: of background repair). */
+  cancel(reason: string, run?: string | null): void {
+    for (const entry of this.#byPeer.values()) {
+      if (run !== undefined && entry.run !== run) continue
+      entry.cancelReason ??= reason
+      entry.session?.cancel(reason)
+    }
+  }
+
+  async #perform(entry: Entry, request: SessionRequest): Promise<SessionOutcome> {
+    try {
+      // Reports must be older than the snapshots that prove them, so they come first.
+      if (!request.dryRun) await this.#options.refreshReports()
+      if (entry.cancelReason !== null) return notStarted('cancelled', entry.cancelReason)
+      entry.session = this.#options.startSession(request)
+      return await entry.session.ended
+    } catch (thrown) {
+      return notStarted('failed', AnnealError.from(thrown).message)
     }
   }
 }
 
-function describe(entry: Entry): ExchangeInFlight {
-  const { spec, startedAtMs, progress } = entry
-  const { peer, run } = spec
-  return { peer, partitions: partitionsLeft(entry), run, startedAtMs, counters: progress.counters }
-}
-
-function partitionsLeft({ spec, settled }: Entry): readonly number[] {
-  return spec.partitions.filter((partition) => !settled.has(partition))
+function notStarted(end: 'cancelled' | 'failed', reason: string): SessionOutcome {
+  return { end, reason, partitions: new Map(), recomputed: [], counters: noCounters }
 }

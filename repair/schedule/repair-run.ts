@@ -1,5 +1,5 @@
 import { backoffMs } from '../../core/backoff.ts'
-import type { RandomSource } from '../../core/ports.ts'
+import type { Clock, RandomSource } from '../../core/ports.ts'
 import {
   addCounters,
   noCounters,
@@ -10,261 +10,177 @@ import { ProgressEstimate } from './progress-estimate.ts'
 
 export interface RepairRunOptions {
   readonly id: string
-  /** `full`: the trees are recomputed from the rows on both sides first. */
+  /** In `full` mode, both sides first recompute their trees from the rows. */
   readonly mode: 'incremental' | 'full'
-  /** Finds and counts differences, ships nothing. */
+  /** Counts the differences but ships nothing. */
   readonly dryRun: boolean
-  /** What is to be compared with whom. */
-  readonly pairs: readonly { readonly peer: string; readonly partitions: readonly number[] }[]
-  /** Members that hold some of the partitions too and cannot be reached. */
+  readonly peers: readonly { readonly id: string; readonly partitions: readonly number[] }[]
+  /** Replicas that were unreachable when the run started. */
   readonly skipped: readonly string[]
-  readonly startedAtMs: number
+  readonly clock: Clock
   readonly random: RandomSource
 }
 
-export interface RunStatus {
-  readonly id: string
-  readonly mode: 'incremental' | 'full'
-  readonly dryRun: boolean
-  readonly state: 'running' | 'done' | 'failed' | 'cancelled'
-  /** Why it failed, or what it waits for; empty where there is nothing to say. */
-  readonly reason: string
-  /** Pairs of a partition and a peer. */
-  readonly partitions: { readonly done: number; readonly total: number }
-  /** Those that are being compared now. */
-  readonly underWay: number
-  readonly counters: SessionCounters
-  readonly skipped: readonly string[]
-  /** Wall clock. */
-  readonly startedAtMs: number
-  readonly finishedAtMs: number | null
-  /** For what is under way: of the others nobody knows yet how much differs. Null while it cannot be said, and once it is over. */
-  readonly etaSeconds: number | null
-}
-
-interface PeerWork {
-  readonly peer: string
-  readonly remaining: Set<number>
-  /** What its exchanges that are over have done. */
-  causalContext: SessionCounters
-  /** What the exchange in progress has done so far; null while there is none. */
-  live: SessionCounters | null
-  /** How many partitions that one is about, and how many were left when it began. */
-  underWay: number
-  remainingBefore: number
-  /** Exchanges in a row that brought nothing. */
-  fruitless: number
-  retryMs: number
-  reason: string
-  givenUp: boolean
-}
+export type RunStatus = ReturnType<RepairRun['status']>
 
 const retry = { minMs: 250, maxMs: 5000 }
-/** Some minutes of trying: a partition is only busy while it is compared with somebody else. */
-const fruitlessMax = 60
-/** Rows were refused until all replicas have said something of them, and one of these cannot be reached. */
-const unsettledMax = 3
+/** Several minutes of retries, enough to outlast the peer's session with a third node. */
+const attemptsMax = 60
+/** Retries cannot help while rows wait for a peer check that needs an unreachable replica. */
+const refusedAttemptsMax = 3
+const peerDownMsMax = 10_000
 
-/**
- * One repair that an operator asked for: every partition that this node shares with a reachable member is compared
- * with it, and tried again where the peer is busy. Pure: it says what to begin next, and is told how that went. Times
- * are monotonic milliseconds but where they say otherwise.
- */
+/** A repair that an operator requested. It compares with each reachable replica, with retries. */
 export class RepairRun {
+  readonly id: string
   readonly #options: RepairRunOptions
+  readonly #startedAtMs: number
   readonly #work: readonly PeerWork[]
-  readonly #total: number
   readonly #estimate = new ProgressEstimate()
-  #end: { readonly state: 'done' | 'failed' | 'cancelled'; readonly atMs: number } | null = null
+  #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
+  #finishedAtMs: number | null = null
 
   constructor(options: RepairRunOptions) {
+    this.id = options.id
     this.#options = options
-    this.#work = options.pairs.map(({ peer, partitions }) => ({
-      peer,
-      remaining: new Set(partitions),
-      causalContext: noCounters,
-      live: null,
-      underWay: 0,
-      remainingBefore: 0,
-      fruitless: 0,
-      retryMs: Number.NEGATIVE_INFINITY,
-      reason: '',
-      givenUp: false
-    }))
-    this.#total = options.pairs.reduce((sum, { partitions }) => sum + partitions.length, 0)
-  }
-
-  get id(): string {
-    return this.#options.id
+    this.#startedAtMs = options.clock.now()
+    this.#work = options.peers.map(({ id, partitions }) => new PeerWork(options, id, partitions))
+    this.update()
   }
 
   get isOver(): boolean {
-    return this.#end !== null
+    return this.#state !== 'running'
   }
 
-  /** Those with whom something is left to compare. */
-  get peersLeft(): readonly string[] {
-    return this.#work.filter(isOpen).map(({ peer }) => peer)
+  /** The peers that still need a session or are in one. */
+  get unfinished(): readonly PeerWork[] {
+    return this.isOver ? [] : this.#work.filter((work) => !work.isOver)
   }
 
-  /** The exchanges that may begin now, and how long until there may be others. */
-  next(nowMs: number): {
-    readonly ready: readonly { readonly peer: string; readonly partitions: readonly number[] }[]
-    readonly waitMs: number
-  } {
-    if (this.#end !== null) return { ready: [], waitMs: Number.POSITIVE_INFINITY }
-    const open = this.#work.filter((work) => isOpen(work) && work.live === null)
-    const waits = open.map(({ retryMs }) => retryMs - nowMs).filter((waitMs) => waitMs > 0)
-    const ready = open
-      .filter(({ retryMs }) => retryMs <= nowMs)
-      .map(({ peer, remaining }) => ({ peer, partitions: [...remaining] }))
-    return { ready, waitMs: Math.min(Number.POSITIVE_INFINITY, ...waits) }
+  /** Samples the progress, and ends the run if no peer is left. */
+  update(): void {
+    this.#estimate.observe(this.#counters, this.#options.clock.monotonic())
+    if (this.unfinished.length > 0) return
+    this.end(this.#work.every(({ remaining }) => remaining.size === 0) ? 'done' : 'failed')
   }
 
-  /** An exchange has begun with so many of the partitions: with all that are left, unless some are not free. */
-  began(peer: string, partitions?: number): void {
-    const work = this.#of(peer)
-    if (work === undefined) return
-    work.live = noCounters
-    work.underWay = partitions ?? work.remaining.size
-    work.remainingBefore = work.remaining.size
+  end(state: 'done' | 'failed' | 'cancelled'): void {
+    if (this.isOver) return
+    this.#state = state
+    this.#finishedAtMs = this.#options.clock.now()
   }
 
-  /** The exchange in progress is done with these partitions. */
-  settled(peer: string, outcomes: SessionOutcome['partitions']): void {
-    const work = this.#of(peer)
-    if (work === undefined) return
-    work.underWay -= outcomes.size
-    this.#noteCompared(work, outcomes)
-  }
-
-  progress(peer: string, counters: SessionCounters, nowMs: number): void {
-    const work = this.#of(peer)
-    if (work === undefined || work.live === null) return
-    work.live = counters
-    this.#estimate.observe(this.#counters, nowMs)
-  }
-
-  /** An exchange that was begun has ended. `finishedAtMs` is wall clock. */
-  ended(
-    peer: string,
-    outcome: SessionOutcome,
-    { nowMs, finishedAtMs }: { readonly nowMs: number; readonly finishedAtMs: number }
-  ): void {
-    const work = this.#of(peer)
-    if (work === undefined) return
-    work.live = null
-    work.causalContext = addCounters(work.causalContext, {
-      ...outcome.counters,
-      rowsToShip: 0,
-      leavesToCompare: 0
-    })
-    const why = this.#noteCompared(work, outcome.partitions)
-    const reason = outcome.reason || why
-    work.fruitless = work.remaining.size < work.remainingBefore ? 0 : work.fruitless + 1
-    work.reason =
-      work.remaining.size === 0 ? '' : `${peer}: ${reason || 'not everything was compared'}`
-    work.retryMs = nowMs + backoffMs(Math.max(1, work.fruitless), retry, this.#options.random)
-    const { skipped } = this.#options
-    const isUnsettled = outcome.counters.refused > 0 && skipped.length > 0
-    if (isUnsettled && work.fruitless >= unsettledMax) {
-      this.#giveUp(work, `which ${skipped.join(', ')} may settle when up again`)
-    } else if (work.fruitless >= fruitlessMax) {
-      this.#giveUp(work, `tried ${fruitlessMax} times in vain`)
-    }
-    this.#estimate.observe(this.#counters, nowMs)
-    this.#finishIfComplete(finishedAtMs)
-  }
-
-  /** The peer went away; what is left to compare with it stays so. `finishedAtMs` is wall clock. */
-  lost(peer: string, finishedAtMs: number): void {
-    const work = this.#of(peer)
-    if (work === undefined || !isOpen(work)) return
-    work.reason = `${peer} went away`
-    work.live = null
-    this.#giveUp(work, '')
-    this.#finishIfComplete(finishedAtMs)
-  }
-
-  cancel(finishedAtMs: number): void {
-    this.#end ??= { state: 'cancelled', atMs: finishedAtMs }
-  }
-
-  /** Where there is nothing to compare it is over at once. */
-  finishIfEmpty(finishedAtMs: number): void {
-    this.#finishIfComplete(finishedAtMs)
-  }
-
-  status(nowMs: number): RunStatus {
-    const { id, mode, dryRun, skipped, startedAtMs } = this.#options
-    const state = this.#end?.state ?? 'running'
+  status() {
+    const { id, mode, dryRun, skipped, peers, clock } = this.#options
+    const total = peers.reduce((sum, { partitions }) => sum + partitions.length, 0)
+    const left = this.#work.reduce((sum, { remaining }) => sum + remaining.size, 0)
+    const reasons = this.#work
+      .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
+      .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
     return {
       id,
       mode,
       dryRun,
-      state,
-      reason: state === 'done' || state === 'cancelled' ? '' : this.#reason(),
-      partitions: this.#partitions,
-      underWay: state === 'running' ? this.#underWay : 0,
+      state: this.#state,
+      /** Why the run failed or waits; otherwise empty. */
+      reason: this.#state === 'cancelled' ? '' : reasons.join('; '),
+      /** Counts pairs of a partition and a peer. */
+      partitions: { done: total - left, total },
+      underWay: this.unfinished.reduce((sum, { session }) => sum + (session?.partitions ?? 0), 0),
       counters: this.#counters,
-      skipped,
-      startedAtMs,
-      finishedAtMs: this.#end?.atMs ?? null,
-      etaSeconds: state === 'running' ? this.#estimate.etaSeconds(nowMs) : null
+      skipped: [...skipped],
+      startedAtMs: this.#startedAtMs,
+      finishedAtMs: this.#finishedAtMs,
+      /** Covers only the running sessions: the differences with other peers are still unknown. */
+      etaSeconds: this.isOver ? null : this.#estimate.etaSeconds(clock.monotonic())
     }
-  }
-
-  get #partitions(): { readonly done: number; readonly total: number } {
-    const left = this.#work.reduce((sum, { remaining }) => sum + remaining.size, 0)
-    return { done: this.#total - left, total: this.#total }
-  }
-
-  get #underWay(): number {
-    return this.#work.reduce((sum, { live, underWay }) => sum + (live === null ? 0 : underWay), 0)
   }
 
   get #counters(): SessionCounters {
-    return this.#work.reduce(
-      (sum, { causalContext, live }) =>
-        addCounters(sum, live === null ? causalContext : addCounters(causalContext, live)),
-      noCounters
-    )
-  }
-
-  /** Answers with the first reason for which one of them is to be compared again; empty for none. */
-  #noteCompared(work: PeerWork, outcomes: SessionOutcome['partitions']): string {
-    let reason = ''
-    for (const [partition, { verdict, reason: why }] of outcomes) {
-      const isCompared = verdict === 'equal' || (verdict === 'differs' && this.#options.dryRun)
-      if (isCompared) work.remaining.delete(partition)
-      else reason ||= why
-    }
-    return reason
-  }
-
-  #reason(): string {
-    return this.#work
-      .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
-      .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
-      .join('; ')
-  }
-
-  #giveUp(work: PeerWork, why: string): void {
-    work.givenUp = true
-    if (why !== '') work.reason = `${work.reason}, ${why}`
-  }
-
-  #finishIfComplete(atMs: number): void {
-    if (this.#end !== null || this.#work.some((work) => isOpen(work) || work.live !== null)) return
-    const isComplete = this.#work.every(({ remaining }) => remaining.size === 0)
-    this.#end = { state: isComplete ? 'done' : 'failed', atMs }
-  }
-
-  #of(peer: string): PeerWork | undefined {
-    return this.#work.find((work) => work.peer === peer)
+    return this.#work.map(({ counters }) => counters).reduce(addCounters, noCounters)
   }
 }
 
-function isOpen({ remaining, givenUp }: PeerWork): boolean {
-  return remaining.size > 0 && !givenUp
+/** The part of a repair run that concerns one peer. */
+export class PeerWork {
+  readonly peer: string
+  readonly remaining: Set<number>
+  /** The running session and the number of partitions it has not finished. */
+  session: { partitions: number; counters: SessionCounters } | null = null
+  reason = ''
+  readonly #options: RepairRunOptions
+  readonly #toRecompute: Set<number>
+  #finished = noCounters
+  /** Sessions started since a partition last finished. */
+  #attempts = 0
+  #retryMs = Number.NEGATIVE_INFINITY
+  #lastUpMs: number
+  #hasGivenUp = false
+
+  constructor(options: RepairRunOptions, peer: string, partitions: readonly number[]) {
+    this.#options = options
+    this.peer = peer
+    this.remaining = new Set(partitions)
+    this.#toRecompute = new Set(options.mode === 'full' ? partitions : [])
+    this.#lastUpMs = options.clock.monotonic()
+  }
+
+  get isOver(): boolean {
+    return this.session === null && (this.remaining.size === 0 || this.#hasGivenUp)
+  }
+
+  get isDue(): boolean {
+    return !this.isOver && this.session === null && this.#retryMs <= this.#options.clock.monotonic()
+  }
+
+  get counters(): SessionCounters {
+    return addCounters(this.#finished, this.session?.counters ?? noCounters)
+  }
+
+  /** Gives up on a peer that stays down. */
+  observe(isUp: boolean): void {
+    const nowMs = this.#options.clock.monotonic()
+    if (isUp) this.#lastUpMs = nowMs
+    if (this.session === null && nowMs - this.#lastUpMs >= peerDownMsMax) {
+      this.giveUp(`${this.peer} is unreachable`)
+    }
+  }
+
+  /** Returns the request for a session over these of the remaining partitions. */
+  start(partitions: readonly number[]) {
+    const { dryRun } = this.#options
+    const session = { partitions: partitions.length, counters: noCounters }
+    this.session = session
+    this.#attempts++
+    const recompute = partitions.filter((partition) => this.#toRecompute.has(partition))
+    const onSettled = (outcomes: SessionOutcome['partitions']) => {
+      session.partitions -= outcomes.size
+      for (const [partition, { verdict }] of outcomes) {
+        if (verdict !== 'equal' && !(dryRun && verdict === 'differs')) continue
+        this.remaining.delete(partition)
+        this.#attempts = 0
+      }
+    }
+    return { peer: this.peer, partitions, recompute, dryRun, onSettled }
+  }
+
+  ended({ counters, recomputed, partitions, reason }: SessionOutcome): void {
+    const { clock, random, skipped } = this.#options
+    this.session = null
+    this.#finished = addCounters(this.#finished, { ...counters, rowsToShip: 0, leavesToCompare: 0 })
+    for (const partition of recomputed) this.#toRecompute.delete(partition)
+    const cause = [...this.remaining].map((id) => partitions.get(id)?.reason).find(Boolean)
+    this.reason = `${this.peer}: ${reason || cause || 'not everything was compared'}`
+    this.#retryMs = clock.monotonic() + backoffMs(Math.max(1, this.#attempts), retry, random)
+    if (counters.refused > 0 && skipped.length > 0 && this.#attempts >= refusedAttemptsMax) {
+      this.giveUp(`${this.reason}; retry after bringing back ${skipped.join(', ')}`)
+    } else if (this.#attempts >= attemptsMax) {
+      this.giveUp(`${this.reason}; gave up after ${attemptsMax} attempts`)
+    }
+  }
+
+  giveUp(reason: string): void {
+    this.reason = reason
+    this.#hasGivenUp = true
+  }
 }

@@ -5,33 +5,33 @@ import {
   type SessionCounters,
   type SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
+import type { IncomingSessions } from './incoming-sessions.ts'
+import type { OutgoingSessions } from './outgoing-sessions.ts'
 
 export interface PeerTotals {
   readonly counters: SessionCounters
-  /** Exchanges that the peer began. */
+  /** Finished sessions that the peer initiated. */
   readonly answered: number
-  /** Exchanges that this node began, by how they ended. */
+  /** Finished sessions that this node initiated, by outcome. */
   readonly ends: Readonly<Record<SessionOutcome['end'], number>>
-  /** Keys that differed among those in the partitions of the last exchange that was carried out; null: there was none. */
+  /** The fraction of keys that differed in the last completed session; null before the first. */
   readonly divergence: number | null
 }
 
-const nothing: PeerTotals = {
+interface SessionTotalsOptions {
+  readonly keysIn: (partition: number) => number
+  readonly outgoing: OutgoingSessions
+  readonly incoming: IncomingSessions
+}
+
+const zero: PeerTotals = {
   counters: noCounters,
   answered: 0,
   ends: { done: 0, busy: 0, failed: 0, cancelled: 0 },
   divergence: null
 }
 
-export interface SessionTotalsOptions {
-  readonly keysIn: (partition: number) => number
-  /** The exchanges that this node began and that are not over. */
-  readonly begun: () => readonly { readonly peer: string; readonly counters: SessionCounters }[]
-  /** Those that peers began. */
-  readonly answering: () => readonly ResponderReport[]
-}
-
-/** What exchanges have come to, by peer, since this node started. */
+/** Sums the counters of all sessions since the node started, by peer. */
 export class SessionTotals {
   readonly #options: SessionTotalsOptions
   readonly #peers = new Map<string, PeerTotals>()
@@ -40,36 +40,35 @@ export class SessionTotals {
     this.#options = options
   }
 
-  /** The peers that there were exchanges with. What one has done counts while it goes on: it may take hours. */
+  /** Includes the running sessions, which can take hours. */
   get byPeer(): ReadonlyMap<string, PeerTotals> {
-    const { begun, answering } = this.#options
+    const { outgoing, incoming } = this.#options
     const peers = new Map(this.#peers)
-    const add = (peer: string, counters: SessionCounters): void => {
-      const before = peers.get(peer) ?? nothing
+    const add = (peer: string, counters: SessionCounters) => {
+      const before = peers.get(peer) ?? zero
       peers.set(peer, { ...before, counters: addCounters(before.counters, counters) })
     }
-    for (const { peer, counters } of begun()) add(peer, counters)
-    for (const report of answering()) add(report.peer, countersOf(report))
+    for (const { peer, counters } of outgoing.inFlight) add(peer, counters)
+    for (const report of incoming.inProgress) add(report.peer, countersOf(report))
     return peers
   }
 
-  note(peer: string, outcome: SessionOutcome): void {
-    const before = this.#peers.get(peer) ?? nothing
+  divergenceFrom(peer: string): number {
+    return this.#peers.get(peer)?.divergence ?? 0
+  }
+
+  addOutgoing(peer: string, outcome: SessionOutcome): void {
+    const before = this.#peers.get(peer) ?? zero
     this.#peers.set(peer, {
       answered: before.answered,
-      counters: addCounters(before.counters, {
-        ...outcome.counters,
-        rowsToShip: 0,
-        leavesToCompare: 0
-      }),
+      counters: addCounters(before.counters, outcome.counters),
       ends: { ...before.ends, [outcome.end]: before.ends[outcome.end] + 1 },
       divergence: this.#divergenceOf(outcome) ?? before.divergence
     })
   }
 
-  /** The peer began it. */
-  noteAnswered(report: ResponderReport): void {
-    const before = this.#peers.get(report.peer) ?? nothing
+  addIncoming(report: ResponderReport): void {
+    const before = this.#peers.get(report.peer) ?? zero
     const counters = addCounters(before.counters, countersOf(report))
     this.#peers.set(report.peer, { ...before, counters, answered: before.answered + 1 })
   }
@@ -84,19 +83,13 @@ export class SessionTotals {
     for (const [partition, { verdict }] of partitions) {
       if (verdict === 'equal' || verdict === 'differs') keys += this.#options.keysIn(partition)
     }
-    // A node may hold nothing of what the other one has.
+    // The peer may have more keys than this node.
     return counters.differences === 0 ? 0 : Math.min(1, counters.differences / keys)
   }
 }
 
-/** This side only knows what it sent and took. */
+/** A responder counts only the rows it sent and received. */
 function countersOf(report: ResponderReport): SessionCounters {
-  const { rowsSent, rowsReceived, bytesSent, bytesReceived } = report
-  return {
-    ...noCounters,
-    rowsSent,
-    rowsReceived,
-    dataBytesSent: bytesSent,
-    dataBytesReceived: bytesReceived
-  }
+  const { rowsSent, rowsReceived, bytesSent: dataBytesSent, bytesReceived } = report
+  return { ...noCounters, rowsSent, rowsReceived, dataBytesSent, dataBytesReceived: bytesReceived }
 }

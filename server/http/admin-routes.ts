@@ -1,8 +1,8 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
 import { summarizeHints } from '../../repair/hints/hints-report.ts'
-import { statusReport } from '../node/repair-report.ts'
 import type { Node } from '../node/node.ts'
+import { statusReport } from '../node/repair-report.ts'
 import { keyAnswers, keyRepairAnswers, ringAnswers, statusAnswers } from './response-schemas.ts'
 import { keyParams, localQuery } from './schemas.ts'
 

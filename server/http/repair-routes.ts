@@ -1,7 +1,7 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import { backgroundReport, repairReport, runReport } from '../node/repair-report.ts'
 import type { Node } from '../node/node.ts'
+import { backgroundReport, repairReport, runReport } from '../node/repair-report.ts'
 import { watermarkReport } from '../node/watermark-report.ts'
 import {
   backgroundAnswers,

@@ -7,7 +7,6 @@ import { Governor } from '../../repair/pacing/governor.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
-import { createStartSession } from '../../repair/schedule/start-session.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -125,13 +124,13 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(core.selfId) : 0)
     },
     createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),
-    begin: createStartSession({
-      runner: initiator,
-      timers: core.timers,
-      connectedSinceMs: (peer) => clock.now() - peers.upForMs(peer),
-      refreshReports: () => reports.refresh(),
-      reportTable: () => replica.facts.offers([], '')[0]?.name ?? ''
-    })
+    refreshReports: () => reports.refresh(),
+    startSession: (request) =>
+      initiator.start({
+        ...request,
+        table: replica.facts.offers([], '')[0]?.name ?? '',
+        connectedSinceMs: clock.now() - peers.upForMs(request.peer)
+      })
   })
   return { service, requestFailures }
 }

@@ -313,7 +313,7 @@ export function surveyOf(node: Node): Surveyed {
     down: others.filter((id) => !peers.isUp(id)),
     hints: Math.min(uint32Max, hints),
     quarantined: Math.min(uint32Max, node.arriving.quarantine.count),
-    repairHeld: node.repair.service.held
+    repairHeld: node.repair.service.pauseReason
   }
 }
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toHex } from '../../core/bytes.ts'
-import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import type { Node } from '../../server/node/node.ts'
+import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import { keyOf } from '../../server/requests/coordinator-context.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 

@@ -87,7 +87,7 @@ export class HealingCheck {
   #endOfExchanges(): () => string | null {
     const inProgress = () =>
       this.#options.cluster.nodes.flatMap(({ id, node }) => {
-        const { inFlight } = node?.repair.service.exchanges ?? { inFlight: [] }
+        const { inFlight } = node?.repair.service.outgoing ?? { inFlight: [] }
         return inFlight.map(({ peer, startedAtMs }) => `${id} with ${peer} since ${startedAtMs}`)
       })
     const begun = new Set(inProgress())

@@ -447,7 +447,7 @@ class Life {
     for (const { id, peers, store, repair, handoff } of this.#nodes) {
       const { service } = repair
       if (
-        service.exchanges.inFlight.length > concurrency ||
+        service.outgoing.inFlight.length > concurrency ||
         service.incoming.inProgress.length > concurrency
       )
         this.#violate('bounds', `${id} takes part in more exchanges than it may`)

@@ -19,8 +19,8 @@ export const operatorMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/schedule/repair-runs.ts',
-        find: '(exchange) => exchange.run === id)',
-        replace: "(exchange) => exchange.run === '')"
+        find: "'the repair was cancelled', id)",
+        replace: "'the repair was cancelled', '')"
       }
     ]
   },

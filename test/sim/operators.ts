@@ -1,8 +1,8 @@
 import { AnnealError } from '../../core/errors.ts'
 import { hintsReport } from '../../repair/hints/hints-report.ts'
-import { repairReport, runReport } from '../../server/node/repair-report.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import type { Node } from '../../server/node/node.ts'
+import { repairReport, runReport } from '../../server/node/repair-report.ts'
 import { watermarkReport } from '../../server/node/watermark-report.ts'
 import { treesReport } from '../../storage/trees/trees-report.ts'
 import type { FaultEvent } from './fault-injector.ts'
@@ -184,7 +184,7 @@ export class Operators {
   #checkRuns({ id: nodeId, repair }: Node): void {
     const { service, governor } = repair
     const { nowMs } = this.#options.cluster.time
-    const inProgress = new Set(service.exchanges.inFlight.map(({ run }) => run))
+    const inProgress = new Set(service.outgoing.inFlight.map(({ run }) => run))
     for (const status of service.runs.list()) {
       const { id, dryRun, state, counters } = status
       if (dryRun && shippedBy(counters) > 0)

@@ -1,11 +1,7 @@
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { Governor } from '../../../repair/pacing/governor.ts'
-import {
-  backgroundReport,
-  pairReports,
-  pairStates
-} from '../repair-report.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
+import { backgroundReport, summarizePairs } from '../repair-report.ts'
 import type { NodeMetrics } from './node-metrics.ts'
 
 /** How requests of exchanges ended that brought no answer, by reason. */
@@ -91,7 +87,7 @@ function describeExchanges(
   metrics.gauge(
     'anneal_repair_exchanges_in_flight',
     'Exchanges in progress that this node began',
-    () => service.exchanges.inFlight.length
+    () => service.outgoing.inFlight.length
   )
   metrics.labelledGauge(
     'anneal_repair_divergence_ratio',
@@ -115,25 +111,19 @@ function describeAges(metrics: NodeMetrics, { service, nowMs }: RepairMetricsSou
     'anneal_repair_partitions',
     'Pairs of a partition and a peer, by state',
     'state',
-    () => {
-      const counts = new Map<string, number>(pairStates.map((state) => [state, 0]))
-      for (const { state } of pairReports(service, nowMs())) {
-        counts.set(state, (counts.get(state) ?? 0) + 1)
-      }
-      return counts
-    }
+    () => Object.entries(summarizePairs(service, nowMs()).byState)
   )
   metrics.labelledGauge(
     'anneal_repair_early_partitions',
     'Partitions that are to be compared with the peer before their time',
     'peer',
-    () => [...service.watch.shared.keys()].map((id) => [id, service.ledger.earlyWith(id).length])
+    () => service.peers.map(({ id, priority }) => [id, priority.length])
   )
 }
 
 function oldestAges(service: RepairService, nowMs: number): Iterable<readonly [string, number]> {
   const oldest = new Map<string, number>()
-  for (const [peer, partitions] of service.watch.shared) {
+  for (const { id: peer, partitions } of service.peers) {
     for (const partition of partitions) {
       const { lastEqualMs } = service.ledger.entry(partition, peer)
       const age = lastEqualMs === null ? Number.POSITIVE_INFINITY : (nowMs - lastEqualMs) / 1000

@@ -35,43 +35,47 @@ function memory(): LedgerStorage & { readonly records: Map<string, Uint8Array> }
 const equal = (partition: number) => new Map([[partition, partitionOutcome('equal')]])
 
 describe('the ledger', () => {
-  it('knows after a restart when two nodes were last equal, and what is marked', async () => {
+  it('knows after a restart when two nodes were last equal, and what is marked', () => {
     const storage = memory()
     const before = new Ledger(storage, log)
-    await before.note('n2', equal(7), { since: before.now, nowMs: 1234 })
-    await before.mark(9, ['n2', 'n3'], 'damage was found')
+    before.record('n2', equal(7), { since: before.lastMark, nowMs: 1234 })
+    before.mark(9, ['n2', 'n3'], 'damage was found')
     const after = new Ledger(storage, log)
     assert.equal(after.entry(7, 'n2').lastEqualMs, 1234)
     assert.equal(after.entry(7, 'n3').lastEqualMs, null)
-    assert.deepEqual(after.earlyWith('n2'), [9])
-    assert.equal(after.entry(9, 'n3').early, 'damage was found')
+    assert.deepEqual(after.priorityAmong([1, 7, 9], 'n2'), [9])
+    assert.equal(after.entry(9, 'n3').priority, 'damage was found')
   })
 
-  it('keeps a mark until an exchange ends equal that began after it was set', async () => {
+  it('keeps a mark until a session ends equal that began after it was set', () => {
     const ledger = new Ledger(memory(), log)
-    await ledger.mark(1, ['n2'], 'hints were lost')
-    const since = ledger.now
+    ledger.mark(1, ['n2'], 'hints were lost')
+    const since = ledger.lastMark
     const differs = new Map([[1, partitionOutcome('differs', 'hot')]])
-    await ledger.note('n2', differs, { since, nowMs: 1 })
-    assert.deepEqual(ledger.earlyWith('n2'), [1])
-    await ledger.mark(1, ['n2'], 'hints were lost')
-    await ledger.note('n2', equal(1), { since, nowMs: 2 })
-    assert.deepEqual(ledger.earlyWith('n2'), [1], 'what was lost meanwhile was not looked at')
-    await ledger.note('n2', equal(1), { since: ledger.now, nowMs: 3 })
-    assert.deepEqual(ledger.earlyWith('n2'), [])
-    assert.equal(ledger.entry(1, 'n2').early, null)
+    ledger.record('n2', differs, { since, nowMs: 1 })
+    assert.deepEqual(ledger.priorityAmong([1, 7, 9], 'n2'), [1])
+    ledger.mark(1, ['n2'], 'hints were lost')
+    ledger.record('n2', equal(1), { since, nowMs: 2 })
+    assert.deepEqual(
+      ledger.priorityAmong([1, 7, 9], 'n2'),
+      [1],
+      'what was lost meanwhile was not looked at'
+    )
+    ledger.record('n2', equal(1), { since: ledger.lastMark, nowMs: 3 })
+    assert.deepEqual(ledger.priorityAmong([1, 7, 9], 'n2'), [])
+    assert.equal(ledger.entry(1, 'n2').priority, null)
   })
 
-  it('adds up what exchanges did, and does not take busy for an answer', async () => {
+  it('adds up what sessions did, and does not take busy for an answer', () => {
     const ledger = new Ledger(memory(), log)
     const found = { ...partitionOutcome('differs', 'hot'), differences: 3, rowsSent: 2 }
     for (const outcome of [found, found, partitionOutcome('busy', 'n2 is busy')]) {
-      await ledger.note('n2', new Map([[1, outcome]]), { since: ledger.now, nowMs: 5 })
+      ledger.record('n2', new Map([[1, outcome]]), { since: ledger.lastMark, nowMs: 5 })
     }
-    const { differences, rowsSent, exchanges, last, reason, lastEqualMs } = ledger.entry(1, 'n2')
+    const { differences, rowsSent, sessions, last, reason, lastEqualMs } = ledger.entry(1, 'n2')
     assert.deepEqual(
-      { differences, rowsSent, exchanges },
-      { differences: 6, rowsSent: 4, exchanges: 2 }
+      { differences, rowsSent, sessions },
+      { differences: 6, rowsSent: 4, sessions: 2 }
     )
     assert.deepEqual(
       { last, reason, lastEqualMs },
@@ -79,11 +83,11 @@ describe('the ledger', () => {
     )
   })
 
-  it('forgets a member that is gone, also on disk', async () => {
+  it('forgets a member that is gone, also on disk', () => {
     const storage = memory()
     const ledger = new Ledger(storage, log)
-    await ledger.note('n2', equal(7), { since: 0, nowMs: 1 })
-    await ledger.forget('n2')
+    ledger.record('n2', equal(7), { since: 0, nowMs: 1 })
+    ledger.forget('n2')
     assert.equal(ledger.entry(7, 'n2').lastEqualMs, null)
     assert.equal(new Ledger(storage, log).entry(7, 'n2').lastEqualMs, null)
   })
@@ -102,7 +106,7 @@ describe('the codec of the ledger', () => {
     {
       partition: fc.nat(65_535),
       lastEqualMs: fc.option(fc.maxSafeNat()).map((ms) => ms && Math.min(ms, 2 ** 47)),
-      early: fc.option(fc.constantFrom(...priorityReasons))
+      priority: fc.option(fc.constantFrom(...priorityReasons))
     },
     { noNullPrototype: true }
   )

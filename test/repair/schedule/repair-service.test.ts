@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Log } from '../../../core/ports.ts'
-import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import { noCounters, type SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
-import { pairReports, summarizePairs } from '../../../server/node/repair-report.ts'
+import type { SessionRequest } from '../../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../../repair/schedule/repair-service.ts'
-import type { SessionRequest } from '../../../repair/schedule/session.ts'
 import { buildRing } from '../../../ring/ring.ts'
+import { pairReports, summarizePairs } from '../../../server/node/repair-report.ts'
 import { memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { VirtualTime } from '../../sim/virtual-time.ts'
@@ -66,7 +66,8 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
         world.paused = paused
       }
     },
-    begin: (request) => {
+    refreshReports: async () => {},
+    startSession: (request) => {
       let end: (outcome: SessionOutcome) => void = () => {}
       const done = new Promise<SessionOutcome>((resolve) => {
         end = resolve
@@ -76,7 +77,8 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
       const answer = (options.answer ?? ((asked) => doneOutcome(asked.partitions)))(one)
       if (answer !== null) time.timers.set(() => end(answer), 100)
       return {
-        done,
+        ended: done,
+        counters: noCounters,
         cancel: (reason) => {
           one.cancelled = reason
           end(failedOutcome(reason, 'cancelled'))
@@ -115,7 +117,7 @@ describe('the repair of a node', () => {
     await time.advance(2500)
     const [long, ...others] = begun
     assert.ok(long && others.length === 0)
-    long.onSettled(doneOutcome(all.slice(1)).partitions)
+    long.onSettled?.(doneOutcome(all.slice(1)).partitions)
     await time.advance(2500)
     assert.deepEqual(begun.map(({ peer }) => peer).sort(), ['n2', 'n3'])
   })
@@ -128,7 +130,7 @@ describe('the repair of a node', () => {
     const [long] = begun
     assert.ok(long)
     const settledMs = time.clock.now()
-    long.onSettled(doneOutcome([1]).partitions)
+    long.onSettled?.(doneOutcome([1]).partitions)
     const pair = () => {
       const reports = pairReports(service, time.clock.now())
       return reports.find(({ peer, partition }) => peer === long.peer && partition === 1)
@@ -162,7 +164,7 @@ describe('the repair of a node', () => {
     assert.equal(of(1, 'n2')?.state, 'waiting')
     assert.equal(of(2, 'n2')?.state, 'equal')
     assert.equal(of(2, 'n3')?.state, 'never')
-    assert.match(of(2, 'n3')?.reason ?? '', /^n3 is down since 2026-01-01T/)
+    assert.match(of(2, 'n3')?.reason ?? '', /^n3 is down \(for \d s\)$/)
     assert.equal(summarizePairs(service, time.clock.now()).oldestEqualSeconds, null)
   })
 
@@ -250,7 +252,7 @@ describe('the repair of a node', () => {
     assert.equal(begun.length, 1)
     const [first] = begun
     const other = first?.peer === 'n2' ? 'n3' : 'n2'
-    assert.equal(service.reasonFor(other), 'waiting for another exchange to end')
+    assert.equal(service.reasonFor(other), 'waiting for another session to end')
     first?.end(doneOutcome(all))
     await time.advance(100)
     assert.equal(begun[1]?.peer, other)
@@ -266,7 +268,7 @@ describe('the repair of a node', () => {
     await time.advance(60_000)
     assert.equal(begun.length, 2)
     assert.notEqual(begun[0]?.peer, begun[1]?.peer)
-    assert.equal(service.exchanges.freeSlots, 0)
+    assert.equal(service.outgoing.freeSlots, 0)
   })
 
   it('takes a peer that compared itself for compared', async () => {
@@ -274,10 +276,9 @@ describe('the repair of a node', () => {
     service.start()
     await time.advance(2500)
     begun.length = 0
-    const outcomes = new Map(all.map((partition) => [partition, partitionOutcome('equal')]))
     for (let i = 0; i < 10; i++) {
       await time.advance(intervalMs / 2)
-      for (const peer of ['n2', 'n3']) service.responded(peer, outcomes, service.ledger.now)
+      for (const peer of ['n2', 'n3']) service.responded(peer, all, service.ledger.lastMark)
     }
     assert.equal(begun.length, 0)
   })
@@ -308,7 +309,7 @@ describe('a repair that was asked for', () => {
     await time.advance(30_000)
     const { state, reason } = service.runs.status(id)
     assert.equal(state, 'failed')
-    assert.equal(reason, 'n3 went away (8 partitions left)')
+    assert.equal(reason, 'n3 is unreachable (8 partitions left)')
     assert.ok(begun.length < 20)
   })
 
@@ -320,7 +321,7 @@ describe('a repair that was asked for', () => {
     await time.advance(1000)
     assert.equal(service.runs.status(first ?? '').reason, '')
     const waiting = service.runs.status(second ?? '')
-    assert.equal(waiting.reason, 'waiting for another exchange to end')
+    assert.equal(waiting.reason, 'waiting for another session to end')
     assert.equal(service.runs.list()[0]?.reason, waiting.reason)
     for (let i = 0; i < 4; i++) {
       for (const one of begun) one.end(doneOutcome(all))
@@ -343,16 +344,16 @@ describe('a repair that was asked for', () => {
     const { id } = service.runs.start({ ...everything, dryRun: true })
     await time.advance(1000)
     assert.equal(service.runs.status(id).state, 'done')
-    assert.deepEqual(service.ledger.earlyWith('n2'), [3])
+    assert.deepEqual(service.ledger.priorityAmong(all, 'n2'), [3])
     service.runs.start(everything)
     await time.advance(1000)
-    assert.deepEqual(service.ledger.earlyWith('n2'), [])
+    assert.deepEqual(service.ledger.priorityAmong(all, 'n2'), [])
   })
 
   it('recomputes each tree in full mode, once with each peer', async () => {
     let attempts = 0
     const { time, service, begun } = setUp({
-      answer: ({ partitions: asked, recompute }) => {
+      answer: ({ partitions: asked, recompute = [] }) => {
         const busy = { [asked[0] ?? 0]: partitionOutcome('busy', 'busy') }
         const outcome = attempts++ < 4 ? doneOutcome(asked.slice(1), busy) : doneOutcome(asked)
         return { ...outcome, recomputed: recompute }
@@ -366,13 +367,13 @@ describe('a repair that was asked for', () => {
     for (const peer of ['n2', 'n3']) {
       const asked = begun.filter((one) => one.peer === peer).map(({ recompute }) => recompute)
       assert.deepEqual(asked[0], [2, 3, 4])
-      assert.ok(asked.length > 1 && asked.slice(1).every((recompute) => recompute.length === 0))
+      assert.ok(asked.length > 1 && asked.slice(1).every((recompute) => recompute?.length === 0))
     }
   })
 
   it('recomputes in full mode what an exchange before did not get to', async () => {
     const { time, service, begun } = setUp({
-      answer: ({ partitions: asked, recompute }) => {
+      answer: ({ partitions: asked, recompute = [] }) => {
         if (begun.length > 2) return { ...doneOutcome(asked), recomputed: recompute }
         const busyHere = partitionOutcome('busy', 'busy here')
         const busy = Object.fromEntries(asked.slice(2).map((partition) => [partition, busyHere]))

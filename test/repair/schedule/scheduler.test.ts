@@ -21,10 +21,9 @@ function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
     id,
     up: true,
     isFar: false,
-    downSince: '',
     partitions: [0, 1, 2],
-    early: [],
-    differences: 0,
+    priority: [],
+    divergence: 0,
     isRunning: false,
     isBlocked: false,
     hints: 0,
@@ -33,7 +32,7 @@ function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
 }
 
 function facts(nowMs: number, peers: readonly PeerFacts[], more = {}): SchedulerFacts {
-  return { nowMs, held: '', freeSlots: 2, peers, ...more }
+  return { nowMs, pauseReason: '', freeSlots: 2, peers, ...more }
 }
 
 /** The time at which something begins, looked at as often as a node does. */
@@ -97,7 +96,7 @@ describe('the scheduler', () => {
     for (let nowMs = 0; nowMs < 100_000; nowMs += 1000) {
       const { start, reasons } = scheduler.next(facts(nowMs, [peer('n2', { hints: --hints })]))
       assert.equal(start, null)
-      assert.match(reasons.get('n2') ?? '', new RegExp(`${hints} hints .* are handed over first`))
+      assert.match(reasons.get('n2') ?? '', new RegExp(`${hints} hints are delivered first`))
     }
     const atOnce = scheduler.next(facts(100_000, [peer('n2')]))
     assert.equal(atOnce.start?.peer, 'n2')
@@ -139,7 +138,7 @@ describe('the scheduler', () => {
     const calm = [peer('n2'), peer('n3')]
     scheduler.next(facts(0, calm))
     for (const id of ['n2', 'n3']) scheduler.ended(id, round(0), doneOutcome([0, 1, 2]))
-    const start = startOf(scheduler, [peer('n2'), peer('n3', { early: [1] })], 0)
+    const start = startOf(scheduler, [peer('n2'), peer('n3', { priority: [1] })], 0)
     assert.deepEqual(
       { peer: start?.peer, partitions: start?.partitions },
       { peer: 'n3', partitions: [1] }
@@ -149,11 +148,11 @@ describe('the scheduler', () => {
 
   it('prefers who came up, then who waits longest, then who differed most', () => {
     const scheduler = schedulerOf()
-    const all = [peer('n2'), peer('n3', { differences: 9 }), peer('n4', { differences: 5 })]
+    const all = [peer('n2'), peer('n3', { divergence: 0.9 }), peer('n4', { divergence: 0.5 })]
     const lateMs = 100 * intervalMs
     scheduler.next(facts(0, [...all, peer('n5', { up: false })]))
     for (const id of ['n2', 'n3', 'n4']) scheduler.ended(id, round(0), doneOutcome([0, 1, 2]))
-    scheduler.next(facts(lateMs, [...all, peer('n5')], { held: 'not yet' }))
+    scheduler.next(facts(lateMs, [...all, peer('n5')], { pauseReason: 'not yet' }))
     const begun: string[] = []
     for (let i = 0; i < 4; i++) {
       const peers = [...all, peer('n5')].map((one) =>
@@ -192,27 +191,27 @@ describe('the scheduler', () => {
     const scheduler = schedulerOf()
     const peers = [
       peer('n2', { isRunning: true }),
-      peer('n3', { up: false, downSince: '2026-01-01T00:00:00.000Z' }),
+      peer('n3', { up: false }),
       peer('n4', { partitions: [] }),
       peer('n5')
     ]
     const { reasons, start } = scheduler.next(facts(0, peers))
     assert.equal(start, null)
     assert.equal(reasons.get('n2'), 'running')
-    assert.equal(reasons.get('n3'), 'n3 is down since 2026-01-01T00:00:00.000Z')
+    assert.equal(reasons.get('n3'), 'n3 is down (for 0 s)')
     assert.equal(reasons.get('n4'), 'shares no partition with this node')
     assert.match(reasons.get('n5') ?? '', /^next round in 1 s$/)
-    const lacking = peer('n3', { up: false, downSince: 'noon', hints: 7 })
-    const later = schedulerOf().next(facts(0, [lacking]))
-    assert.equal(later.reasons.get('n3'), 'n3 is down since noon; 7 hints wait for it')
+    const lacking = peer('n3', { up: false, hints: 7 })
+    const later = scheduler.next(facts(7000, [lacking]))
+    assert.equal(later.reasons.get('n3'), 'n3 is down (for 7 s); 7 hints wait for it')
     const blocked = scheduler.next(facts(5000, [peer('n5', { isBlocked: true })]))
     assert.equal(blocked.start, null)
-    assert.equal(blocked.reasons.get('n5'), 'waiting for another exchange to end')
-    const held = scheduler.next(facts(5000, peers, { held: 'paused by an operator' }))
+    assert.equal(blocked.reasons.get('n5'), 'waiting for another session to end')
+    const held = scheduler.next(facts(5000, peers, { pauseReason: 'paused by an operator' }))
     assert.equal(held.start, null)
     assert.equal(held.reasons.get('n5'), 'paused by an operator')
     const full = scheduler.next(facts(5000, peers, { freeSlots: 0 }))
-    assert.equal(full.reasons.get('n5'), 'waiting for another exchange to end')
+    assert.equal(full.reasons.get('n5'), 'waiting for another session to end')
     scheduler.ended('n5', round(5000), failedOutcome('n5 is busy', 'busy'))
     const waiting = scheduler.next(facts(5000, peers)).reasons.get('n5') ?? ''
     assert.match(waiting, /^waiting: n5 is busy; next try in 1 s$/)
@@ -232,7 +231,7 @@ describe('the scheduler', () => {
     fc.assert(
       fc.property(fc.array(ends, { minLength: 1, maxLength: 30 }), fc.nat(), (history, seed) => {
         const scheduler = schedulerOf('n1', seed)
-        const peers = [peer('n2', { early: [2] })]
+        const peers = [peer('n2', { priority: [2] })]
         let lastMs = Number.NEGATIVE_INFINITY
         for (const end of history) {
           const start = startOf(scheduler, peers, Math.max(0, lastMs))

@@ -62,7 +62,7 @@ describe('a disk that somebody else has filled to the last byte', () => {
     await cluster.fill()
     const node = cluster.nodeAt(2)
     await cluster.settle(node.repair.service.pause())
-    assert.equal(node.repair.service.held, 'paused by an operator')
+    assert.equal(node.repair.service.pauseReason, 'paused by an operator')
     const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
     await assert.rejects(cluster.settle(changeBucket(node, 'b', lww)), { code: 'disk_full' })
     assert.equal(node.cluster.propertiesOf('b').conflict, 'siblings')
@@ -74,7 +74,7 @@ describe('a disk that somebody else has filled to the last byte', () => {
     await cluster.settle(cluster.full.stop())
     void cluster.full.start()
     assert.ok(await cluster.untilReady(60_000))
-    assert.equal(cluster.nodeAt(2).repair.service.held, 'paused by an operator')
+    assert.equal(cluster.nodeAt(2).repair.service.pauseReason, 'paused by an operator')
   })
 
   it('keeps no two other nodes from being repaired', async () => {

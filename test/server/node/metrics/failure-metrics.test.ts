@@ -92,7 +92,7 @@ describe('metrics of what fails', () => {
       cluster.rise(0, `anneal_repair_exchanges_total{peer="n3",outcome="${outcome}"}`)
     const start = () => runs.start({ mode: 'incremental', dryRun: false, partitions: null }).id
     const id = start()
-    const isUnderWay = () => cluster.nodeAt(0).repair.service.exchanges.isRunningWith('n3')
+    const isUnderWay = () => cluster.nodeAt(0).repair.service.outgoing.isRunningWith('n3')
     assert.ok(await cluster.time.runUntil(isUnderWay, 10_000))
     cluster.third.crash()
     assert.ok(await cluster.time.runUntil(() => runs.status(id).state !== 'running', 120_000))
