@@ -3,15 +3,14 @@ import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Reported, ReportRequest } from '../../server/peers/wire/frames.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
-import type { FirstHearing } from './first-hearing.ts'
 import {
   aboutMax,
   decodeAbout,
   decodeHintedDots,
   encodeAbout,
   encodeHintedDots
-} from './hinted-dots-codec.ts'
-import { type HintsElsewhere, meetHintedDots } from './hints-elsewhere.ts'
+} from './gossip-codec.ts'
+import { type HintsElsewhere, meetHintedDots } from './remote-hints.ts'
 import {
   ended,
   type HintedDots,
@@ -22,6 +21,7 @@ import {
   type Unsettled
 } from './report-table.ts'
 import { decodeTable, encodeTable } from './report-table-codec.ts'
+import type { FirstHearing } from './startup-read-gate.ts'
 import {
   type ContentName,
   decodeWatermark,

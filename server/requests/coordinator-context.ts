@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
-import type { HintsElsewhere } from '../../repair/tombstones/hints-elsewhere.ts'
+import type { HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
 import type { Replication } from '../../ring/ring.ts'
 import { partitionOf, tokenOf } from '../../ring/token.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'

@@ -1,12 +1,12 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
+import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import {
   type HintedDots,
   type ReportTable,
   reportOnSelf
 } from '../../repair/tombstones/report-table.ts'
-import { openWatermarks } from '../../repair/tombstones/watermark-journal.ts'
 import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'

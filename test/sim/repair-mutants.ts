@@ -298,12 +298,12 @@ export const repairMutants: readonly Mutant[] = [
     situation: oldDisks,
     edits: [
       {
-        file: 'repair/tombstones/first-hearing.ts',
+        file: 'repair/tombstones/startup-read-gate.ts',
         find: 'if (id === selfId || this.#heard.has(id)) continue',
         replace: 'if (id === selfId || id !== asking) continue'
       },
       {
-        file: 'repair/tombstones/first-hearing.ts',
+        file: 'repair/tombstones/startup-read-gate.ts',
         find: 'if (id === asking || isReachable(id)) return true',
         replace: 'if (id === asking && isReachable(id)) return false'
       }

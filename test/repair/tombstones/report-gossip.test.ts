@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { FirstHearing } from '../../../repair/tombstones/first-hearing.ts'
-import { HintsElsewhere } from '../../../repair/tombstones/hints-elsewhere.ts'
+import { HintsElsewhere } from '../../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../../repair/tombstones/report-gossip.ts'
+import { FirstHearing } from '../../../repair/tombstones/startup-read-gate.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import type { ReportRequest } from '../../../server/peers/wire/frames.ts'
 

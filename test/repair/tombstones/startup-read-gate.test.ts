@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { FirstHearing } from '../../../repair/tombstones/first-hearing.ts'
+import { FirstHearing } from '../../../repair/tombstones/startup-read-gate.ts'
 
 interface Opened {
   readonly hearing: FirstHearing

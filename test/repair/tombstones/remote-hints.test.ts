@@ -8,8 +8,8 @@ import {
   decodeHintedDots,
   encodeAbout,
   encodeHintedDots
-} from '../../../repair/tombstones/hinted-dots-codec.ts'
-import { HintsElsewhere, meetHintedDots } from '../../../repair/tombstones/hints-elsewhere.ts'
+} from '../../../repair/tombstones/gossip-codec.ts'
+import { HintsElsewhere, meetHintedDots } from '../../../repair/tombstones/remote-hints.ts'
 import { ended, type HintedDots } from '../../../repair/tombstones/report-table.ts'
 import { WritesUnderWay } from '../../../repair/tombstones/writes-in-flight.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
