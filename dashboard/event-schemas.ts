@@ -1,12 +1,12 @@
 import { type Static, Type } from 'typebox'
+import { type Answers, problems } from '../server/http/schemas/common.ts'
 import {
   backgroundSchema,
   exchangeSchema,
   hintsSchema,
   runSchema,
   watermarksSchema
-} from '../server/http/repair-schemas.ts'
-import { type Answers, problems } from '../server/http/response-schemas.ts'
+} from '../server/http/schemas/repair.ts'
 
 /** The documents of `GET /admin/events`. Their shapes are fixed: fields are only ever added. */
 

@@ -1,7 +1,7 @@
 import { Value } from 'typebox/value'
 import { assert } from '../../core/assert.ts'
 import { ConfigError } from './config-error.ts'
-import { crossCheck } from './cross-check.ts'
+import { crossCheck } from './contradictions.ts'
 import { type Environment, environmentLayer } from './environment-layer.ts'
 import { fileLayer } from './file-layer.ts'
 import { type ConfigFlags, flagLayer } from './flag-layer.ts'

@@ -1,7 +1,7 @@
 import { Transform } from 'node:stream'
 import type { FastifyReply, FastifyRequest, RequestPayload } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
-import { UntakenAnswers } from './untaken-answers.ts'
+import { UntakenAnswers } from './connections/slow-readers.ts'
 
 export interface AdmissionLimits {
   readonly maxInFlightRequests: number

@@ -1,6 +1,6 @@
 import type { WriteReceipt } from '../requests/data-service.ts'
-import { defaultContentType, expiryHeader } from './answer-key.ts'
-import type { FlatHeaders, SmallAnswer } from './fast-path/small-answer.ts'
+import { defaultContentType, expiryHeader } from './kv/key-response.ts'
+import type { FlatHeaders, SmallAnswer } from './response.ts'
 
 /** The `Content-Type` that a value is kept with. One that is empty says as little as none. */
 export function typeOf(contentType = ''): string {

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { Value } from 'typebox/value'
 import { formatByteSize, parseByteSize } from '../../../server/config/byte-size.ts'
-import { publishedSchema } from '../../../server/config/reference.ts'
 import { settings } from '../../../server/config/settings.ts'
+import { publishedSchema } from './reference.ts'
 import { referenceFiles } from './write-reference.ts'
 
 test('the generated reference is up to date', async () => {

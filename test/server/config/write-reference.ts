@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { commandReference } from '../../../cli/reference.ts'
-import { publishedSchema, replaceSection, settingsTable } from '../../../server/config/reference.ts'
+import { publishedSchema, replaceSection, settingsTable } from './reference.ts'
 
 const folder = join(import.meta.dirname, '../../../docs/reference')
 

@@ -1,5 +1,5 @@
 import type { FastifyInstance } from 'fastify'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError } from '../../../core/errors.ts'
 
 /** Which methods a path would have taken, for requests that no route took. */
 export class KnownRoutes {

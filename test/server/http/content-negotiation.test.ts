@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { prefers } from '../../../server/http/accept.ts'
+import { prefers } from '../../../server/http/content-negotiation.ts'
 
 const cases: readonly (readonly [accept: string | undefined, isPreferred: boolean])[] = [
   [undefined, false],

@@ -1,9 +1,9 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import type { FastifyRequest } from 'fastify'
-import { AnnealError } from '../../core/errors.ts'
-import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
-import type { RequestOptions } from '../requests/data-service.ts'
-import { awaitLongAnswer } from './socket-timeout.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { RequestOptions } from '../../requests/data-service.ts'
+import { awaitLongAnswer } from '../connections/socket-timeout.ts'
 
 /** The query that every data call takes, as the schema lets it through. */
 export interface DataQuery {

@@ -1,10 +1,10 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import { summarizeHints } from '../../repair/hints/hints-report.ts'
-import type { Node } from '../node/node.ts'
-import { statusReport } from '../node/repair-report.ts'
-import { keyAnswers, keyRepairAnswers, ringAnswers, statusAnswers } from './response-schemas.ts'
-import { keyParams, localQuery } from './schemas.ts'
+import { summarizeHints } from '../../../repair/hints/hints-report.ts'
+import type { Node } from '../../node/node.ts'
+import { statusReport } from '../../node/repair-report.ts'
+import { keyAnswers, keyRepairAnswers, ringAnswers, statusAnswers } from '../schemas/common.ts'
+import { keyParams, localQuery } from '../schemas/data.ts'
 
 /** `/admin`: what an operator asks of a node. */
 export function registerAdminRoutes(app: FastifyInstance, node: Node): void {

@@ -1,8 +1,8 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { Node } from '../node/node.ts'
-import { backgroundReport, repairReport, runReport } from '../node/repair-report.ts'
-import { watermarkReport } from '../node/watermark-report.ts'
+import type { Node } from '../../node/node.ts'
+import { backgroundReport, repairReport, runReport } from '../../node/repair-report.ts'
+import { watermarkReport } from '../../node/watermark-report.ts'
 import {
   backgroundAnswers,
   repairAnswers,
@@ -10,7 +10,7 @@ import {
   repairStartAnswers,
   runAnswers,
   runParams
-} from './repair-schemas.ts'
+} from '../schemas/repair.ts'
 
 /** `/admin/repair`: what repair does on this node, and repairs on demand. */
 export function registerRepairRoutes(app: FastifyInstance, node: Node): void {

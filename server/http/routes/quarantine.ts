@@ -1,9 +1,9 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
 import { Type } from 'typebox'
-import type { Node } from '../node/node.ts'
-import { checkStillWanted } from './readiness.ts'
-import { type Answers, answer, empty, problems } from './response-schemas.ts'
+import type { Node } from '../../node/node.ts'
+import { checkStillWanted } from '../readiness.ts'
+import { type Answers, answer, empty, problems } from '../schemas/common.ts'
 
 const closed = { additionalProperties: false } as const
 const limitMax = 1000

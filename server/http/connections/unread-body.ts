@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { valueBytesCeiling } from '../../core/limits.ts'
+import { valueBytesCeiling } from '../../../core/limits.ts'
 
 /**
  * Takes in and throws away what a client is still sending although its request has been refused. To hang up on it

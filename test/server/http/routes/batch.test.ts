@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import Fastify from 'fastify'
-import { Admission } from '../../../server/http/admission.ts'
-import { registerBatchRoute } from '../../../server/http/batch-routes.ts'
-import { compileRequestValidator } from '../../../server/http/request-validator.ts'
-import type { Node } from '../../../server/node/node.ts'
-import type { KeyView } from '../../../server/requests/data-service.ts'
-import { version } from '../../repair/anti-entropy/side.ts'
+import { Admission } from '../../../../server/http/admission.ts'
+import { registerBatchRoute } from '../../../../server/http/routes/batch.ts'
+import { compileRequestValidator } from '../../../../server/http/schemas/validator.ts'
+import type { Node } from '../../../../server/node/node.ts'
+import type { KeyView } from '../../../../server/requests/data-service.ts'
+import { version } from '../../../repair/anti-entropy/side.ts'
 
 const ops = Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))
 /** Those of one turn may all be on their way when the first answer comes. */

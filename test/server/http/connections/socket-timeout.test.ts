@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { Agent, createServer, type IncomingMessage, request } from 'node:http'
 import { test } from 'node:test'
-import { quorumsOf } from '../../../server/http/data-options.ts'
-import { stalledSocketMs } from '../../../server/http/socket-timeout.ts'
+import { stalledSocketMs } from '../../../../server/http/connections/socket-timeout.ts'
+import { quorumsOf } from '../../../../server/http/kv/request-options.ts'
 
 const agent = new Agent({ keepAlive: true, maxSockets: 1 })
 

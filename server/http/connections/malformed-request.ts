@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { AnnealError } from '../../core/errors.ts'
-import { problemOf, problemType } from './problem.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { problemOf, problemType } from '../problem.ts'
 
 const lingerMs = 1000
 /** Those of which the end is broken, and answers to what came before are still to be given. */

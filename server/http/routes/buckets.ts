@@ -1,20 +1,20 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { BucketProperties, QuorumSpec } from '../../ring/cluster-metadata.ts'
-import { defaultProperties } from '../cluster/cluster-state.ts'
-import { replicationOf } from '../config/replicas-setting.ts'
-import type { Node } from '../node/node.ts'
-import { changeBucket } from '../requests/change-bucket.ts'
-import { replicaCount } from '../requests/quorum.ts'
-import { checkStillWanted } from './readiness.ts'
+import type { BucketProperties, QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import { defaultProperties } from '../../cluster/cluster-state.ts'
+import { replicationOf } from '../../config/replicas-setting.ts'
+import type { Node } from '../../node/node.ts'
+import { changeBucket } from '../../requests/change-bucket.ts'
+import { replicaCount } from '../../requests/quorum.ts'
+import { checkStillWanted } from '../readiness.ts'
 import {
   bucketAnswers,
   bucketDeleteAnswers,
   bucketListAnswers,
   bucketPutAnswers
-} from './response-schemas.ts'
-import { bucketBody, bucketParams } from './schemas.ts'
+} from '../schemas/common.ts'
+import { bucketBody, bucketParams } from '../schemas/data.ts'
 
 /** `/buckets`: the properties of buckets, which every node holds. */
 export function registerBucketRoutes(app: FastifyInstance, node: Node): void {

@@ -1,6 +1,6 @@
-import { formatByteSize } from './byte-size.ts'
-import { configSchema } from './schema.ts'
-import { type Setting, settings } from './settings.ts'
+import { formatByteSize } from '../../../server/config/byte-size.ts'
+import { configSchema } from '../../../server/config/schema.ts'
+import { type Setting, settings } from '../../../server/config/settings.ts'
 
 /** Annotations that the program needs and a reader of the published schema does not. */
 const unpublishedKeywords = new Set(['setting', 'required'])

@@ -1,9 +1,9 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import { hintsReport } from '../../repair/hints/hints-report.ts'
-import { treesReport } from '../../storage/trees/trees-report.ts'
-import type { Node } from '../node/node.ts'
-import { hintsAnswers, treesAnswers, treesQuery } from './repair-schemas.ts'
+import { hintsReport } from '../../../repair/hints/hints-report.ts'
+import { treesReport } from '../../../storage/trees/trees-report.ts'
+import type { Node } from '../../node/node.ts'
+import { hintsAnswers, treesAnswers, treesQuery } from '../schemas/repair.ts'
 
 /** `/admin/hints` and `/admin/trees`: what this node keeps for others, and what it compares with them. */
 export function registerReplicaRoutes(app: FastifyInstance, node: Node): void {

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { quorumNames, ttlSecondsMax } from '../../ring/bucket-record.ts'
+import { quorumNames, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 
 /** The one description of requests: validation, types, and the OpenAPI document come from here. */
 

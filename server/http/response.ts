@@ -1,8 +1,8 @@
 import type { ServerResponse } from 'node:http'
 import type { FastifyReply } from 'fastify'
-import type { Node } from '../../node/node.ts'
-import type { Admission } from '../admission.ts'
-import type { AnsweredRequests, AskedRequest } from '../answered-requests.ts'
+import type { Node } from '../node/node.ts'
+import type { Admission } from './admission.ts'
+import type { AnsweredRequests, AskedRequest } from './request-metrics.ts'
 
 /** What requests about data are answered with the help of. */
 export interface DataRoutes {

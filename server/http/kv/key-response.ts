@@ -1,12 +1,13 @@
 import { isUtf8 } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { AnnealError, errorStatus } from '../../core/errors.ts'
-import type { Version } from '../../storage/versions/version.ts'
-import type { Node } from '../node/node.ts'
-import { etagOf, type KeyView } from '../requests/data-service.ts'
-import { prefers } from './accept.ts'
-import type { Admission } from './admission.ts'
+import { AnnealError, errorStatus } from '../../../core/errors.ts'
+import type { Version } from '../../../storage/versions/version.ts'
+import type { Node } from '../../node/node.ts'
+import { etagOf, type KeyView } from '../../requests/data-service.ts'
+import type { Admission } from '../admission.ts'
+import { prefers } from '../content-negotiation.ts'
+import { problemText, problemType } from '../problem.ts'
 import {
   type DataRoutes,
   type FlatHeaders,
@@ -14,9 +15,8 @@ import {
   sendSmall,
   smallBodyBytesMax,
   valueHeaders
-} from './fast-path/small-answer.ts'
+} from '../response.ts'
 import { metaHeaders } from './meta-headers.ts'
-import { problemText, problemType } from './problem.ts'
 
 export const defaultContentType = 'application/octet-stream'
 

@@ -1,8 +1,8 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance } from 'fastify'
-import type { Node } from '../node/node.ts'
-import { liveAnswers, metricsAnswers, readyAnswers } from './response-schemas.ts'
-import { verboseQuery } from './schemas.ts'
+import type { Node } from '../../node/node.ts'
+import { liveAnswers, metricsAnswers, readyAnswers } from '../schemas/common.ts'
+import { verboseQuery } from '../schemas/data.ts'
 
 /** Health for orchestrators, metrics for Prometheus, and the API's description. */
 export function registerHealthRoutes(app: FastifyInstance, node: Node): void {

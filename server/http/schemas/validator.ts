@@ -1,7 +1,7 @@
 import type { FastifySchemaCompiler } from 'fastify'
 import type { TSchema } from 'typebox'
 import { Compile } from 'typebox/compile'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError } from '../../../core/errors.ts'
 
 /** As much of a JSON schema as the sentences below need. */
 interface Shape {

@@ -1,5 +1,5 @@
 import { type TSchema, Type } from 'typebox'
-import { type ErrorCode, errorStatus } from '../../core/errors.ts'
+import { type ErrorCode, errorStatus } from '../../../core/errors.ts'
 
 /** What the calls answer with, for the OpenAPI document. Answers are not filtered by these. */
 

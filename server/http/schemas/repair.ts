@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { type Answers, answer, problems } from './response-schemas.ts'
+import { type Answers, answer, problems } from './common.ts'
 
 /** The calls about repair, hints and trees: what they take, and what they answer with. */
 

@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { SocketWatch } from '../process/socket-watch.ts'
+import { SocketWatch } from '../../process/socket-watch.ts'
 
 /**
  * For so long a client may take nothing of its answer while there is no room for others. The system makes room for more only

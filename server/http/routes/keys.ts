@@ -1,23 +1,28 @@
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
-import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
-import { answerHeadBytesMax } from '../../core/limits.ts'
-import { replicationOf } from '../config/replicas-setting.ts'
-import type { Node } from '../node/node.ts'
-import type { KeyView, WriteReceipt, WriteRequest } from '../requests/data-service.ts'
-import { type Cursor, decodeCursor, encodeCursor, type Listing } from '../requests/list/key-scan.ts'
-import { replicaCount } from '../requests/quorum.ts'
-import { prefers } from './accept.ts'
-import { answerKey, matches } from './answer-key.ts'
-import { keepBodiesAsBytes } from './body-parsers.ts'
-import { type DataQuery, optionsOf, quorumsOf } from './data-options.ts'
-import { begunOf } from './fast-path/begun-requests.ts'
-import { type DataRoutes, sendSmall } from './fast-path/small-answer.ts'
-import { metaOf } from './meta-headers.ts'
-import { receiptAnswer, typeOf } from './put-message.ts'
-import { checkStillWanted, whenReady } from './readiness.ts'
-import { deleteAnswers, listAnswers, putAnswers, readAnswers } from './response-schemas.ts'
+import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { answerHeadBytesMax } from '../../../core/limits.ts'
+import { replicationOf } from '../../config/replicas-setting.ts'
+import type { Node } from '../../node/node.ts'
+import type { KeyView, WriteReceipt, WriteRequest } from '../../requests/data-service.ts'
+import {
+  type Cursor,
+  decodeCursor,
+  encodeCursor,
+  type Listing
+} from '../../requests/list/key-scan.ts'
+import { replicaCount } from '../../requests/quorum.ts'
+import { keepBodiesAsBytes } from '../body-parsers.ts'
+import { prefers } from '../content-negotiation.ts'
+import { begunOf } from '../fast-path/begun-requests.ts'
+import { answerKey, matches } from '../kv/key-response.ts'
+import { metaOf } from '../kv/meta-headers.ts'
+import { type DataQuery, optionsOf, quorumsOf } from '../kv/request-options.ts'
+import { receiptAnswer, typeOf } from '../put-message.ts'
+import { checkStillWanted, whenReady } from '../readiness.ts'
+import { type DataRoutes, sendSmall } from '../response.ts'
+import { deleteAnswers, listAnswers, putAnswers, readAnswers } from '../schemas/common.ts'
 import {
   bucketParams,
   deleteHeaders,
@@ -29,8 +34,8 @@ import {
   readHeaders,
   readQuery,
   valueBody
-} from './schemas.ts'
-import { arrived } from './tick-batching.ts'
+} from '../schemas/data.ts'
+import { arrived } from '../tick-batching.ts'
 
 const listLimitDefault = 1000
 /** A cursor holds a key, and one that is longer is in the body alone. */

@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { AnnealError } from '../../core/errors.ts'
-import { metaBytesMax, metaEntriesMax } from '../../core/limits.ts'
-import type { Meta } from '../../storage/versions/version.ts'
-import type { FlatHeaders } from './fast-path/small-answer.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
+import type { Meta } from '../../../storage/versions/version.ts'
+import type { FlatHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
 
