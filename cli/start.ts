@@ -40,7 +40,8 @@ export function registerStart(program: Command, terminal: Terminal): void {
         'stop what uses it, or choose another address with --http or --peer'
       )
       const { runNode } = await import('../server/run-node.ts')
-      await runNode(config)
+      const { registerDashboard } = await import('../dashboard/routes.ts')
+      await runNode(config, registerDashboard)
       // What grpc-js dials goes on until the kernel gives up on it: half a minute for a machine that is away.
       process.exit()
     })

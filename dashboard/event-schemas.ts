@@ -1,5 +1,5 @@
 import { type Static, Type } from 'typebox'
-import { type Answers, problems } from '../server/http/schemas/common.ts'
+import { problems, type Responses } from '../server/http/schemas/common.ts'
 import {
   backgroundSchema,
   exchangeSchema,
@@ -184,7 +184,7 @@ const eventOf = (name: string, contentSchema: object) =>
     data: Type.String({ contentMediaType: 'application/json', contentSchema })
   })
 
-export const eventAnswers: Answers = {
+export const eventAnswers: Responses = {
   200: {
     description:
       'Server-sent events, everything at once and then what changes: `ring`, `partitions` and, every second, `state`. The data of each is one JSON document',

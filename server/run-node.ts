@@ -13,7 +13,7 @@ import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { parseAddress } from './config/address.ts'
 import type { Config } from './config/schema.ts'
-import { type HttpServer, startHttpServer } from './http/http-server.ts'
+import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
 import type { Node } from './node/node.ts'
 import type { NodePorts } from './node/node-ports.ts'
@@ -44,7 +44,7 @@ const misnamed = ['handles', 'requests', 'resources'].map(
  *
  * Errors: AnnealError where the node cannot start: its data directory, its addresses, its settings.
  */
-export async function runNode(config: Config): Promise<void> {
+export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
   // Otherwise every few MiB of buffers, which one large value takes, cost a collection of the whole heap.
   setFlagsFromString('--external-memory-accounted-in-global-limit')
   const lines = createLog({
@@ -63,6 +63,7 @@ export async function runNode(config: Config): Promise<void> {
       log,
       stopping,
       directoryMark: lock.mark,
+      extraRoutes,
       eventLoopDelayMs: watchEventLoop(),
       processMetrics: watchProcess()
     }
@@ -76,6 +77,7 @@ export async function runNode(config: Config): Promise<void> {
 }
 
 interface Running {
+  readonly extraRoutes: ExtraRoutes
   readonly log: Log
 
   readonly stopping: Stopping
@@ -88,7 +90,15 @@ interface Running {
 /** Errors: what is met where the node cannot start. */
 async function serve(
   config: Config,
-  { log, stopping, directoryMark, eventLoopDelayMs, processMetrics, onServing }: Running,
+  {
+    log,
+    stopping,
+    directoryMark,
+    eventLoopDelayMs,
+    processMetrics,
+    onServing,
+    extraRoutes
+  }: Running,
   opened: Pick<NodePorts, 'database' | 'isSalvaged'>
 ): Promise<AnnealError | null> {
   const settled = withAdvertisedAddresses(await withPorts(config))
@@ -123,7 +133,7 @@ async function serve(
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   try {
-    http = await startHttpServer(node)
+    http = await startHttpServer(node, extraRoutes)
     await node.start()
   } catch (thrown) {
     await node.stop()

@@ -12,3 +12,8 @@ export function replicasSetting({ n, regions }: Config['replication']): string {
 export function replicationOf({ n, regions }: Config['replication']): Replication {
   return regions === null ? { n } : { regions: new Map(Object.entries(regions)) }
 }
+
+/** The number of replicas of a key, over all regions. */
+export function replicaTotal({ n, regions }: Config['replication']): number {
+  return regions === null ? n : Object.values(regions).reduce((sum, count) => sum + count)
+}

@@ -248,7 +248,11 @@ export const configSchema = Type.Object(
           5000,
           'For data calls that name no `timeout`.'
         ),
-        drainMs: durationMs({}, 5000, 'How long a stopping node lets requests finish.')
+        drainMs: durationMs({}, 5000, 'How long a stopping node lets requests finish.'),
+        fastPath: flag(
+          true,
+          'Serve plain gets and small puts without the HTTP framework. Only speed differs.'
+        )
       },
       group
     ),

@@ -1,38 +1,33 @@
-import { Transform } from 'node:stream'
-import type { FastifyReply, FastifyRequest, RequestPayload } from 'fastify'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { type Readable, Transform } from 'node:stream'
 import { AnnealError } from '../../core/errors.ts'
-import { UntakenAnswers } from './connections/slow-readers.ts'
+import type { Config } from '../config/schema.ts'
+import { SlowReaders } from './connections/slow-readers.ts'
 
-export interface AdmissionLimits {
-  readonly maxInFlightRequests: number
-  readonly maxInFlightBytes: number
-  readonly maxValueBytes: number
-}
+type Limits = Pick<Config['limits'], 'maxInFlightRequests' | 'maxInFlightBytes' | 'maxValueBytes'>
 
-/** What a body of JSON may have: a batch with a value of the largest size, in base64, and what else it says. */
-export function jsonBytesMax({ maxValueBytes }: { readonly maxValueBytes: number }): number {
-  return Math.ceil((maxValueBytes * 4) / 3) + otherJsonBytes
-}
+/** Request bodies up to this size are not counted: the connection limit bounds them. */
+export const uncountedBodyBytes = 4 * 1024
+/** Smaller responses fit into the socket's buffer. */
+const countedResponseBytes = 64 * 1024
 
-const otherJsonBytes = 1024 * 1024
-
-interface HeldBody {
-  bytes: number
-  isReleased: boolean
+/** The size limit of a JSON body: the largest value in base64, plus 1 MiB. */
+export function jsonBytesMax({ maxValueBytes }: Limits): number {
+  return Math.ceil((maxValueBytes * 4) / 3) + 1024 * 1024
 }
 
 /**
- * Bounds what is in progress at one time: requests by number, bodies and large answers by bytes. What is over is
- * answered at once, which costs little, instead of waiting in memory for its timeout.
+ * Admission control: limits the requests in flight and the bytes of their bodies and responses.
+ * A request over a limit fails at once with `overloaded` instead of waiting in memory for its timeout.
  */
 export class Admission {
-  readonly #limits: AdmissionLimits
-  readonly #bodies = new WeakMap<FastifyRequest, HeldBody>()
-  readonly #answers = new UntakenAnswers()
+  readonly #limits: Limits
+  readonly #bodyBytes = new WeakMap<IncomingMessage, number>()
+  readonly #slowReaders = new SlowReaders()
   #requests = 0
   #bytes = 0
 
-  constructor(limits: AdmissionLimits) {
+  constructor(limits: Limits) {
     this.#limits = limits
   }
 
@@ -44,68 +39,20 @@ export class Admission {
     return this.#bytes
   }
 
-  /** Whether `enter` would refuse. */
-  get isFull(): boolean {
-    return this.#requests >= this.#limits.maxInFlightRequests
-  }
-
-  /** Before a body is read. Errors: `overloaded`. */
-  admitBody(request: FastifyRequest): void {
-    const bytes = Number(request.headers['content-length'] ?? 0)
-    if (bytes <= uncountedBodyBytes || bytes > jsonBytesMax(this.#limits)) return
-    this.#take(bytes)
-    this.#bodies.set(request, { bytes, isReleased: false })
-  }
-
-  /**
-   * The body, which is counted as it arrives where its length is not known before. Errors, of the body: `overloaded` once
-   * there is no room for it.
-   */
-  countChunks(request: FastifyRequest, body: RequestPayload): RequestPayload {
-    if (request.headers['transfer-encoding'] === undefined) return body
-    const held = { bytes: 0, isReleased: false }
-    this.#bodies.set(request, held)
-    const counted = new Transform({
-      transform: (chunk: Buffer, _encoding, done) => {
-        // What still comes of a body that was refused is thrown away.
-        if (held.isReleased) return done()
-        try {
-          this.#take(chunk.length, held.bytes)
-        } catch (thrown) {
-          return done(AnnealError.from(thrown))
-        }
-        held.bytes += chunk.length
-        done(null, chunk)
-      }
-    })
-    body.once('close', () => {
-      if (!body.readableEnded) counted.destroy(new AnnealError('bad_request', 'the body broke off'))
-    })
-    return body.pipe(counted)
-  }
-
-  /** The answer is known, and with it the body of no use any more. */
-  releaseBody(request: FastifyRequest): void {
-    const held = this.#bodies.get(request)
-    if (held === undefined) return
-    this.#bodies.delete(request)
-    held.isReleased = true
-    this.#bytes -= held.bytes
-  }
-
-  /** One request begins; `leave` must follow once it has ended. Errors: `overloaded`, and it has not begun. */
-  enter(): void {
-    if (this.isFull) throw overloaded(`${this.#requests} requests are in progress`)
+  /** Counts one request until `leave`. Returns false, and counts nothing, at the limit. */
+  tryEnter(): boolean {
+    if (this.#requests >= this.#limits.maxInFlightRequests) return false
     this.#requests++
+    return true
   }
 
   leave(): void {
     this.#requests--
   }
 
-  /** Runs one request. Errors: `overloaded`, and those of `run`. */
+  /** Counts one request while `run` runs. */
   async admit<T>(run: () => Promise<T>): Promise<T> {
-    this.enter()
+    if (!this.tryEnter()) throw overloaded(`${this.#requests} requests are in progress`)
     try {
       return await run()
     } finally {
@@ -113,52 +60,86 @@ export class Admission {
     }
   }
 
-  /** Counts a large answer until the client has taken it. Errors: `overloaded`. */
-  holdAnswer(reply: FastifyReply, bytes: number): void {
-    if (bytes < countedAnswerBytes) return
-    // Where the client has left already, nobody would tell when the answer is gone.
-    if (reply.request.raw.socket.destroyed) return
-    this.releaseBody(reply.request)
+  /** Counts a body of known length, before it is read, until `releaseBody`. */
+  holdBody(request: IncomingMessage): void {
+    const bytes = Number(request.headers['content-length'] ?? 0)
+    if (bytes <= uncountedBodyBytes || bytes > jsonBytesMax(this.#limits)) return
     this.#take(bytes)
-    this.#answers.add(reply.raw)
-    reply.raw.once('close', () => {
-      this.#bytes -= bytes
+    this.#bodyBytes.set(request, bytes)
+  }
+
+  /** Returns the stream to read the body from. It counts a chunked body as it arrives, until `releaseBody`. */
+  holdChunks(request: IncomingMessage): Readable {
+    if (request.headers['transfer-encoding'] === undefined) return request
+    this.#bodyBytes.set(request, 0)
+    const counted = new Transform({
+      transform: (chunk: Buffer, _encoding, done) => {
+        const held = this.#bodyBytes.get(request)
+        // The request has already been refused.
+        if (held === undefined) return done()
+        try {
+          this.#take(chunk.length, held)
+        } catch (thrown) {
+          return done(AnnealError.from(thrown))
+        }
+        this.#bodyBytes.set(request, held + chunk.length)
+        done(null, chunk)
+      }
     })
+    request.once('close', () => {
+      if (!request.readableEnded) counted.destroy(new AnnealError('bad_request', 'incomplete body'))
+    })
+    return request.pipe(counted)
+  }
+
+  releaseBody(request: IncomingMessage): void {
+    const held = this.#bodyBytes.get(request)
+    if (held === undefined) return
+    this.#bodyBytes.delete(request)
+    this.#bytes -= held
+  }
+
+  /** Counts a large response until the client has read it. */
+  holdResponse(response: ServerResponse, bytes: number): void {
+    if (bytes < countedResponseBytes || response.req.socket.destroyed) return
+    this.releaseBody(response.req)
+    this.holdGrowingResponse(response)(bytes)
   }
 
   /**
-   * As `holdAnswer`, for an answer that grows piece by piece: to be called with the bytes of each, however few. Errors:
-   * `overloaded` from that call, and the piece is not to be kept; from then on from every call, and once the client has left.
+   * Returns a function that counts each further part of a response. Once a part did not fit or the client has
+   * disconnected, every call throws.
    */
-  holdPieces(reply: FastifyReply): (bytes: number) => void {
+  holdGrowingResponse(response: ServerResponse): (bytes: number) => void {
     let held = 0
-    let refusal: AnnealError | null = null
-    let hasLeft = reply.request.raw.socket.destroyed
-    if (!hasLeft) this.#answers.add(reply.raw)
-    reply.raw.once('close', () => {
+    let refusal: unknown = null
+    // If the socket is already destroyed, no `close` event would release the bytes.
+    let isClosed = response.req.socket.destroyed
+    if (!isClosed) this.#slowReaders.watch(response)
+    response.once('close', () => {
       this.#bytes -= held
-      hasLeft = true
+      isClosed = true
     })
     return (bytes) => {
-      if (hasLeft) throw new AnnealError('overloaded', 'the client did not wait for the answer')
+      if (isClosed) throw new AnnealError('overloaded', 'the client has disconnected')
       if (refusal !== null) throw refusal
       try {
         this.#take(bytes)
       } catch (thrown) {
-        refusal = AnnealError.from(thrown)
-        throw refusal
+        refusal = thrown
+        throw thrown
       }
       held += bytes
     }
   }
 
   /**
-   * Where nothing is held but `own` bytes, of the same body, that body or answer may be larger than all that may be held:
-   * otherwise nobody could ever write it, or read a key and settle it.
+   * A message may exceed the limit if nothing but its `own` bytes is held. Otherwise a key with large siblings could
+   * never be read and resolved.
    */
   #take(bytes: number, own = 0): void {
     if (this.#bytes > own && this.#bytes + bytes > this.#limits.maxInFlightBytes) {
-      this.#answers.makeRoom()
+      this.#slowReaders.disconnectStalled()
       throw overloaded(`${this.#bytes} bytes of bodies are held`)
     }
     this.#bytes += bytes
@@ -166,12 +147,6 @@ export class Admission {
 }
 
 function overloaded(why: string): AnnealError {
-  const detail = `this node has as much to do as it can: ${why}; try again in a second, or another node`
+  const detail = `this node is overloaded: ${why}; try again in a second, or use another node`
   return new AnnealError('overloaded', detail, { stored: false })
 }
-
-// Bodies up to this size are bounded by the number of connections; counting them costs more than they do.
-export const uncountedBodyBytes = 4 * 1024
-
-// Smaller answers fit the socket's own buffers.
-const countedAnswerBytes = 64 * 1024

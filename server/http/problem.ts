@@ -1,89 +1,90 @@
-import type { FastifyReply } from 'fastify'
-import { AnnealError, type ErrorCode, errorStatus } from '../../core/errors.ts'
-import type { NodeMetrics } from '../node/metrics/node-metrics.ts'
+import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
+import type { Config } from '../config/schema.ts'
 import { jsonOnly } from './body-parsers.ts'
-
-/** RFC 9457, with `code` for programs and whatever facts the error carries. */
-export interface Problem {
-  readonly type: string
-  readonly title: string
-  readonly status: number
-  readonly code: ErrorCode
-  readonly detail: string
-  readonly [fact: string]: unknown
-}
+import {
+  type Call,
+  type FlatHeaders,
+  type HttpContext,
+  type HttpResponse,
+  send
+} from './response.ts'
 
 export const problemType = 'application/problem+json'
-const retryAfterSeconds = '1'
 
-/** The body of a problem without further facts. */
-export function problemText(code: ErrorCode, detail: string): string {
-  return JSON.stringify({
+/** An AnnealError, or its fields alone if the failure is too common to pay for a stack trace. */
+export interface Failure {
+  readonly code: ErrorCode
+  readonly message: string
+  readonly details?: ErrorDetails
+}
+
+/** The body of an error response (RFC 9457). */
+export function problemOf({ code, message, details }: Failure) {
+  const title = code.charAt(0).toUpperCase() + code.slice(1).replaceAll('_', ' ')
+  return {
     type: 'about:blank',
-    title: titleOf(code),
+    title,
     status: errorStatus[code],
     code,
-    detail
-  } satisfies Problem)
+    detail: message,
+    ...details
+  }
 }
 
-export function problemOf(error: AnnealError): Problem {
-  const { code, status, message, details } = error
-  return { type: 'about:blank', title: titleOf(code), status, code, detail: message, ...details }
+/** Builds an error response, adding to `headers`, and counts the error. */
+export function problemResponse(
+  { node }: HttpContext,
+  failure: Failure,
+  headers: FlatHeaders
+): HttpResponse {
+  const problem = problemOf(failure)
+  node.metrics.countProblem(failure.code)
+  headers.push('content-type', `${problemType}; charset=utf-8`)
+  if (problem.status === 503) headers.push('retry-after', '1')
+  return { status: problem.status, headers, body: Buffer.from(JSON.stringify(problem)) }
 }
 
-export function sendProblem(
-  reply: FastifyReply,
-  error: AnnealError,
-  metrics: NodeMetrics
-): FastifyReply {
-  metrics.countProblem(error.code)
-  if (error.status === 503) reply.header('Retry-After', retryAfterSeconds)
-  return reply
-    .code(error.status)
-    .type(problemType)
-    .send(JSON.stringify(problemOf(error)))
+/** Logs an error that Fastify or a handler threw, and sends it to the client. */
+export function sendError(http: HttpContext, call: Call, thrown: unknown): void {
+  const { log, config, id } = http.node
+  const error = toAnnealError(thrown, config.limits)
+  log.debug({ requestId: call.id, code: error.code }, 'a request was refused')
+  if (error.code === 'internal') {
+    const { method, url } = call.request
+    log.error({ requestId: call.id, method, url, error: thrown }, 'a request failed')
+  }
+  if (call.response.headersSent) call.response.destroy()
+  else send(http, call, problemResponse(http, error, ['x-coordinator', id]))
 }
 
-function titleOf(code: ErrorCode): string {
-  const words = code.replaceAll('_', ' ')
-  return words.charAt(0).toUpperCase() + words.slice(1)
-}
-
-/** Whatever the HTTP library or a handler throws, as one of our own errors. */
-export function toAnnealError(
+function toAnnealError(
   thrown: unknown,
-  { maxKeyBytes, maxValueBytes }: { readonly maxKeyBytes: number; readonly maxValueBytes: number }
+  { maxKeyBytes, maxValueBytes }: Config['limits']
 ): AnnealError {
   if (thrown instanceof AnnealError) return thrown
-  const error = thrown as Error & { code?: string; statusCode?: number }
-  switch (error.code) {
-    case 'FST_ERR_CTP_BODY_TOO_LARGE':
-      return new AnnealError(
-        'value_too_large',
-        `the body is larger than it may be: a value has up to ${maxValueBytes} bytes; split it, or have limits.maxValueBytes raised`,
-        { maxValueBytes }
-      )
-    case 'FST_ERR_MAX_PARAM_LENGTH':
-      return new AnnealError(
-        'bad_key',
-        `the bucket or the key is far longer than the ${maxKeyBytes} bytes that it may have`,
-        { maxKeyBytes }
-      )
-    case 'FST_ERR_BAD_URL':
-    case 'FST_ERR_ASYNC_CONSTRAINT':
-      return new AnnealError(
-        'bad_key',
-        'the path is not percent-encoded UTF-8: encode each of bucket and key with encodeURIComponent'
-      )
+  const {
+    code,
+    message,
+    statusCode = 500
+  } = thrown as Error & { code?: string; statusCode?: number }
+  switch (code) {
+    case 'FST_ERR_CTP_BODY_TOO_LARGE': {
+      const detail = `the body is too large: a value may have up to ${maxValueBytes} bytes; split it, or raise limits.maxValueBytes`
+      return new AnnealError('value_too_large', detail, { maxValueBytes })
+    }
+    case 'FST_ERR_MAX_PARAM_LENGTH': {
+      const detail = `the bucket or the key is longer than the limit of ${maxKeyBytes} bytes`
+      return new AnnealError('bad_key', detail, { maxKeyBytes })
+    }
+    case 'FST_ERR_BAD_URL': {
+      const advice = 'encode the bucket and the key with encodeURIComponent'
+      return new AnnealError('bad_key', `the path is not percent-encoded UTF-8: ${advice}`)
+    }
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
       return new AnnealError('bad_body', jsonOnly)
     case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
-      return new AnnealError('bad_body', 'the body is not as long as its Content-Length says')
+      return new AnnealError('bad_body', 'the length of the body differs from its Content-Length')
     default:
+      return statusCode < 500 ? new AnnealError('bad_request', message) : AnnealError.from(thrown)
   }
-  if (error.statusCode !== undefined && error.statusCode >= 400 && error.statusCode < 500) {
-    return new AnnealError('bad_request', error.message)
-  }
-  return AnnealError.from(thrown)
 }

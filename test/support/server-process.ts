@@ -34,6 +34,8 @@ export type Ending = number | NodeJS.Signals
 
 /** One real `anneal start` process. It can be ended in any way and started again with the same settings. */
 export class ServerProcess {
+  /** Settings for every node that this test process starts, as after `--set`. */
+  static readonly sharedSettings: string[] = []
   readonly settings: ServerSettings
   /** Everything that was logged since the process was first started. */
   readonly log: LogLine[] = []
@@ -74,7 +76,8 @@ export class ServerProcess {
     const { id, data, http, peer, seeds } = this.settings
     const flags = Object.entries({ id, data, http, peer, seeds: seeds.join(',') })
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
-    const sets = [...(this.settings.set ?? []), ...set].flatMap((setting) => ['--set', setting])
+    const all = [...ServerProcess.sharedSettings, ...(this.settings.set ?? []), ...set]
+    const sets = all.flatMap((setting) => ['--set', setting])
     // With the pipe gone, however this process ended, the node ends too.
     // Requests that name no timeout are answered on a busy machine, too.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }

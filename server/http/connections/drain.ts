@@ -1,40 +1,70 @@
-import type { Server, Socket } from 'node:net'
-import { setImmediate as nextTick } from 'node:timers/promises'
+import { Server, type Socket } from 'node:net'
+import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
+import type { FastifyInstance } from 'fastify'
+import type { Admission } from '../admission.ts'
 
+const pollMs = 20
 const shortTickMs = 0.2
+/** A busy client sends its next request within this time. */
+const lastRequestsMs = 200
+/** The share of the drain time that may be spent on accepting connections. */
+const acceptingShare = 0.2
 
-/** The connections of clients, as far as this process has accepted them. */
-export class OpenConnections {
+/** Closes the HTTP server without resetting a connection that has a request in flight. */
+export class Drain {
+  readonly #app: FastifyInstance
+  readonly #admission: Admission
   readonly #sockets = new Set<Socket>()
   #accepted = 0
 
-  constructor(server: Server) {
-    server.on('connection', (socket) => {
+  constructor(app: FastifyInstance, admission: Admission) {
+    this.#app = app
+    this.#admission = admission
+    app.server.on('connection', (socket) => {
       this.#accepted++
       this.#sockets.add(socket)
       socket.once('close', () => this.#sockets.delete(socket))
     })
   }
 
-  get size(): number {
-    return this.#sockets.size
-  }
-
-  /**
-   * Accepts those that the system has taken already. Node.js accepts one of them in each turn of the event loop. Who comes after
-   * the system was asked is seen in the next turn only, so the last one has to be short.
-   */
-  async acceptWaiting(deadlineMs: number): Promise<void> {
-    for (let isLast = false; !isLast && performance.now() < deadlineMs; ) {
-      const known = this.#accepted
-      const sinceMs = performance.now()
+  async close(drainMs: number): Promise<void> {
+    const { server } = this.#app
+    const deadlineMs = performance.now() + drainMs
+    const timer = setTimeout(() => server.closeAllConnections(), drainMs)
+    try {
+      await this.#acceptBacklog(performance.now() + drainMs * acceptingShare)
+      // Close only the listener. `http.Server.close` also closes idle connections, and a client whose request is
+      // already on the wire would not learn its outcome. From now on, responses carry `Connection: close`.
+      Server.prototype.close.call(server)
+      const lastRequestMs = Math.min(performance.now() + lastRequestsMs, deadlineMs)
+      await waitWhile(() => this.#sockets.size > 0, lastRequestMs)
+      // A busy process may not have read those last requests yet.
       await nextTick()
-      isLast = this.#accepted === known && performance.now() < sinceMs + shortTickMs
+      // Node.js considers a connection idle once the response is complete, even if the client is still reading it.
+      await waitWhile(() => this.#admission.bytesInFlight > 0, deadlineMs)
+      const closed = this.#app.close()
+      // Node.js does not consider a connection idle before its first request.
+      for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy()
+      await closed
+    } finally {
+      clearTimeout(timer)
     }
   }
 
-  /** Hangs up where nothing was asked: Node.js waits for the first request of a connection as for one that has begun. */
-  closeUnasked(): void {
-    for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy()
+  /**
+   * Accepts the connections in the kernel's backlog, which closing the listener would reset. Node.js accepts one per
+   * tick and misses any that arrives later in the tick, so the last tick must be short.
+   */
+  async #acceptBacklog(deadlineMs: number): Promise<void> {
+    while (performance.now() < deadlineMs) {
+      const before = this.#accepted
+      const startMs = performance.now()
+      await nextTick()
+      if (this.#accepted === before && performance.now() < startMs + shortTickMs) return
+    }
   }
+}
+
+async function waitWhile(condition: () => boolean, deadlineMs: number): Promise<void> {
+  while (condition() && performance.now() < deadlineMs) await sleep(pollMs)
 }

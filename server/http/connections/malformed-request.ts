@@ -8,7 +8,7 @@ const lingerMs = 1000
 const waiting = new WeakSet<Socket>()
 
 /** Answers what is not even an HTTP request, in the form of every other error, and hangs up. */
-export function answerBrokenRequest(thrown: Error & { code?: string }, socket: Socket): void {
+export function refuseMalformedRequest(thrown: Error & { code?: string }, socket: Socket): void {
   // Browsers open connections in advance. Whoever has asked nothing waits for no answer.
   if (thrown.code === 'ECONNRESET' || !socket.writable || socket.bytesRead === 0) {
     socket.destroy()
@@ -21,7 +21,7 @@ export function answerBrokenRequest(thrown: Error & { code?: string }, socket: S
     waiting.add(socket)
     current.once('close', () => {
       waiting.delete(socket)
-      answerBrokenRequest(thrown, socket)
+      refuseMalformedRequest(thrown, socket)
     })
     return
   }
@@ -41,7 +41,7 @@ export function answerBrokenRequest(thrown: Error & { code?: string }, socket: S
 function describe({ code, message }: Error & { code?: string }): AnnealError {
   switch (code) {
     case 'HPE_HEADER_OVERFLOW':
-      return new AnnealError('headers_too_large', 'the headers are larger than this node takes')
+      return new AnnealError('headers_too_large', 'the headers are too large')
     case 'ERR_HTTP_REQUEST_TIMEOUT':
       return new AnnealError('request_timeout', 'the request did not arrive in time')
     default:

@@ -1,69 +1,46 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 
-/** Node.js reads on as long as no answers pile up, and requests that wait have none. */
-const waitingMax = 1000
-/** Their headers are in memory by then, and as much of a body as Node.js reads before anybody wants it. */
-const waitingHeaderBytesMax = 512 * 1024
-const waitingBodyBytesMax = 4 * 1024 * 1024
-const bodyReadAhead = 64 * 1024
+// Limits for the waiting requests of one connection. Node.js keeps reading requests until responses pile up.
+const requestsMax = 1000
+const headerBytesMax = 512 * 1024
+const bodyBytesMax = 4 * 1024 * 1024
 
-interface Waiting {
-  count: number
+interface Queue {
+  readonly entries: { readonly request: IncomingMessage; bodyBytes: number }[]
   headerBytes: number
   bodyBytes: number
-  /** The one that came last, while it waits. */
-  last: { readonly request: IncomingMessage; bodyBytes: number } | null
 }
 
-const noneWaiting = (): Waiting => ({ count: 0, headerBytes: 0, bodyBytes: 0, last: null })
+const queues = new WeakMap<Socket, Queue>()
 
 /**
- * Requests that were sent before the ones ahead of them on their connection were answered. Each may be about what the one
- * before it writes, so it waits until its answer is given the connection. A client that sends them by the thousand without
- * taking an answer is hung up on.
+ * Calls `start` once the earlier requests of the connection are answered: a pipelined request may read what the
+ * previous one writes. Disconnects a client that pipelines too much.
  */
-export class PipelinedRequests {
-  readonly #waiting = new WeakMap<Socket, Waiting>()
-
-  wait(request: IncomingMessage, response: ServerResponse, begin: () => void): void {
-    const { socket } = request
-    const waiting = this.#waiting.get(socket) ?? noneWaiting()
-    const headerBytes = headerBytesOf(request)
-    const { last } = waiting
-    // The body of the one before has arrived whole by now, and is no longer than it is.
-    if (last !== null) {
-      const { readableLength } = last.request
-      waiting.bodyBytes += readableLength - last.bodyBytes
-      last.bodyBytes = readableLength
-    }
-    const own = { request, bodyBytes: bodyBytesOf(request) }
-    waiting.last = own
-    waiting.count++
-    waiting.headerBytes += headerBytes
-    waiting.bodyBytes += own.bodyBytes
-    this.#waiting.set(socket, waiting)
-    const isLarge =
-      waiting.headerBytes > waitingHeaderBytesMax || waiting.bodyBytes > waitingBodyBytesMax
-    if (waiting.count > waitingMax || isLarge) {
-      socket.destroy()
-      return
-    }
-    response.once('socket', () => {
-      waiting.count--
-      waiting.headerBytes -= headerBytes
-      waiting.bodyBytes -= own.bodyBytes
-      if (waiting.last === own) waiting.last = null
-      begin()
-    })
+export function afterEarlierRequests(response: ServerResponse, start: () => void): void {
+  // Node.js assigns the socket to one response at a time.
+  if (response.socket !== null) return start()
+  const request = response.req
+  const { socket, url = '', rawHeaders } = request
+  const queue = queues.get(socket) ?? { entries: [], headerBytes: 0, bodyBytes: 0 }
+  queues.set(socket, queue)
+  // The size of a buffered body is known when the next request begins.
+  const previous = queue.entries.at(-1)
+  if (previous !== undefined) {
+    previous.bodyBytes = previous.request.readableLength
+    queue.bodyBytes += previous.bodyBytes
   }
-}
-
-function headerBytesOf({ url = '', rawHeaders }: IncomingMessage): number {
-  return rawHeaders.reduce((sum, text) => sum + text.length, url.length)
-}
-
-function bodyBytesOf({ headers }: IncomingMessage): number {
-  if (headers['transfer-encoding'] !== undefined) return bodyReadAhead
-  return Math.min(Number(headers['content-length'] ?? 0) || 0, bodyReadAhead)
+  const headerBytes = rawHeaders.reduce((sum, text) => sum + text.length, url.length)
+  queue.headerBytes += headerBytes
+  const count = queue.entries.push({ request, bodyBytes: 0 })
+  if (count > requestsMax || queue.headerBytes > headerBytesMax || queue.bodyBytes > bodyBytesMax) {
+    socket.destroy()
+    return
+  }
+  response.once('socket', () => {
+    queue.headerBytes -= headerBytes
+    queue.bodyBytes -= queue.entries.shift()?.bodyBytes ?? 0
+    start()
+  })
 }

@@ -3,40 +3,34 @@ import type { Socket } from 'node:net'
 import { SocketWatch } from '../../process/socket-watch.ts'
 
 /**
- * For so long a client may take nothing of its answer while there is no room for others. The system makes room for more only
- * when a third of what it holds has been taken, up to 1.3 MiB: one that reads 50 KiB/s seems to take nothing for 27 s.
+ * The kernel accepts more data only after a third of its buffer, up to 1.3 MiB, has been read. A client that reads
+ * 50 KiB/s therefore appears stalled for 27 s.
  */
-const patienceMs = 30_000
-const lookMs = 1000
+const stallTimeoutMs = 30_000
+const checkIntervalMs = 1000
 
-interface Untaken {
-  readonly socket: Socket
-  readonly watch: SocketWatch
-  movedMs: number
-}
+/** Finds clients that occupy memory by not reading their responses. */
+export class SlowReaders {
+  readonly #readers = new Set<{ socket: Socket; watch: SocketWatch; progressMs: number }>()
+  #checkedMs = Number.NEGATIVE_INFINITY
 
-/** Answers that are held in memory until their clients have taken them. */
-export class UntakenAnswers {
-  readonly #untaken = new Set<Untaken>()
-  #lookedMs = Number.NEGATIVE_INFINITY
-
-  add(response: ServerResponse): void {
+  watch(response: ServerResponse): void {
     const { socket } = response.req
-    const untaken = { socket, watch: new SocketWatch(socket), movedMs: performance.now() }
-    this.#untaken.add(untaken)
-    response.once('close', () => this.#untaken.delete(untaken))
+    const reader = { socket, watch: new SocketWatch(socket), progressMs: performance.now() }
+    this.#readers.add(reader)
+    response.once('close', () => this.#readers.delete(reader))
   }
 
-  /** Hangs up on clients that have long stopped reading. To be called whenever there is no room: how long is seen from that. */
-  makeRoom(): void {
+  /** Call this whenever memory is short: progress is measured between the calls. */
+  disconnectStalled(): void {
     const nowMs = performance.now()
-    if (nowMs < this.#lookedMs + lookMs) return
-    this.#lookedMs = nowMs
-    for (const untaken of this.#untaken) {
-      const { socket, watch, movedMs } = untaken
-      // Where nothing waits to be sent, the answer is still being put together.
-      if (watch.hasMoved() || socket.writableLength === 0) untaken.movedMs = nowMs
-      else if (nowMs >= movedMs + patienceMs) socket.destroy()
+    if (nowMs < this.#checkedMs + checkIntervalMs) return
+    this.#checkedMs = nowMs
+    for (const reader of this.#readers) {
+      const { socket, watch, progressMs } = reader
+      // An empty write buffer means that the response is still being built.
+      if (watch.hasMoved() || socket.writableLength === 0) reader.progressMs = nowMs
+      else if (nowMs >= progressMs + stallTimeoutMs) socket.destroy()
     }
   }
 }

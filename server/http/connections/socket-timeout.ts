@@ -1,11 +1,9 @@
-import type { FastifyRequest } from 'fastify'
+import type { IncomingMessage } from 'node:http'
 
-/** A connection on which nothing has moved for as long as this is hung up on. */
+/** A connection without traffic for this long is closed. */
 export const stalledSocketMs = 120_000
-const longAnswerMs = stalledSocketMs / 4
 
-/** Nothing moves while an answer is waited for: where that may take long, the connection has as much more time. */
-export function awaitLongAnswer({ raw }: Pick<FastifyRequest, 'raw'>, timeoutMs: number): void {
-  // Node.js takes the time back to the usual one when the next request begins.
-  if (timeoutMs > longAnswerMs) raw.setTimeout(timeoutMs + stalledSocketMs)
+/** Keeps a connection open for a request with a long timeout. Node.js restores the default at the next request. */
+export function extendSocketTimeout(request: IncomingMessage, timeoutMs: number): void {
+  if (timeoutMs > stalledSocketMs / 4) request.setTimeout(timeoutMs + stalledSocketMs)
 }

@@ -12,15 +12,14 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   let bytes = 0
   for (const name in headers) {
     if (!name.startsWith(prefix)) continue
-    const value = headers[name]
-    const text = Array.isArray(value) ? value.join(', ') : (value ?? '')
+    const text = String(headers[name])
     bytes += lineBytes(name, text)
     meta.push([name.slice(prefix.length), text])
   }
   if (meta.length > metaEntriesMax || bytes > metaBytesMax) {
     throw new AnnealError(
       'bad_parameter',
-      `there are ${meta.length} X-Meta headers with ${bytes} bytes, names included; there may be ${metaEntriesMax} with ${metaBytesMax} bytes, so that answers pass proxies: put the rest into the value`,
+      `there are ${meta.length} X-Meta headers with ${bytes} bytes, names included; the limit is ${metaEntriesMax} with ${metaBytesMax} bytes, so that responses fit through proxies: put the rest into the value`,
       { parameter: 'X-Meta', metaEntriesMax, metaBytesMax }
     )
   }
@@ -34,8 +33,7 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
  * The `X-Meta-*` headers of an answer. Release 0.1 took more of them than fit an answer: what is left out of those is counted in
  * `X-Omitted-Meta`.
  */
-export function metaHeaders(meta: Meta): FlatHeaders {
-  const headers: FlatHeaders = []
+export function addMetaHeaders(headers: FlatHeaders, meta: Meta): void {
   let bytes = 0
   let omitted = 0
   for (const [name, text] of meta) {
@@ -47,7 +45,6 @@ export function metaHeaders(meta: Meta): FlatHeaders {
     }
   }
   if (omitted > 0) headers.push('x-omitted-meta', String(omitted))
-  return headers
 }
 
 /** What a header takes in a message, with its separator and the end of its line. */

@@ -1,28 +1,35 @@
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyInstance } from 'fastify'
+import { Type } from 'typebox'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
-import { keyAnswers, keyRepairAnswers, ringAnswers, statusAnswers } from '../schemas/common.ts'
-import { keyParams, localQuery } from '../schemas/data.ts'
+import type { App } from '../response.ts'
+import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
+import { json, operation, optionalFields } from '../schemas/common.ts'
+import { keyParams } from '../schemas/data.ts'
 
-/** `/admin`: what an operator asks of a node. */
-export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
-  const routes = app.withTypeProvider<TypeBoxTypeProvider>()
+const status = operation('admin', 'Show this node and its view of the cluster', {
+  200: json('The status', statusSchema)
+})
+const showRing = operation('admin', 'List the partitions and their replicas', {
+  200: json('The ring', ringSchema)
+})
+const replicas = { 200: json('The replicas side by side', inspectionSchema) }
+const inspect = {
+  ...operation('admin', 'Show what each replica holds for a key', replicas, 'bad_key'),
+  params: keyParams,
+  querystring: optionalFields({ local: Type.Boolean({ description: 'Ask only this node' }) })
+}
+const repairErrors = ['bad_key', 'not_ready', 'quorum_unavailable', 'timeout'] as const
+const repairKey = {
+  ...operation('admin', 'Repair one key and show its replicas', replicas, ...repairErrors),
+  params: keyParams
+}
 
-  const statusSchema = {
-    summary: 'This node, and the cluster as it sees it',
-    tags: ['admin'],
-    response: statusAnswers
-  }
-  routes.get('/admin/status', { schema: statusSchema }, () => describeStatus(node))
+/** `/admin/status`, `/admin/ring` and `/admin/keys`. */
+export function registerAdminRoutes(app: App, node: Node): void {
+  app.get('/admin/status', { schema: status }, () => describeStatus(node))
 
-  const ringSchema = {
-    summary: 'Partitions and their replicas',
-    tags: ['admin'],
-    response: ringAnswers
-  }
-  routes.get('/admin/ring', { schema: ringSchema }, () => {
+  app.get('/admin/ring', { schema: showRing }, () => {
     const { ring } = node.cluster
     const partitions = Array.from({ length: ring.partitions }, (_, id) => ({
       id,
@@ -32,26 +39,13 @@ export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
     return { epoch: ring.epoch, partitions }
   })
 
-  const keySchema = {
-    summary: 'What every replica holds for a key',
-    tags: ['admin'],
-    params: keyParams,
-    querystring: localQuery,
-    response: keyAnswers
-  }
-  routes.get('/admin/keys/:bucket/:key', { schema: keySchema }, (request) => {
+  app.get('/admin/keys/:bucket/:key', { schema: inspect }, (request) => {
     const bucket = node.data.checkName('bucket', request.params.bucket)
     const key = node.data.checkName('key', request.params.key)
     return node.requests.inspection.inspect(bucket, key, request.query.local === true)
   })
 
-  const keyRepairSchema = {
-    summary: 'Bring the replicas of one key together; answers what each holds afterwards',
-    tags: ['admin'],
-    params: keyParams,
-    response: keyRepairAnswers
-  }
-  routes.post('/admin/keys/:bucket/:key/repair', { schema: keyRepairSchema }, async (request) => {
+  app.post('/admin/keys/:bucket/:key/repair', { schema: repairKey }, async (request) => {
     const bucket = node.data.checkName('bucket', request.params.bucket)
     const key = node.data.checkName('key', request.params.key)
     await node.requests.keyRepair.repair(bucket, key)
@@ -59,20 +53,14 @@ export function registerAdminRoutes(app: FastifyInstance, node: Node): void {
   })
 }
 
-export function describeStatus(node: Node) {
+function describeStatus(node: Node) {
   const { cluster, peers, config, release, repair, clock } = node
   const members = [...cluster.metadata.members.values()]
     .sort((a, b) => (a.id < b.id ? -1 : 1))
-    .map(({ id, http, peer, zone, region, weight, state: memberState }) => ({
-      id,
-      http,
-      peer,
-      zone,
-      region,
-      weight,
-      state: memberState,
-      up: id === node.id || peers.isUp(id)
-    }))
+    .map(({ id, http, peer, zone, region, weight, state }) => {
+      const up = id === node.id || peers.isUp(id)
+      return { id, http, peer, zone, region, weight, state, up }
+    })
   return {
     node: {
       id: node.id,

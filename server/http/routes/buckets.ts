@@ -1,81 +1,51 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyInstance } from 'fastify'
-import type { BucketProperties, QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import { Type } from 'typebox'
+import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
-import { replicationOf } from '../../config/replicas-setting.ts'
+import { replicaTotal } from '../../config/replicas-setting.ts'
+import type { Config } from '../../config/schema.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket } from '../../requests/change-bucket.ts'
-import { replicaCount } from '../../requests/quorum.ts'
-import { checkStillWanted } from '../readiness.ts'
-import {
-  bucketAnswers,
-  bucketDeleteAnswers,
-  bucketListAnswers,
-  bucketPutAnswers
-} from '../schemas/common.ts'
-import { bucketBody, bucketParams } from '../schemas/data.ts'
+import { checkStillWanted } from '../abandoned-writes.ts'
+import { quorumOf } from '../kv/request-options.ts'
+import type { App } from '../response.ts'
+import { empty, json, nullable, operation, optionalFields, text } from '../schemas/common.ts'
+import { bucketParams as params, quorumText } from '../schemas/data.ts'
 
-/** `/buckets`: the properties of buckets, which every node holds. */
-export function registerBucketRoutes(app: FastifyInstance, node: Node): void {
-  const routes = app.withTypeProvider<TypeBoxTypeProvider>()
+/** `/buckets`: bucket properties, which every node holds. */
+export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
+  const { list, get, put, reset, body } = bucketSchemas(node.config)
 
-  const listSchema = {
-    summary: 'Buckets with properties of their own',
-    tags: ['buckets'],
-    response: bucketListAnswers
-  }
-  routes.get('/buckets', { schema: listSchema }, () => ({
+  app.get('/buckets', { schema: list }, () => ({
     buckets: [...cluster.metadata.buckets]
-      .filter(([, { properties }]) => properties !== null)
       .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([bucket, { properties }]) => describe(bucket, properties))
+      .flatMap(([bucket, { properties }]) => (properties ? describe(bucket, properties) : []))
   }))
 
-  const getSchema = {
-    summary: 'The properties of a bucket',
-    tags: ['buckets'],
-    params: bucketParams,
-    response: bucketAnswers
-  }
-  routes.get('/buckets/:bucket', { schema: getSchema }, (request) => {
+  app.get('/buckets/:bucket', { schema: { ...get, params } }, (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     return describe(bucket, cluster.propertiesOf(bucket))
   })
 
-  const putSchema = {
-    summary: 'Set the properties of a bucket',
-    tags: ['buckets'],
-    params: bucketParams,
-    body: bucketBody(replicaCount(replicationOf(node.config.replication))),
-    response: bucketPutAnswers
-  }
-  routes.put('/buckets/:bucket', { schema: putSchema }, async (request) => {
+  app.put('/buckets/:bucket', { schema: { ...put, params, body } }, async (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     const { conflict, ttl, r, w } = request.body
     const properties = {
       conflict: conflict ?? 'siblings',
       ttlSeconds: ttl || null,
-      r: quorumOf(r),
-      w: quorumOf(w)
+      r: quorumOf(r) ?? null,
+      w: quorumOf(w) ?? null
     }
     await checkStillWanted(node, request.raw)
-    // As if none had ever been set: then the bucket is not among those that have any.
     const isDefault = isDeepStrictEqual(properties, defaultProperties)
     await changeBucket(node, bucket, isDefault ? null : properties)
     return describe(bucket, properties)
   })
 
-  const deleteSchema = {
-    summary: 'Take the properties of a bucket back to the defaults',
-    tags: ['buckets'],
-    params: bucketParams,
-    response: bucketDeleteAnswers
-  }
-  routes.delete('/buckets/:bucket', { schema: deleteSchema }, async (request, reply) => {
+  app.delete('/buckets/:bucket', { schema: { ...reset, params } }, async (request, reply) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     await checkStillWanted(node, request.raw)
@@ -84,18 +54,35 @@ export function registerBucketRoutes(app: FastifyInstance, node: Node): void {
   })
 }
 
-function describe(bucket: string, properties: BucketProperties | null) {
-  const { conflict, ttlSeconds, r, w } = properties ?? {
-    conflict: 'siblings',
-    ttlSeconds: null,
-    r: null,
-    w: null
-  }
+function describe(bucket: string, { conflict, ttlSeconds, r, w }: BucketProperties) {
   return { bucket, conflict, ttl: ttlSeconds, r, w }
 }
 
-/** A number may come as text. The schema has let through only what this understands. */
-function quorumOf(value: string | number | null | undefined): QuorumSpec | null {
-  if (value === undefined || value === null) return null
-  return /^\d/.test(String(value)) ? Number(value) : (value as QuorumSpec)
+function bucketSchemas(config: Config) {
+  const asText = quorumText(config)
+  const asNumber = Type.Integer({ minimum: 1, maximum: replicaTotal(config.replication) })
+  const quorum = Type.Union([asNumber, Type.String(asText), Type.Null()], {
+    'x-takes': asText['x-takes']
+  })
+  const fields = {
+    bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
+    conflict: Type.Enum(['siblings', 'lww']),
+    ttl: nullable(Type.Integer({ minimum: 0, maximum: ttlSecondsMax }), {
+      description: 'Seconds until a value without its own ttl expires; null or 0: never'
+    }),
+    r: quorum,
+    w: quorum
+  }
+  const bucket = Type.Object(fields)
+  const one = { 200: json('The properties', bucket) }
+  const all = { 200: json('The buckets', Type.Object({ buckets: Type.Array(bucket) })) }
+  const errors = ['bad_key', 'not_ready', 'overloaded', 'quorum_unavailable', 'disk_full'] as const
+  const putErrors = [...errors, 'bad_body', 'value_too_large'] as const
+  return {
+    list: operation('buckets', 'List the buckets with non-default properties', all),
+    get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),
+    put: operation('buckets', 'Set the properties of a bucket', one, ...putErrors),
+    reset: operation('buckets', 'Restore the defaults', { 204: empty('Restored') }, ...errors),
+    body: optionalFields({ ...fields, conflict: nullable(fields.conflict) })
+  }
 }

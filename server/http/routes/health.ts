@@ -1,30 +1,30 @@
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyInstance } from 'fastify'
+import { Type } from 'typebox'
 import type { Node } from '../../node/node.ts'
-import { liveAnswers, metricsAnswers, readyAnswers } from '../schemas/common.ts'
-import { verboseQuery } from '../schemas/data.ts'
+import type { App } from '../response.ts'
+import { operation } from '../schemas/common.ts'
 
-/** Health for orchestrators, metrics for Prometheus, and the API's description. */
-export function registerHealthRoutes(app: FastifyInstance, node: Node): void {
-  const routes = app.withTypeProvider<TypeBoxTypeProvider>()
+const plain = (description: string) => ({
+  description,
+  content: { 'text/plain': { schema: Type.String() } }
+})
+/** Allows unknown parameters. Refusing a probe would get a healthy node restarted. */
+const querystring = Type.Object({
+  verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' }))
+})
+const liveness = operation('health', 'Liveness probe', { 200: plain('The process is running') })
+const readiness = operation('health', 'Readiness probe', {
+  200: plain('The node serves data'),
+  503: plain('The node is not ready; the checks say why')
+})
+const metrics = operation('health', 'Prometheus metrics', { 200: plain('The exposition format') })
 
-  const liveSchema = {
-    summary: 'Whether the process runs',
-    tags: ['health'],
-    querystring: verboseQuery,
-    response: liveAnswers
-  }
-  routes.get('/livez', { schema: liveSchema }, (_request, reply) =>
+/** `/livez`, `/readyz` and `/metrics`. */
+export function registerHealthRoutes(app: App, node: Node): void {
+  app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) =>
     reply.type('text/plain').send('ok\n')
   )
 
-  const readySchema = {
-    summary: 'Whether the node serves data',
-    tags: ['health'],
-    querystring: verboseQuery,
-    response: readyAnswers
-  }
-  routes.get('/readyz', { schema: readySchema }, (request, reply) => {
+  app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
     const checks = node.readiness()
     const ready = checks.every(({ ok }) => ok)
     reply.code(ready ? 200 : 503).type('text/plain')
@@ -33,15 +33,8 @@ export function registerHealthRoutes(app: FastifyInstance, node: Node): void {
     return reply.send(`${lines.join('')}${ready ? 'ready' : 'not ready'}\n`)
   })
 
-  const metricsSchema = {
-    summary: 'Prometheus metrics',
-    tags: ['health'],
-    response: metricsAnswers
-  }
-  routes.get('/metrics', { schema: metricsSchema }, async (_request, reply) => {
+  app.get('/metrics', { schema: metrics }, async (_request, reply) => {
     const { registry } = node.metrics
-    return reply.header('Content-Type', registry.contentType).send(await registry.metrics())
+    return reply.type(registry.contentType).send(await registry.metrics())
   })
-
-  routes.get('/openapi.json', { schema: { hide: true } }, () => app.swagger())
 }

@@ -1,39 +1,31 @@
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyInstance } from 'fastify'
+import { Type } from 'typebox'
 import { hintsReport } from '../../../repair/hints/hints-report.ts'
 import { treesReport } from '../../../storage/trees/trees-report.ts'
 import type { Node } from '../../node/node.ts'
-import { hintsAnswers, treesAnswers, treesQuery } from '../schemas/repair.ts'
+import type { App } from '../response.ts'
+import { json, operation, optionalFields } from '../schemas/common.ts'
+import { hintsSchema, treeSchema } from '../schemas/repair.ts'
 
-/** `/admin/hints` and `/admin/trees`: what this node keeps for others, and what it compares with them. */
-export function registerReplicaRoutes(app: FastifyInstance, node: Node): void {
-  const routes = app.withTypeProvider<TypeBoxTypeProvider>()
-  const tags = ['admin']
+const hints = { 200: json('The hints stored on this node, by target', hintsSchema) }
+const list = operation('admin', 'Show the hint backlog', hints)
+const flush = operation('admin', 'Deliver hints to reachable targets now; show the rest', hints)
+const roots = { 200: json('One tree per partition of this node', Type.Array(treeSchema)) }
+const verify = Type.Boolean({ description: 'Recompute the trees from the rows; slow' })
+const trees = {
+  ...operation('admin', 'Show the Merkle trees', roots, 'bad_parameter', 'not_ready'),
+  querystring: optionalFields({ verify })
+}
 
-  const hintsSchema = {
-    summary: 'What waits here for nodes that could not be reached',
-    tags,
-    response: hintsAnswers
-  }
-  routes.get('/admin/hints', { schema: hintsSchema }, () => hintsReport(node.repair.hints))
+/** `/admin/hints` and `/admin/trees`. */
+export function registerHintAndTreeRoutes(app: App, node: Node): void {
+  app.get('/admin/hints', { schema: list }, () => hintsReport(node.repair.hints))
 
-  const flushSchema = {
-    summary: 'Hand over now what waits for nodes that can be reached; answers what is left',
-    tags,
-    response: hintsAnswers
-  }
-  routes.post('/admin/hints/flush', { schema: flushSchema }, async () => {
+  app.post('/admin/hints/flush', { schema: flush }, async () => {
     await node.repair.hints.flush()
     return hintsReport(node.repair.hints)
   })
 
-  const treesSchema = {
-    summary: 'The hash trees of the partitions of this node',
-    tags,
-    querystring: treesQuery,
-    response: treesAnswers
-  }
-  routes.get('/admin/trees', { schema: treesSchema }, (request) =>
+  app.get('/admin/trees', { schema: trees }, (request) =>
     treesReport(node.repair.trees, request.query.verify === true)
   )
 }

@@ -1,92 +1,74 @@
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyInstance } from 'fastify'
+import { Type } from 'typebox'
 import type { Node } from '../../node/node.ts'
 import { backgroundReport, repairReport, runReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
-import {
-  backgroundAnswers,
-  repairAnswers,
-  repairBody,
-  repairStartAnswers,
-  runAnswers,
-  runParams
-} from '../schemas/repair.ts'
+import type { App } from '../response.ts'
+import { json, operation, optionalFields, text } from '../schemas/common.ts'
+import { backgroundSchema, repairSchema, runSchema } from '../schemas/repair.ts'
 
-/** `/admin/repair`: what repair does on this node, and repairs on demand. */
-export function registerRepairRoutes(app: FastifyInstance, node: Node): void {
-  const routes = app.withTypeProvider<TypeBoxTypeProvider>()
-  const { service, governor } = node.repair
-  const tags = ['admin']
+const report = { 200: json('Repair on this node', repairSchema) }
+const show = operation('admin', 'Show repair by partition and peer', report)
+const run = { 200: json('The repair', runSchema) }
+const params = Type.Object({ id: text('From POST /admin/repair') })
+const progress = operation('admin', 'Show the progress of a repair', run, 'not_found')
+const cancel = operation('admin', 'Cancel a repair; it writes nothing more', run, 'not_found')
+const background = { 200: json('The state of background repair', backgroundSchema) }
+const pause = operation('admin', 'Pause background repair on this node', background)
+const resume = operation('admin', 'Resume background repair on this node', background)
 
-  const listSchema = {
-    summary: 'Repair, by partition and peer',
-    tags,
-    response: repairAnswers
+function startSchema(partitions: number) {
+  const summary = 'Repair all partitions that this node shares with reachable members'
+  const started = { 202: json('The repair has started', Type.Object({ id: Type.String() })) }
+  const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const
+  return {
+    ...operation('admin', summary, started, ...refusals, 'overloaded', 'not_ready'),
+    body: optionalFields({
+      mode: Type.Enum(['incremental', 'full']),
+      dryRun: Type.Boolean(),
+      partitions: Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
+        maxItems: partitions,
+        description: 'Default: all'
+      })
+    })
   }
-  routes.get('/admin/repair', { schema: listSchema }, () => ({
+}
+
+/** `/admin/repair`: background repair, and repairs on demand. */
+export function registerRepairRoutes(app: App, node: Node): void {
+  const { service, governor } = node.repair
+
+  app.get('/admin/repair', { schema: show }, () => ({
     ...repairReport(service, governor, node.clock.now()),
     watermarks: watermarkReport(node)
   }))
 
-  const startSchema = {
-    summary: 'Compare and repair all that this node shares with reachable members',
-    tags,
-    body: repairBody(node.config.cluster.partitions),
-    response: repairStartAnswers
-  }
-  routes.post(
-    '/admin/repair',
-    {
-      schema: startSchema,
-      // Without a body everything is as it is by default.
-      preValidation: (request, _reply, done) => {
-        if (request.body === undefined) request.body = {}
-        done()
-      }
+  app.post('/admin/repair', {
+    schema: startSchema(node.config.cluster.partitions),
+    preValidation: (request, _reply, done) => {
+      if (request.body === undefined) request.body = {}
+      done()
     },
-    (request, reply) => {
+    handler: (request, reply) => {
       const { mode = 'incremental', dryRun = false, partitions = null } = request.body
       const { id } = service.runs.start({ mode, dryRun, partitions })
       return reply.code(202).send({ id })
     }
-  )
+  })
 
-  const runSchema = {
-    summary: 'How far a repair is',
-    tags,
-    params: runParams,
-    response: runAnswers
-  }
-  routes.get('/admin/repair/:id', { schema: runSchema }, (request) =>
+  app.get('/admin/repair/:id', { schema: { ...progress, params } }, (request) =>
     runReport(service.runs.status(request.params.id), governor.pace)
   )
 
-  const cancelSchema = {
-    summary: 'Cancel a repair: nothing is written on its behalf any more',
-    tags,
-    params: runParams,
-    response: runAnswers
-  }
-  routes.delete('/admin/repair/:id', { schema: cancelSchema }, (request) =>
+  app.delete('/admin/repair/:id', { schema: { ...cancel, params } }, (request) =>
     runReport(service.runs.cancel(request.params.id), governor.pace)
   )
 
-  const pauseSchema = {
-    summary: 'Pause background repair on this node, until it is resumed',
-    tags,
-    response: backgroundAnswers
-  }
-  routes.post('/admin/repair/pause', { schema: pauseSchema }, async () => {
+  app.post('/admin/repair/pause', { schema: pause }, async () => {
     await service.pause()
     return backgroundReport(service, governor)
   })
 
-  const resumeSchema = {
-    summary: 'Let background repair go on',
-    tags,
-    response: backgroundAnswers
-  }
-  routes.post('/admin/repair/resume', { schema: resumeSchema }, async () => {
+  app.post('/admin/repair/resume', { schema: resume }, async () => {
     await service.resume()
     return backgroundReport(service, governor)
   })

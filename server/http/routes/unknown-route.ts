@@ -1,54 +1,35 @@
 import type { FastifyInstance } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
 
-/** Which methods a path would have taken, for requests that no route took. */
-export class KnownRoutes {
-  readonly #methods = new Map<string, Set<string>>()
+const shownCharactersMax = 200
 
-  /** Learns of every route that is registered from now on. */
-  watch(app: FastifyInstance): void {
-    app.addHook('onRoute', ({ method, url }) => {
-      const methods = this.#methods.get(url) ?? new Set()
-      for (const name of [method].flat()) methods.add(name)
-      this.#methods.set(url, methods)
-    })
-  }
-
-  /**
-   * In alphabetical order; empty for an unknown path. A route with exactly this path hides those with a parameter in its place:
-   * `/admin/repair/pause` is not the repair named "pause".
-   */
-  methodsOf(path: string): readonly string[] {
-    const found = new Set(this.#methods.get(path))
-    if (found.size > 0) return [...found].sort()
-    for (const [url, methods] of this.#methods) {
-      if (fits(url.split('/'), path.split('/'))) for (const method of methods) found.add(method)
+/** Refuses a request that matches no route, before its body is read: 405 if the path exists, otherwise 404. */
+export function refuseUnknownRoutes(app: FastifyInstance): void {
+  const routes: { readonly method: string | string[]; readonly url: string }[] = []
+  app.addHook('onRoute', ({ method, url }) => {
+    routes.push({ method, url })
+  })
+  app.addHook('onRequest', (request, reply, done) => {
+    if (!request.is404) return done()
+    const { method } = request
+    const [path = ''] = request.url.split('?')
+    const shown = path.length <= shownCharactersMax ? path : `${path.slice(0, shownCharactersMax)}…`
+    // An exact match wins: `/admin/repair/pause` is not the repair with the id "pause".
+    const exact = routes.filter(({ url }) => url === path)
+    const found = exact.length > 0 ? exact : routes.filter(({ url }) => matches(url, path))
+    if (found.length === 0) {
+      const detail = `there is no ${method} ${shown}: GET /openapi.json lists the routes; write a slash in a bucket or key as %2F`
+      return done(new AnnealError('no_such_route', detail))
     }
-    return [...found].sort()
-  }
-
-  /** `url` as it was requested, with its query. Errors are returned: `method_not_allowed`, else `no_such_route`. */
-  explain(method: string, url: string): { readonly error: AnnealError; readonly allow: string } {
-    const [path = ''] = url.split('?')
-    const shown = path.length <= pathShownChars ? path : `${path.slice(0, pathShownChars)}…`
-    const allow = this.methodsOf(path).join(', ')
-    const error =
-      allow === ''
-        ? new AnnealError(
-            'no_such_route',
-            `there is no ${method} ${shown}: GET /openapi.json lists what there is, and a slash within a bucket or key is written %2F`
-          )
-        : new AnnealError('method_not_allowed', `${shown} does not take ${method}: use ${allow}`)
-    return { error, allow }
-  }
+    const allow = [...new Set(found.flatMap((route) => route.method))].sort().join(', ')
+    reply.raw.setHeader('allow', allow)
+    done(new AnnealError('method_not_allowed', `${shown} does not take ${method}: use ${allow}`))
+  })
 }
 
-const pathShownChars = 200
-
-/** A segment of a route that begins with a colon stands for any text. */
-function fits(route: readonly string[], path: readonly string[]): boolean {
-  return (
-    route.length === path.length &&
-    route.every((segment, position) => segment.startsWith(':') || segment === path[position])
-  )
+function matches(route: string, path: string): boolean {
+  const expected = route.split('/')
+  const given = path.split('/')
+  if (expected.length !== given.length) return false
+  return expected.every((segment, i) => segment.startsWith(':') || segment === given[i])
 }

@@ -1,172 +1,108 @@
 import { Type } from 'typebox'
-import { type Answers, answer, problems } from './common.ts'
+import { count, dateTime, nullable, text } from './common.ts'
 
-/** The calls about repair, hints and trees: what they take, and what they answer with. */
-
-const closed = { additionalProperties: false } as const
-
-export const repairBody = (partitions: number) =>
-  Type.Object(
-    {
-      mode: Type.Optional(Type.Union([Type.Literal('incremental'), Type.Literal('full')])),
-      dryRun: Type.Optional(Type.Boolean()),
-      partitions: Type.Optional(
-        Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
-          maxItems: partitions,
-          description: 'Only these; all unless given'
-        })
-      )
-    },
-    closed
-  )
-
-export const runParams = Type.Object({
-  id: Type.String({ description: 'From POST /admin/repair' })
-})
-
-export const treesQuery = Type.Object(
-  {
-    verify: Type.Optional(
-      Type.Boolean({ description: 'Recompute from the rows, which takes a while' })
-    )
-  },
-  closed
-)
-
-const time = Type.Union([Type.String({ format: 'date-time' }), Type.Null()])
-const reason = Type.Union([Type.String(), Type.Null()], { description: 'For people' })
-const counts = {
-  keysCompared: Type.Integer(),
-  differences: Type.Integer({ description: 'Keys that differed' }),
+const time = nullable(dateTime)
+const reason = nullable(text('A human-readable explanation of the state'))
+const traffic = {
+  differences: count('Keys that differed'),
   rowsSent: Type.Integer(),
   rowsReceived: Type.Integer(),
-  rowsToShip: Type.Integer({ description: 'Known to be missing on one side, not shipped yet' }),
-  bytesSent: Type.Integer({ description: 'Of rows' }),
-  bytesReceived: Type.Integer({ description: 'Of rows' }),
-  indexBytes: Type.Integer({ description: 'On the wire in both directions, but for the rows' }),
-  dataBytes: Type.Integer({ description: 'Of rows, in both directions' }),
-  roundTrips: Type.Integer(),
+  bytesSent: count('Row bytes'),
+  bytesReceived: count('Row bytes'),
+  roundTrips: Type.Integer()
+}
+const counts = {
+  ...traffic,
+  keysCompared: Type.Integer(),
+  rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
+  indexBytes: count('Bytes other than rows, in both directions'),
+  dataBytes: count('Row bytes in both directions'),
   quarantined: Type.Integer(),
   refused: Type.Integer()
 }
 
-export const runSchema = Type.Object({
+const runSummary = Type.Object({
   id: Type.String(),
   mode: Type.String(),
-  dryRun: Type.Boolean(),
-  state: Type.Union([
-    Type.Literal('running'),
-    Type.Literal('done'),
-    Type.Literal('failed'),
-    Type.Literal('cancelled')
-  ]),
-  reason,
-  partitions: Type.Object(
-    { done: Type.Integer(), total: Type.Integer() },
-    { description: 'Pairs of a partition and a peer' }
-  ),
-  underWay: Type.Integer({ description: 'Those of them that are being compared now' }),
-  skipped: Type.Array(Type.String(), { description: 'Members that could not be reached' }),
-  ...counts,
+  state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
   startedAt: time,
-  finishedAt: time,
-  etaSeconds: Type.Union([Type.Number(), Type.Null()], {
-    description: 'For the pairs under way: how much differs in the others is not known yet'
-  })
+  finishedAt: time
+})
+
+export const runSchema = Type.Object({
+  ...runSummary.properties,
+  dryRun: Type.Boolean(),
+  reason,
+  partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  underWay: count('Pairs that are being compared now'),
+  skipped: Type.Array(text('An unreachable member')),
+  ...counts,
+  etaSeconds: nullable(Type.Number(), { description: 'Covers only the pairs under way' })
 })
 
 const pair = Type.Object({
   partition: Type.Integer(),
   peer: Type.String(),
-  state: Type.Union([
-    Type.Literal('equal'),
-    Type.Literal('differs'),
-    Type.Literal('running'),
-    Type.Literal('waiting'),
-    Type.Literal('never')
-  ]),
+  state: Type.Enum(['equal', 'differs', 'running', 'waiting', 'never']),
   lastRepaired: time,
-  differences: Type.Integer(),
-  rowsSent: Type.Integer(),
-  rowsReceived: Type.Integer(),
-  bytesSent: Type.Integer(),
-  bytesReceived: Type.Integer(),
+  ...traffic,
   exchanges: Type.Integer(),
-  roundTrips: Type.Integer(),
   reason
 })
 
 export const backgroundSchema = Type.Object({
-  state: Type.Union([Type.Literal('running'), Type.Literal('slowed'), Type.Literal('paused')]),
+  state: Type.Enum(['running', 'slowed', 'paused']),
   reason,
   bytesPerSecond: Type.Integer(),
   bytesPerSecondMax: Type.Integer(),
-  foregroundP99Ms: Type.Union([Type.Number(), Type.Null()]),
+  foregroundP99Ms: nullable(Type.Number()),
   eventLoopDelayMs: Type.Number(),
   intervalSeconds: Type.Number()
 })
 
 export const exchangeSchema = Type.Object({
   peer: Type.String(),
-  run: Type.Union([Type.String(), Type.Null()]),
+  run: nullable(Type.String()),
   partitions: Type.Integer(),
   startedAt: time,
   ...counts
 })
 
-/** See `WatermarkReport`. */
-export const watermarksSchema = Type.Object(
-  {
-    partitions: Type.Integer({ description: 'Those that this node holds' }),
-    unproven: Type.Integer({ description: 'Some pair of replicas has proven nothing yet' }),
-    heldUp: Type.Integer({ description: 'Some pair has not proven all that was written' }),
-    behind: Type.Integer({ description: 'Peers have proven more than this node can answer for' }),
-    oldestSeconds: Type.Union([Type.Integer(), Type.Null()], {
-      description: 'For how long, at the most, the one that waits longest has been held up'
+export const watermarksSchema = Type.Object({
+  partitions: count('Partitions that this node replicates'),
+  unproven: count('Partitions in which a pair of replicas has no proof yet'),
+  heldUp: count('Partitions in which the proof of a pair does not cover all writes'),
+  behind: count('Partitions in which peers have a higher watermark than this node'),
+  oldestSeconds: nullable(count('An upper bound on how long a partition has been held up')),
+  pairs: Type.Array(
+    Type.Object({
+      nodes: Type.Array(Type.String(), { minItems: 2, maxItems: 2 }),
+      unproven: Type.Integer(),
+      notUpToDate: Type.Integer()
     }),
-    pairs: Type.Array(
-      Type.Object({
-        nodes: Type.Array(Type.String(), { minItems: 2, maxItems: 2 }),
-        unproven: Type.Integer(),
-        notUpToDate: Type.Integer()
-      }),
-      { description: 'The pairs of replicas that hold them up, with the number of partitions' }
-    ),
-    membersUnheard: Type.Array(Type.String(), {
-      description: 'Members that no report was ever heard of'
-    })
-  },
-  { description: 'What is known to have reached all replicas, and what keeps it from rising' }
-)
+    { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
+  ),
+  membersUnheard: Type.Array(text('A member that has never sent a report'))
+})
 
-const repair = Type.Object({
+const peer = Type.Object({
+  peer: Type.String(),
+  up: Type.Boolean(),
+  partitions: Type.Integer(),
+  early: count('Partitions that are compared ahead of schedule'),
+  reason
+})
+
+export const repairSchema = Type.Object({
   background: backgroundSchema,
   summary: Type.Object({
-    oldestEqualSeconds: Type.Union([Type.Number(), Type.Null()], {
-      description: 'null: some were never found equal'
-    }),
+    oldestEqualSeconds: nullable(Type.Number(), { description: 'null: some were never verified' }),
     neverEqual: Type.Integer(),
     partitions: Type.Record(Type.String(), Type.Integer(), { description: 'By state' })
   }),
-  peers: Type.Array(
-    Type.Object({
-      peer: Type.String(),
-      up: Type.Boolean(),
-      partitions: Type.Integer(),
-      early: Type.Integer({ description: 'To be compared before their time' }),
-      reason
-    })
-  ),
+  peers: Type.Array(peer),
   exchanges: Type.Array(exchangeSchema),
-  runs: Type.Array(
-    Type.Object({
-      id: Type.String(),
-      state: Type.String(),
-      mode: Type.String(),
-      startedAt: time,
-      finishedAt: time
-    })
-  ),
+  runs: Type.Array(runSummary),
   partitions: Type.Array(pair),
   watermarks: watermarksSchema
 })
@@ -176,40 +112,28 @@ export const hintsSchema = Type.Array(
     target: Type.String(),
     count: Type.Integer(),
     bytes: Type.Integer(),
-    oldestSeconds: Type.Union([Type.Number(), Type.Null()])
+    oldestSeconds: nullable(Type.Number())
   })
 )
 
-const trees = Type.Array(
-  Type.Object({
-    partition: Type.Integer(),
-    keys: Type.Integer(),
-    root: Type.String({ description: 'Hexadecimal' }),
-    verified: Type.Optional(Type.Boolean()),
-    leaves: Type.Optional(
-      Type.Array(Type.Integer(), { description: 'Those that differed from the rows' })
-    )
-  })
-)
+export const treeSchema = Type.Object({
+  partition: Type.Integer(),
+  keys: Type.Integer(),
+  root: text('Hexadecimal'),
+  verified: Type.Optional(Type.Boolean()),
+  leaves: Type.Optional(Type.Array(count('A leaf that differed from its rows')))
+})
 
-const json = 'application/json'
-
-export const repairAnswers: Answers = { 200: answer('Repair on this node', json, repair) }
-export const repairStartAnswers: Answers = {
-  202: answer('It runs', json, Type.Object({ id: Type.String() })),
-  ...problems('bad_body', 'bad_parameter', 'value_too_large', 'overloaded', 'not_ready')
-}
-export const runAnswers: Answers = {
-  200: answer('The repair', json, runSchema),
-  ...problems('not_found')
-}
-export const backgroundAnswers: Answers = {
-  200: answer('Background repair as it is now', json, backgroundSchema)
-}
-export const hintsAnswers: Answers = {
-  200: answer('What waits for other nodes here', json, hintsSchema)
-}
-export const treesAnswers: Answers = {
-  200: answer('The trees of the partitions of this node', json, trees),
-  ...problems('bad_parameter', 'not_ready')
-}
+export const quarantinedSchema = Type.Object({
+  id: Type.String(),
+  bucket: Type.String(),
+  key: Type.String(),
+  node: text('The node that quarantined the version'),
+  from: text('The node that still had the version'),
+  since: dateTime,
+  reason: Type.String(),
+  etag: Type.String(),
+  tombstone: Type.Boolean(),
+  bytes: Type.Integer(),
+  lastModified: dateTime
+})

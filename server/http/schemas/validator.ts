@@ -1,85 +1,61 @@
-import type { FastifySchemaCompiler } from 'fastify'
-import type { TSchema } from 'typebox'
+import type { FastifyInstance, FastifySchemaCompiler } from 'fastify'
 import { Compile } from 'typebox/compile'
+import { Value } from 'typebox/value'
 import { AnnealError } from '../../../core/errors.ts'
+import { optionalFields } from './common.ts'
 
-/** As much of a JSON schema as the sentences below need. */
-interface Shape {
+/** The JSON Schema keywords that error messages use. */
+interface Schema {
   readonly type?: string
-  /** `binary`: bytes, which no schema looks into. */
   readonly format?: string
   readonly const?: unknown
-  readonly anyOf?: readonly Shape[]
-  readonly properties?: Readonly<Record<string, Shape>>
-  readonly items?: Shape
+  readonly enum?: readonly unknown[]
+  readonly anyOf?: readonly Schema[]
+  readonly properties?: Readonly<Record<string, Schema>>
+  readonly required?: readonly string[]
+  readonly items?: Schema
   readonly minimum?: number
   readonly maximum?: number
   readonly maxItems?: number
-  readonly additionalProperties?: boolean
-  /** What a pattern lets through, in words. */
+  /** The allowed values, in words. */
   readonly 'x-takes'?: string
 }
 
-type Validator = (value: unknown) => true | { readonly error: AnnealError }
+interface Violation {
+  /** Such as `ops[2].key`. Empty for the root. */
+  readonly path: string
+  readonly value: unknown
+  /** The schema of the value or, if the field is unknown, of its parent. */
+  readonly schema: Schema
+  readonly isUnknown?: true
+}
 
-const acceptsAll: Validator = () => true
+const shownCharactersMax = 64
 
-/**
- * Compiles the schema of one part of a request. What comes in a query is text and is converted first; a JSON body is
- * taken literally, since `"ttl": true` is a mistake and not one second. Names in paths are checked with their limits
- * elsewhere, and schemas of headers are there to be read.
- *
- * Errors: `bad_parameter` and `bad_body`, saying which field has which value and what it takes.
- */
-export const compileRequestValidator: FastifySchemaCompiler<TSchema> = ({ schema, httpPart }) => {
-  if (httpPart !== 'querystring' && httpPart !== 'body') return acceptsAll
-  if ((schema as Shape).format === 'binary') return acceptsAll
+/** Validates queries and JSON bodies. An error names the field, its value and the allowed values. */
+export function validateRequests(app: FastifyInstance): void {
+  app.setValidatorCompiler(compileValidator)
+  // An administrative call with a mistyped parameter must not run as if it had none.
+  app.addHook('onRoute', ({ url, schema }) => {
+    if (schema && /^\/(admin|buckets)\b/.test(url)) schema.querystring ??= optionalFields({})
+  })
+}
+
+const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPart }) => {
   const isQuery = httpPart === 'querystring'
-  const validator = Compile(schema)
-  const validate: Validator = (value) => {
-    if (isQuery) convertQuery(schema, value)
+  // The schemas of paths, headers and values are only documentation.
+  if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
+  const validator = Compile(schema as object)
+  return (value) => {
+    // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
+    if (isQuery) coerceQuery(schema, value)
     if (validator.Check(value)) return true
-    const path = misfitIn(schema, value) ?? firstError(validator.Errors(value))
-    return { error: isQuery ? parameterError(schema, value, path) : bodyError(schema, value, path) }
+    const violation = findViolation(schema, value ?? undefined, '') ?? { path: '', value, schema }
+    return { error: isQuery ? parameterError(violation) : bodyError(violation) }
   }
-  return validate
 }
 
-/**
- * The path of a list that is too long, or of a field that there is not. The library would tell of every entry of the one,
- * which takes seconds, and of no more than a few of the other.
- */
-function misfitIn(schema: Shape, value: unknown): string[] | null {
-  if (Array.isArray(value)) {
-    if (value.length > (schema.maxItems ?? Number.POSITIVE_INFINITY)) return []
-    return misfitAmong(value.map((entry, i) => [String(i), schema.items, entry]))
-  }
-  const { properties } = schema
-  if (properties === undefined || !isRecord(value)) return null
-  const names = Object.keys(value)
-  const unknown = names.find((name) => !Object.hasOwn(properties, name))
-  if (unknown !== undefined && schema.additionalProperties === false) return [unknown]
-  return misfitAmong(names.map((name) => [name, properties[name], value[name]]))
-}
-
-function misfitAmong(parts: readonly [string, Shape | undefined, unknown][]): string[] | null {
-  for (const [segment, shape, part] of parts) {
-    const misfit = shape === undefined ? null : misfitIn(shape, part)
-    if (misfit !== null) return [segment, ...misfit]
-  }
-  return null
-}
-
-function firstError(errors: ReturnType<ReturnType<typeof Compile>['Errors']>): string[] {
-  const [first] = errors
-  const path = segmentsOf(first?.instancePath ?? '')
-  if (first?.keyword === 'required') path.push(first.params.requiredProperties[0] ?? '')
-  return path
-}
-
-/** In place, since the query was parsed for this request alone. What cannot be converted is left for the check. */
-function convertQuery({ properties }: Shape, query: unknown): void {
-  if (!isRecord(query)) return
+function coerceQuery({ properties }: Schema, query: Record<string, unknown>): void {
   for (const name in query) {
     const text = query[name]
     const type = properties?.[name]?.type
@@ -89,48 +65,60 @@ function convertQuery({ properties }: Shape, query: unknown): void {
   }
 }
 
-function parameterError(schema: Shape, query: unknown, path: readonly string[]): AnnealError {
-  const [parameter = ''] = path
-  const known = Object.keys(schema.properties ?? {})
-  const shape = shapeAt(schema, [parameter])
-  const value = valueAt(query, [parameter])
-  return new AnnealError('bad_parameter', sentence(), { parameter: parameter.slice(0, shownChars) })
-
-  function sentence(): string {
-    const name = shape === undefined ? show(parameter) : parameter
-    if (shape === undefined) {
-      return `${name} is no parameter of this call: it takes ${known.join(', ') || 'none'}`
-    }
-    if (Array.isArray(value)) return `${name} is given ${value.length} times: give it once`
-    return `${name} is ${show(value)}: it must be ${takes(shape)}`
+/** Finds the first violation. TypeBox's own error list visits every entry of an oversized array, which takes seconds. */
+function findViolation(schema: Schema, value: unknown, path: string): Violation | null {
+  const { items, maxItems = Number.POSITIVE_INFINITY, properties } = schema
+  if (Array.isArray(value)) {
+    if (items === undefined || value.length > maxItems) return { path, value, schema }
+    const at = value.findIndex((entry) => findViolation(items, entry, '') !== null)
+    return at < 0 ? null : findViolation(items, value[at], `${path}[${at}]`)
   }
+  if (properties !== undefined && typeof value === 'object' && value !== null) {
+    return findInFields(schema, value, path === '' ? '' : `${path}.`)
+  }
+  return Value.Check(schema as object, value) ? null : { path, value, schema }
 }
 
-function bodyError(schema: Shape, body: unknown, path: readonly string[]): AnnealError {
-  const field = fieldName(path)
-  const shape = shapeAt(schema, path)
-  const value = valueAt(body, path)
-  const parent = shapeAt(schema, path.slice(0, -1))
-  if (shape === undefined) {
-    const known = Object.keys(parent?.properties ?? {}).join(', ')
-    return badBody(`${field} is no field of this call: it takes ${known}`, field)
+function findInFields(schema: Schema, value: object, prefix: string): Violation | null {
+  const { properties = {}, required = [] } = schema
+  const unknown = Object.keys(value).find((name) => !Object.hasOwn(properties, name))
+  if (unknown !== undefined) {
+    return { path: prefix + unknown.slice(0, shownCharactersMax), value, schema, isUnknown: true }
   }
-  if (value === undefined || (path.length === 0 && value === null)) {
-    return badBody(`${field} is missing: it must be ${takes(shape)}`, field)
+  for (const [name, field] of Object.entries(properties)) {
+    if (!(name in value) && !required.includes(name)) continue
+    const violation = findViolation(field, Reflect.get(value, name), prefix + name)
+    if (violation !== null) return violation
   }
-  return badBody(`${field} is ${show(value)}: it must be ${takes(shape)}`, field)
+  return null
 }
 
-function badBody(message: string, field: string): AnnealError {
-  return new AnnealError('bad_body', message, { field })
+function parameterError({ path, value, schema, isUnknown }: Violation): AnnealError {
+  const error = (message: string) => new AnnealError('bad_parameter', message, { parameter: path })
+  if (isUnknown) return error(`${show(path)} is not a parameter of this call: ${takes(schema)}`)
+  if (Array.isArray(value)) return error(`${path} is given ${value.length} times: give it once`)
+  return error(`${path} is ${show(value)}: it must be ${allowed(schema)}`)
 }
 
-/** What a schema lets through, as the end of "it must be". */
-function takes(shape: Shape): string {
-  const { type, anyOf, minimum, maximum, maxItems } = shape
-  if (shape['x-takes'] !== undefined) return shape['x-takes']
-  if (shape.const !== undefined) return String(shape.const)
-  if (anyOf !== undefined) return anyOf.map(takes).join(' or ')
+function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
+  const field = isUnknown ? path : path || 'the body'
+  const problem = isUnknown
+    ? `not a field of this call: ${takes(schema)}`
+    : `${show(value)}: it must be ${allowed(schema)}`
+  return new AnnealError('bad_body', `${field} is ${problem}`, { field })
+}
+
+function takes({ properties = {} }: Schema): string {
+  return `it takes ${Object.keys(properties).join(', ') || 'none'}`
+}
+
+/** Completes "it must be". */
+function allowed(schema: Schema): string {
+  const { type, anyOf, minimum, maximum, maxItems } = schema
+  if (schema['x-takes'] !== undefined) return schema['x-takes']
+  if (schema.const !== undefined) return String(schema.const)
+  if (schema.enum !== undefined) return schema.enum.join(' or ')
+  if (anyOf !== undefined) return anyOf.map(allowed).join(' or ')
   if (type === 'integer') return `a whole number from ${minimum} to ${maximum}`
   if (type === 'boolean') return 'true or false'
   if (type === 'null') return 'null'
@@ -138,47 +126,11 @@ function takes(shape: Shape): string {
   return type === 'object' ? 'a JSON object' : 'a string'
 }
 
-const shownChars = 64
-
-/** A value of whatever kind and size, short enough for a sentence. */
 function show(value: unknown): string {
+  if (value === undefined) return 'missing'
   if (Array.isArray(value)) return `a list of ${value.length} entries`
   if (typeof value === 'object' && value !== null) return 'a JSON object'
   if (typeof value !== 'string') return String(value)
-  return JSON.stringify(value.length <= shownChars ? value : `${value.slice(0, shownChars)}…`)
-}
-
-/** `ops[2].key`, as it is written in most languages. */
-function fieldName(path: readonly string[]): string {
-  if (path.length === 0) return 'the body'
-  const [first = '', ...rest] = path.map((segment) => segment.slice(0, shownChars))
-  const steps = rest.map((segment) => (/^\d+$/.test(segment) ? `[${segment}]` : `.${segment}`))
-  return first + steps.join('')
-}
-
-/** The segments of a JSON pointer (RFC 6901). */
-function segmentsOf(pointer: string): string[] {
-  const [, ...segments] = pointer.split('/')
-  return segments.map((segment) => segment.replaceAll('~1', '/').replaceAll('~0', '~'))
-}
-
-function shapeAt(schema: Shape, path: readonly string[]): Shape | undefined {
-  let shape: Shape | undefined = schema
-  for (const segment of path) {
-    const { properties = {} }: Shape = shape ?? {}
-    shape = Object.hasOwn(properties, segment) ? properties[segment] : shape?.items
-  }
-  return shape
-}
-
-function valueAt(root: unknown, path: readonly string[]): unknown {
-  let value = root
-  for (const segment of path) {
-    value = isRecord(value) && Object.hasOwn(value, segment) ? value[segment] : undefined
-  }
-  return value
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null
+  const isShort = value.length <= shownCharactersMax
+  return JSON.stringify(isShort ? value : `${value.slice(0, shownCharactersMax)}…`)
 }

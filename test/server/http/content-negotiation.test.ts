@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { prefers } from '../../../server/http/content-negotiation.ts'
+import { prefersOverJson } from '../../../server/http/content-negotiation.ts'
 
 const cases: readonly (readonly [accept: string | undefined, isPreferred: boolean])[] = [
   [undefined, false],
@@ -26,13 +26,12 @@ const cases: readonly (readonly [accept: string | undefined, isPreferred: boolea
 
 test('a type is preferred where it is named and liked no less than the usual one', () => {
   for (const [accept, isPreferred] of cases) {
-    assert.equal(prefers(accept, 'multipart/mixed', 'application/json'), isPreferred, accept)
+    assert.equal(prefersOverJson(accept, 'multipart/mixed'), isPreferred, accept)
   }
 })
 
 test('a kind that both types are of asks for neither of them', () => {
-  const prefersLines = (accept: string) =>
-    prefers(accept, 'application/x-ndjson', 'application/json')
+  const prefersLines = (accept: string) => prefersOverJson(accept, 'application/x-ndjson')
   assert.equal(prefersLines('application/*'), false)
   assert.equal(prefersLines('application/json, application/*'), false)
   assert.equal(prefersLines('application/x-ndjson, application/*'), true)

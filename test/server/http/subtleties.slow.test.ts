@@ -128,10 +128,10 @@ test('of many fields or parameters that there are not, one is named', async () =
   const names = Array.from({ length: 20 }, (_, i) => `x${i}`)
   const fields = Object.fromEntries(names.map((name) => [name, 1]))
   const body = expectProblem(await sendJson(n1, 'PUT', '/buckets/b', fields), 400, 'bad_body')
-  assert.match(String(body['detail']), /^x0 is no field of this call/)
+  assert.match(String(body['detail']), /^x0 is not a field of this call/)
   const query = names.map((name) => `${name}=1`).join('&')
   const read = expectProblem(await send(n1, 'GET', `/kv/a/b?${query}`), 400, 'bad_parameter')
-  assert.match(String(read['detail']), /^"x0" is no parameter of this call/)
+  assert.match(String(read['detail']), /^"x0" is not a parameter of this call/)
 })
 
 test('calls of operators take no parameter that they do not know', async () => {
@@ -142,7 +142,7 @@ test('calls of operators take no parameter that they do not know', async () => {
   ] as const
   for (const [method, path] of calls) {
     const { detail } = expectProblem(await sendJson(n1, method, path, {}), 400, 'bad_parameter')
-    assert.match(String(detail), /is no parameter of this call: it takes none$/, path)
+    assert.match(String(detail), /is not a parameter of this call: it takes none$/, path)
   }
 })
 

@@ -114,11 +114,11 @@ test('a batch that is no batch is refused whole, naming the field', async () => 
     [{ ops: [get, { ...get, op: 'peek' }] }, /ops\[1\]\.op is "peek".*get or put or delete/],
     [{ ops: [{ op: 'get', bucket: 'b' }] }, /ops\[0\]\.key is missing/],
     [{ ops: [{ ...get, key: 1 }] }, /ops\[0\]\.key is 1/],
-    [{ ops: [{ ...get, meta: 1 }] }, /ops\[0\]\.meta is no field/],
+    [{ ops: [{ ...get, meta: 1 }] }, /ops\[0\]\.meta is not a field/],
     [{ ops: [{ ...get, ttl: -1 }] }, /ops\[0\]\.ttl is -1.*from 0/],
     [{ ops: [{ ...get, context: 1 }] }, /ops\[0\]\.context is 1: it must be a string, or null/],
     [{ ops: [null] }, /ops\[0\] is null/],
-    [{ ops: [], atomic: true }, /atomic is no field/],
+    [{ ops: [], atomic: true }, /atomic is not a field/],
     [{ ops: new Array(1001).fill(get) }, /1001.*1000/],
     [[get], /a list/]
   ]

@@ -108,7 +108,7 @@ test('properties that make no sense are refused with the field, its value and wh
     [{ w: '4' }, 'w', /w is "4".*3 replicas/],
     [{ w: 'most' }, 'w', /w is "most".*quorum/],
     [{ w: ['all'] }, 'w', /w is a list/],
-    [{ lww: true }, 'lww', /lww is no field.*conflict, ttl, r, w/],
+    [{ lww: true }, 'lww', /lww is not a field.*conflict, ttl, r, w/],
     [{ '': 1 }, '', /no field/],
     [[], 'the body', /a list/],
     ['lww', 'the body', /"lww"/],

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Agent, createServer, type IncomingMessage, request } from 'node:http'
 import { test } from 'node:test'
 import { stalledSocketMs } from '../../../../server/http/connections/socket-timeout.ts'
-import { quorumsOf } from '../../../../server/http/kv/request-options.ts'
+import { optionsOf } from '../../../../server/http/kv/request-options.ts'
 
 const agent = new Agent({ keepAlive: true, maxSockets: 1 })
 
@@ -24,7 +24,7 @@ test('a connection is given the time of its request on top, and only for that re
   const sockets = new Set<unknown>()
   const granted: (number | undefined)[] = []
   const server = createServer((incoming, response) => {
-    quorumsOf({ raw: incoming }, { timeout: timeoutOf(incoming) })
+    optionsOf(incoming, { timeout: timeoutOf(incoming) })
     sockets.add(incoming.socket)
     granted.push(incoming.socket.timeout)
     response.end()

@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test'
 import Fastify from 'fastify'
 import { Admission } from '../../../../server/http/admission.ts'
 import { registerBatchRoute } from '../../../../server/http/routes/batch.ts'
-import { compileRequestValidator } from '../../../../server/http/schemas/validator.ts'
+import { validateRequests } from '../../../../server/http/schemas/validator.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { version } from '../../../repair/anti-entropy/side.ts'
@@ -19,7 +19,7 @@ async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promis
   const limits = { maxInFlightRequests: 10, maxInFlightBytes, maxValueBytes: 1024 * 1024 }
   const admission = new Admission(limits)
   const app = Fastify({ forceCloseConnections: true })
-  app.setValidatorCompiler(compileRequestValidator)
+  validateRequests(app)
   const node = { servesData: true, data: { get }, config: { replication: { n: 3, regions: null } } }
   registerBatchRoute(app, node as unknown as Node, admission)
   const url = await app.listen({ port: 0, host: '127.0.0.1' })

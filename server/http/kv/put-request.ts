@@ -1,0 +1,50 @@
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Node } from '../../node/node.ts'
+import type { PutRequest } from '../../requests/data-service.ts'
+import { checkStillWanted } from '../abandoned-writes.ts'
+import { metaOf } from './meta-headers.ts'
+import { preconditionOf } from './preconditions.ts'
+import { type DataQuery, optionsOf } from './request-options.ts'
+import { defaultContentType } from './value-formats.ts'
+
+/** Reads a put from the headers and the query of its request. Errors: `bad_parameter`. */
+export function putRequestOf(
+  node: Node,
+  request: IncomingMessage,
+  query: DataQuery,
+  value: Buffer
+): PutRequest {
+  const { headers } = request
+  checkWholeValue(headers)
+  const { r, w, timeoutMs, sloppy, context } = optionsOf(request, query)
+  const conditions = preconditionOf(headers)
+  return {
+    r,
+    w,
+    timeoutMs,
+    sloppy,
+    context,
+    value,
+    contentType: headers['content-type'] || defaultContentType,
+    meta: metaOf(headers),
+    ttlSeconds: query.ttl,
+    returnObject: query.return === 'body',
+    precondition: conditions?.precondition,
+    replacesChecked: conditions?.replacesChecked,
+    stillWanted: () => checkStillWanted(node, request)
+  }
+}
+
+/** Refuses a partial or encoded body, which readers would mistake for the value itself. */
+function checkWholeValue(headers: IncomingHttpHeaders): void {
+  const { 'content-range': range, 'content-encoding': coding } = headers
+  if (range !== undefined) {
+    const detail = 'a part of a value cannot be written: send all of it, without Content-Range'
+    throw new AnnealError('bad_parameter', detail, { parameter: 'Content-Range' })
+  }
+  if (coding !== undefined && coding.toLowerCase() !== 'identity') {
+    const detail = `Content-Encoding is not stored, so readers would not decode ${coding}: send the value unencoded, or name the encoding in Content-Type or X-Meta-*`
+    throw new AnnealError('bad_parameter', detail, { parameter: 'Content-Encoding' })
+  }
+}

@@ -1,0 +1,39 @@
+import type { IncomingMessage } from 'node:http'
+import type { onRequestHookHandler } from 'fastify'
+import { AnnealError } from '../../core/errors.ts'
+import type { Node } from '../node/node.ts'
+
+/** The checks that every request passes, on the routes and on the fast path. Throws the error to respond with. */
+export function checkRequest({ headers, httpVersion, method, url = '' }: IncomingMessage): void {
+  const { host, expect, 'transfer-encoding': encoding, 'sec-fetch-site': site = 'none' } = headers
+  if (host === undefined && httpVersion === '1.1') {
+    throw new AnnealError('bad_request', 'the request has no Host header, which HTTP/1.1 requires')
+  }
+  if (expect !== undefined && expect.toLowerCase() !== '100-continue') {
+    throw new AnnealError('expectation_failed', 'Expect supports only 100-continue')
+  }
+  if (encoding !== undefined && encoding.toLowerCase() !== 'chunked') {
+    throw new AnnealError('bad_request', 'Transfer-Encoding supports only chunked')
+  }
+  const queryAt = url.indexOf('?')
+  try {
+    if (queryAt >= 0) decodeURIComponent(url.slice(queryAt))
+  } catch {
+    throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
+  }
+  // Prevents cross-site request forgery: browsers send simple requests to any site without a preflight.
+  const isCrossSite = site !== 'none' && site !== 'same-origin'
+  if (isCrossSite && method !== 'GET' && method !== 'HEAD') {
+    throw new AnnealError('forbidden', 'a page of another site may not change anything here')
+  }
+}
+
+/** A hook that refuses data requests until the node is ready. */
+export function requireReady(node: Node): onRequestHookHandler {
+  return (_request, _reply, done) => {
+    const why = node.servesData ? '' : node.unreadiness
+    if (why === '') return done()
+    const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
+    done(new AnnealError('not_ready', detail))
+  }
+}

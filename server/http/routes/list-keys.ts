@@ -1,0 +1,56 @@
+import type { FastifyReply } from 'fastify'
+import type { Static } from 'typebox'
+import { noBytes } from '../../../core/bytes.ts'
+import { answerHeadBytesMax } from '../../../core/limits.ts'
+import type { Node } from '../../node/node.ts'
+import { decodeCursor, encodeCursor } from '../../requests/list/key-scan.ts'
+import type { Admission } from '../admission.ts'
+import { prefersOverJson } from '../content-negotiation.ts'
+import { optionsOf } from '../kv/request-options.ts'
+import { requireReady } from '../request-checks.ts'
+import type { App } from '../response.ts'
+import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
+
+type ListQuery = Static<ReturnType<typeof listSchema>['querystring']>
+
+/** A cursor contains a key. A longer cursor is sent only in the body. */
+const cursorHeaderMax = answerHeadBytesMax - 1024
+const ndjson = 'application/x-ndjson'
+
+/** `GET /kv/{bucket}`: one page of the keys of a bucket. */
+export function registerListRoutes(app: App, node: Node, admission: Admission): void {
+  const onRequest = requireReady(node)
+  const common = listSchema(node.config)
+  const schema = { ...common, params: bucketParams }
+  app.get('/kv/:bucket', { schema, onRequest }, ({ params, query }, reply) =>
+    admission.admit(() => listKeys(node, params.bucket, query, reply))
+  )
+  // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
+  const summary = 'List the keys of the bucket named "batch"'
+  app.get('/kv/batch', { schema: { ...common, summary }, onRequest }, ({ query }, reply) =>
+    admission.admit(() => listKeys(node, 'batch', query, reply))
+  )
+}
+
+async function listKeys(node: Node, bucket: string, query: ListQuery, reply: FastifyReply) {
+  const { raw } = reply.request
+  const options = optionsOf(raw, query)
+  const listing = {
+    bucket: node.data.checkName('bucket', bucket),
+    prefix: Buffer.from(query.prefix ?? '')
+  }
+  const { keys, next } = await node.requests.keyScan.page({
+    ...listing,
+    limit: query.limit ?? listLimitDefault,
+    cursor: query.cursor ? decodeCursor(query.cursor, listing) : { partition: 0, from: noBytes },
+    r: node.data.readQuorum(bucket, options),
+    sloppy: options.sloppy ?? node.config.replication.sloppy,
+    timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
+  })
+  const cursor = next === null ? null : encodeCursor(next, listing)
+  if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
+  if (!prefersOverJson(raw.headers.accept, ndjson)) return reply.send({ keys, cursor })
+  const lines = keys.map((key) => `${JSON.stringify({ key })}\n`)
+  if (cursor !== null) lines.push(`${JSON.stringify({ cursor })}\n`)
+  return reply.type(ndjson).send(lines.join(''))
+}

@@ -1,0 +1,28 @@
+import fastifySwagger from '@fastify/swagger'
+import type { App } from '../response.ts'
+
+const description =
+  'A replicated key-value store. Any node serves any key. Every response has the headers Request-Id and X-Coordinator, and every error is a problem document (RFC 9457).'
+const tags = [
+  { name: 'data', description: 'Keys and their values' },
+  { name: 'buckets', description: 'Properties that apply to all keys of a bucket' },
+  { name: 'admin', description: 'Administration of a node' },
+  { name: 'health', description: 'Probes and metrics' }
+]
+
+/** `/openapi.json`: describes the routes that are registered after this call. */
+export async function registerOpenApi(app: App, version: string): Promise<void> {
+  await app.register(fastifySwagger, {
+    openapi: { openapi: '3.1.0', info: { title: 'Anneal', version, description }, tags },
+    // The library marks every body as required, but two are optional.
+    transformObject: (document) => {
+      if (!('openapiObject' in document)) return document.swaggerObject
+      const { paths = {} } = document.openapiObject
+      for (const operation of [paths['/admin/repair']?.post, paths['/kv/{bucket}/{key}']?.put]) {
+        Object.assign(operation?.requestBody ?? {}, { required: false })
+      }
+      return document.openapiObject
+    }
+  })
+  app.get('/openapi.json', { schema: { hide: true } }, () => app.swagger())
+}
