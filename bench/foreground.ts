@@ -1,4 +1,4 @@
-import type { GeneratorPlan, GeneratorPool } from './generator.ts'
+import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'
 import { LatencyHistogram, type LatencyHistogramState } from './histogram.ts'
 
 /** Latencies of users over one stretch of time. */

@@ -1,6 +1,6 @@
+import { describeProof, type Proof } from './cluster/compare-replicas.ts'
 import { type ForegroundReport, type Phase, reportOf } from './foreground.ts'
-import { describeProof, type Proof } from './repair-proof.ts'
-import { describeErrors } from './report.ts'
+import { describeErrors } from './load-report.ts'
 
 /** What was measured. */
 export interface MeasuredHints {

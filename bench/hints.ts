@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { differingPartitions, readTrees } from '../cli/read-trees.ts'
 import { AnnealClient } from '../client/client.ts'
 import { prepareBucket } from './bucket.ts'
-import type { Cluster } from './cluster.ts'
+import type { Cluster } from './cluster/cluster.ts'
+import { proveEqual } from './cluster/compare-replicas.ts'
+import { differingPartitions, readTrees } from './cluster/read-trees.ts'
 import { type Foreground, watchForeground } from './foreground.ts'
-import type { GeneratorPlan, GeneratorPool } from './generator.ts'
+import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'
+import { keyName } from './generator/request-writer.ts'
 import { type HintsReport, summarizeHints } from './hints-report.ts'
 import { targetOf, type Watcher } from './load.ts'
+import { addErrors, describeErrors } from './load-report.ts'
 import { type OwnClusterOptions, onOwnCluster } from './own-cluster.ts'
 import { untilUp } from './repair-divergence.ts'
-import { proveEqual } from './repair-proof.ts'
-import { addErrors, describeErrors } from './report.ts'
-import { keyName } from './request-writer.ts'
 
 export interface HintsBenchOptions extends Omit<OwnClusterOptions, 'environment'> {
   /** Keys that are written while a node is down, each of which becomes a hint. */

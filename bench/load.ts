@@ -1,17 +1,17 @@
 import { type Conflict, prepareBucket } from './bucket.ts'
-import { type Cluster, type Durability, startCluster } from './cluster.ts'
-import { type GeneratorPlan, GeneratorPool, type GeneratorResult } from './generator.ts'
-import type { LoadTarget } from './http-load.ts'
-import type { OperationKind } from './operation.ts'
-import { readCpuMicros } from './process-cpu.ts'
-import type { KeySelection } from './random-keys.ts'
+import { type Cluster, type Durability, startCluster } from './cluster/cluster.ts'
+import { readCpuMicros } from './cluster/process-cpu.ts'
+import type { KeySelection } from './generator/keys.ts'
+import { type GeneratorPlan, GeneratorPool, type GeneratorResult } from './generator/pool.ts'
+import type { LoadTarget } from './generator/run-load.ts'
 import {
   describeErrors,
   type RunReport,
   summarizeRun,
   summarizeWorkload,
   type WorkloadReport
-} from './report.ts'
+} from './load-report.ts'
+import type { OperationKind } from './operation.ts'
 
 export type Workload = 'put' | 'get' | 'update'
 

@@ -1,5 +1,5 @@
-import type { RequestWriter } from './request-writer.ts'
-import type { ResponseReader } from './response-reader.ts'
+import type { RequestWriter } from './generator/request-writer.ts'
+import type { ResponseReader } from './generator/response-reader.ts'
 
 /**
  * `put` writes blindly, `get` reads, `update` reads and then writes with the context it was given. `create` is an update

@@ -1,5 +1,5 @@
-import { type Cluster, type Durability, startCluster } from './cluster.ts'
-import { GeneratorPool } from './generator.ts'
+import { type Cluster, type Durability, startCluster } from './cluster/cluster.ts'
+import { GeneratorPool } from './generator/pool.ts'
 import type { Watcher } from './load.ts'
 
 export interface OwnClusterOptions {

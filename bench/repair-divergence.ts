@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient } from '../client/client.ts'
-import type { Cluster } from './cluster.ts'
+import type { Cluster } from './cluster/cluster.ts'
 import type { RepairScenario } from './repair-scenario.ts'
 
 const agreementTimeoutMs = 30_000

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { RepairRunStatus } from '../client/admin-types.ts'
 import type { AnnealClient } from '../client/client.ts'
-import type { RepairRunStatus } from '../client/repair-types.ts'
+import { readCpuMicros } from './cluster/process-cpu.ts'
 import { type Foreground, reportOf, watchForeground } from './foreground.ts'
-import type { GeneratorPlan, GeneratorPool } from './generator.ts'
-import { readCpuMicros } from './process-cpu.ts'
+import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'
 import type { RepairRunReport } from './repair-report.ts'
 
 const pollMsMin = 20

@@ -1,7 +1,7 @@
+import { describeProof, type Proof } from './cluster/compare-replicas.ts'
 import type { ForegroundReport } from './foreground.ts'
-import { describeProof, type Proof } from './repair-proof.ts'
+import { addErrors, type Spread, spread } from './load-report.ts'
 import type { RepairScenario } from './repair-scenario.ts'
-import { addErrors, type Spread, spread } from './report.ts'
 
 /** One repair that was measured. */
 export interface RepairRunReport {

@@ -1,12 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { differingPartitions, readTrees } from '../cli/read-trees.ts'
 import { AnnealClient } from '../client/client.ts'
 import { prepareBucket } from './bucket.ts'
-import type { Cluster } from './cluster.ts'
-import type { GeneratorPlan, GeneratorPool } from './generator.ts'
+import type { Cluster } from './cluster/cluster.ts'
+import { proveEqual, rowsIn, type SampledKey } from './cluster/compare-replicas.ts'
+import { differingPartitions, readTrees } from './cluster/read-trees.ts'
+import type { KeySelection } from './generator/keys.ts'
+import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'
+import { keyName } from './generator/request-writer.ts'
 import { targetOf, type Watcher } from './load.ts'
+import { describeErrors } from './load-report.ts'
 import { type OwnClusterOptions, onOwnCluster } from './own-cluster.ts'
-import type { KeySelection } from './random-keys.ts'
 import { makeStale, untilUp } from './repair-divergence.ts'
 import {
   type MeasuredRepair,
@@ -14,11 +17,8 @@ import {
   measureUnderLoad,
   repairOnce
 } from './repair-measurement.ts'
-import { proveEqual, rowsIn, type SampledKey } from './repair-proof.ts'
 import { type RepairReport, type RepairRunReport, summarizeScenario } from './repair-report.ts'
 import type { RepairScenario } from './repair-scenario.ts'
-import { describeErrors } from './report.ts'
-import { keyName } from './request-writer.ts'
 
 export interface RepairBenchOptions extends Omit<OwnClusterOptions, 'environment'> {
   readonly scenarios: readonly RepairScenario[]

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { AnnealClient } from '../client/client.ts'
 import type { BucketProperties, NamedBucket, Quorum } from '../client/types.ts'
+import { printable, showDuration, table } from './common/format.ts'
 import {
   addClusterOptions,
   addExamples,
@@ -8,9 +9,8 @@ import {
   connect,
   quorumOption,
   timeToLive
-} from './options.ts'
-import { printable, showDuration, table } from './table.ts'
-import { json, type Terminal } from './terminal.ts'
+} from './common/options.ts'
+import { json, type Terminal } from './common/terminal.ts'
 
 /** `anneal buckets`: those that have properties of their own. */
 export function registerBuckets(program: Command, terminal: Terminal): void {

@@ -1,15 +1,15 @@
 import type { Command } from 'commander'
 import type { GetResult, Quorum, Sibling, ValueInfo } from '../client/types.ts'
-import { CliExit, exitCodes } from './exit.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { count, printable, table } from './common/format.ts'
 import {
   addClusterOptions,
   addExamples,
   type ClusterOptions,
   connect,
   quorumOption
-} from './options.ts'
-import { count, printable, table } from './table.ts'
-import { json, type Terminal } from './terminal.ts'
+} from './common/options.ts'
+import { json, type Terminal } from './common/terminal.ts'
 
 interface GetOptions extends ClusterOptions {
   readonly context?: string

@@ -1,14 +1,14 @@
 import type { Command } from 'commander'
+import type { HintBacklog } from '../client/admin-types.ts'
 import { AnnealClient } from '../client/client.ts'
 import { AnnealClientError } from '../client/client-error.ts'
-import type { HintBacklog } from '../client/repair-types.ts'
 import type { MemberStatus } from '../client/types.ts'
 import { showSize } from '../core/show-size.ts'
-import { askMembers } from './cluster-survey.ts'
-import { CliExit, exitCodes } from './exit.ts'
-import { addClusterOptions, addExamples, type ClusterOptions, connect } from './options.ts'
-import { printable, showDuration, table } from './table.ts'
-import { json, painter, type Terminal } from './terminal.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { printable, showDuration, table } from './common/format.ts'
+import { askMembers } from './common/members.ts'
+import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'
+import { json, painter, type Terminal } from './common/terminal.ts'
 
 const memberTimeoutMs = 5000
 

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { KeyStatus, ReplicaVersion } from '../client/types.ts'
-import { CliExit, exitCodes } from './exit.ts'
-import { addClusterOptions, addExamples, type ClusterOptions, connect } from './options.ts'
-import { count, printable, table } from './table.ts'
-import { json, painter, type Terminal } from './terminal.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { count, printable, table } from './common/format.ts'
+import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'
+import { json, painter, type Terminal } from './common/terminal.ts'
 
 /** `anneal key`: what every replica holds, side by side. */
 export function registerKey(program: Command, terminal: Terminal): void {

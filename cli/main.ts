@@ -1,8 +1,8 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/client-error.ts'
-import { CliExit, type ExitCode, exitCodes, exitFor } from './exit.ts'
+import { CliExit, type ExitCode, exitCodes, exitFor } from './common/exit.ts'
+import { json, processTerminal, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
-import { json, processTerminal, type Terminal } from './terminal.ts'
 
 /** Runs one command line in this process and sets its exit code; does not end it, since a node goes on living. */
 export async function main(args: readonly string[]): Promise<void> {

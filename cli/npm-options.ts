@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Terminal } from './terminal.ts'
+import type { Terminal } from './common/terminal.ts'
 
 /**
  * `npm start --data=./x` gives npm an option that it does not know, and the program none: npm warns, and what was to be kept

@@ -1,20 +1,20 @@
 import { Command } from 'commander'
 import { packageVersion } from '../server/process/package-root.ts'
 import { registerBucket, registerBuckets } from './buckets.ts'
+import { addExamples } from './common/options.ts'
+import type { Terminal } from './common/terminal.ts'
 import { registerCompletion } from './completion/completion.ts'
 import { registerDemo } from './demo/demo.ts'
 import { registerDoctor } from './doctor/doctor.ts'
 import { registerGet } from './get.ts'
 import { registerHints } from './hints.ts'
 import { registerKey } from './key.ts'
-import { addExamples } from './options.ts'
+import { registerDelete, registerPut } from './put-delete.ts'
 import { registerQuarantine } from './quarantine.ts'
-import { registerRepair } from './repair.ts'
+import { registerRepair } from './repair/repair.ts'
 import { registerRing } from './ring.ts'
 import { registerStart } from './start.ts'
-import { registerStatus } from './status.ts'
-import type { Terminal } from './terminal.ts'
-import { registerDelete, registerPut } from './write-commands.ts'
+import { registerStatus } from './status/status.ts'
 
 /** The command line of Anneal, for the arguments that are going to be parsed. Parsing throws CommanderError instead of ending the process. */
 export async function createProgram(args: readonly string[], terminal: Terminal): Promise<Command> {
@@ -50,7 +50,7 @@ export async function createProgram(args: readonly string[], terminal: Terminal)
   // No other command needs the load generator, least of all a node that runs for months.
   const another = program.commands.find((command) => command.name() === args[0])?.name()
   if (another === undefined || another === 'completion') {
-    const { registerBench } = await import('../bench/command.ts')
+    const { registerBench } = await import('./bench/load.ts')
     registerBench(program, terminal)
   }
   for (const command of program.commands) refuseUnknownSubcommands(command)

@@ -1,20 +1,20 @@
 import type { Command } from 'commander'
+import type { QuarantineEntry } from '../client/admin-types.ts'
 import { AnnealClient } from '../client/client.ts'
 import { AnnealClientError } from '../client/client-error.ts'
-import type { QuarantineEntry } from '../client/repair-types.ts'
 import type { MemberStatus } from '../client/types.ts'
 import { showSize } from '../core/show-size.ts'
-import { askMembers } from './cluster-survey.ts'
-import { CliExit, exitCodes } from './exit.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { printable, table } from './common/format.ts'
+import { askMembers } from './common/members.ts'
 import {
   addClusterOptions,
   addExamples,
   type ClusterOptions,
   connect,
   optionsWithParents
-} from './options.ts'
-import { printable, table } from './table.ts'
-import { json, painter, type Terminal } from './terminal.ts'
+} from './common/options.ts'
+import { json, painter, type Terminal } from './common/terminal.ts'
 
 const memberTimeoutMs = 5000
 

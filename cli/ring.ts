@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import type { RingStatus } from '../client/types.ts'
-import { addClusterOptions, addExamples, type ClusterOptions, connect } from './options.ts'
-import { printable, table } from './table.ts'
-import { json, type Terminal } from './terminal.ts'
+import { printable, table } from './common/format.ts'
+import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'
+import { json, type Terminal } from './common/terminal.ts'
 
 interface Balance {
   readonly node: string

@@ -3,9 +3,9 @@ import { Socket } from 'node:net'
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
 import type { ConfigFlags } from '../server/config/flag-layer.ts'
-import { requireFree } from './free-ports.ts'
-import { addExamples } from './options.ts'
-import type { Terminal } from './terminal.ts'
+import { requireFree } from './common/free-ports.ts'
+import { addExamples } from './common/options.ts'
+import type { Terminal } from './common/terminal.ts'
 
 /** `anneal start`: this process becomes a node. */
 export function registerStart(program: Command, terminal: Terminal): void {

@@ -1,10 +1,10 @@
 import { setTimeout } from 'node:timers/promises'
+import type { RepairRunStatus } from '../client/admin-types.ts'
 import type { AnnealClient } from '../client/client.ts'
-import type { RepairRunStatus } from '../client/repair-types.ts'
-import { CliExit, exitCodes } from './exit.ts'
-import { progressBar, progressLine, RepairProgress } from './progress-bar.ts'
-import { printable } from './table.ts'
-import type { Terminal } from './terminal.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { printable } from './common/format.ts'
+import type { Terminal } from './common/terminal.ts'
+import { progressBar, progressLine, RepairProgress } from './repair/progress.ts'
 
 const pollMs = 200
 

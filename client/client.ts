@@ -1,5 +1,3 @@
-import { AnnealClientError } from './client-error.ts'
-import { type Answer, type Call, HttpCaller } from './http-caller.ts'
 import type {
   BackgroundRepair,
   HintBacklog,
@@ -7,7 +5,9 @@ import type {
   RepairOptions,
   RepairRunStatus,
   RepairStatus
-} from './repair-types.ts'
+} from './admin-types.ts'
+import { AnnealClientError } from './client-error.ts'
+import { type Answer, type Call, HttpCaller } from './http-caller.ts'
 import type {
   BatchOperation,
   BatchResult,

@@ -6,7 +6,7 @@ const root = join(import.meta.dirname, '..')
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',
-  'bench/generator-process.ts'
+  'bench/generator/generator-process.ts'
 ]
 /** Whoever is bundled too must share the classes of the database with it, which brings a native part of its own. */
 const separate = ['classic-level', 'abstract-level']

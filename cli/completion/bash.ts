@@ -1,4 +1,4 @@
-import type { TreeCommand } from '../command-tree.ts'
+import type { TreeCommand } from './command-tree.ts'
 import { choicesOf, helpTopics, optionsWithValue, placeOf, quoted } from './place.ts'
 
 /**

@@ -1,8 +1,8 @@
 import { Argument, type Command } from 'commander'
-import { commandTree } from '../command-tree.ts'
-import { addExamples } from '../options.ts'
-import type { Terminal } from '../terminal.ts'
+import { addExamples } from '../common/options.ts'
+import type { Terminal } from '../common/terminal.ts'
 import { bashCompletion } from './bash.ts'
+import { commandTree } from './command-tree.ts'
 import { fishCompletion } from './fish.ts'
 import { zshCompletion } from './zsh.ts'
 

@@ -1,4 +1,4 @@
-import type { TreeCommand, TreeOption } from '../command-tree.ts'
+import type { TreeCommand, TreeOption } from './command-tree.ts'
 import { choicesOf, helpTopics, optionsWithValue, placeOf } from './place.ts'
 
 /** A completion script for fish: one line for each candidate, with the place where it is one. */

@@ -1,4 +1,4 @@
-import type { OptionValue, TreeCommand, TreeOption } from '../command-tree.ts'
+import type { OptionValue, TreeCommand, TreeOption } from './command-tree.ts'
 
 /** An option as the scripts look it up: where it is allowed, and how it is written. */
 export interface PlacedOption extends TreeOption {

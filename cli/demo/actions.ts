@@ -1,7 +1,7 @@
-import type { RepairRunStatus } from '../../client/repair-types.ts'
-import { CliExit, exitCodes } from '../exit.ts'
+import type { RepairRunStatus } from '../../client/admin-types.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
 import type { DemoCluster } from './cluster.ts'
-import { diverge } from './divergence.ts'
+import { diverge } from './diverge.ts'
 import type { DemoNode } from './node.ts'
 import { repairDemo } from './repair.ts'
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Environment } from '../../server/config/environment-layer.ts'
-import { CliExit, exitCodes } from '../exit.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
 import { DemoNode, type DemoNodePlan } from './node.ts'
 
 /** A busy machine takes ten times as long as one at rest. */

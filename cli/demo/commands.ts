@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
-import { addExamples, optionsWithParents, wholeNumber } from '../options.ts'
-import { printable } from '../table.ts'
-import { json, type Terminal } from '../terminal.ts'
+import { printable } from '../common/format.ts'
+import { addExamples, optionsWithParents, wholeNumber } from '../common/options.ts'
+import { json, type Terminal } from '../common/terminal.ts'
 import type { DemoCommand } from './actions.ts'
-import { controlPath, sendCommand } from './control.ts'
-import { divergedKeys } from './keys.ts'
+import { controlPath, sendCommand } from './control-socket.ts'
+import { divergedKeys } from './keyboard.ts'
 import { defaultHttpPort } from './plan.ts'
 
 const portNumber = wholeNumber(1, 65_535)

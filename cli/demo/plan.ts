@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import type { Environment } from '../../server/config/environment-layer.ts'
-import { CliExit, exitCodes } from '../exit.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
 import type { DemoNodePlan } from './node.ts'
 
 export interface DemoOptions {

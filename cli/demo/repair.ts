@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { RepairRunStatus } from '../../client/repair-types.ts'
-import { progressLine, RepairProgress, runSummary } from '../progress-bar.ts'
-import { differingPartitions, readTrees } from '../read-trees.ts'
-import { count } from '../table.ts'
+import { differingPartitions, readTrees } from '../../bench/cluster/read-trees.ts'
+import type { RepairRunStatus } from '../../client/admin-types.ts'
+import { count } from '../common/format.ts'
+import { progressLine, RepairProgress, runSummary } from '../repair/progress.ts'
 import type { DemoCluster } from './cluster.ts'
 import type { DemoNode } from './node.ts'
 

@@ -1,5 +1,5 @@
-import { count, table } from '../table.ts'
-import { divergedKeys, keysHelp } from './keys.ts'
+import { count, table } from '../common/format.ts'
+import { divergedKeys, keysHelp } from './keyboard.ts'
 import type { DemoNode } from './node.ts'
 import { defaultHttpPort } from './plan.ts'
 

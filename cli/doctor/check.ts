@@ -1,4 +1,4 @@
-import { type ExitCode, exitCodes } from '../exit.ts'
+import { type ExitCode, exitCodes } from '../common/exit.ts'
 
 /** What was looked at, what was found, and what to do about it. */
 export interface Check {

@@ -1,7 +1,7 @@
+import type { HintBacklog, RepairStatus } from '../../client/admin-types.ts'
 import { AnnealClient } from '../../client/client.ts'
 import { AnnealClientError } from '../../client/client-error.ts'
-import type { HintBacklog, RepairStatus } from '../../client/repair-types.ts'
-import { showDuration } from '../table.ts'
+import { showDuration } from '../common/format.ts'
 import { type Check, clusterCheck } from './check.ts'
 
 const timeoutMs = 5000

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { nodeUrls } from '../../cli/options.ts'
+import { nodeUrls } from '../../cli/common/options.ts'
 import { sendMissing, sendProblem, sendSiblings, sendValue, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 

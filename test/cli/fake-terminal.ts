@@ -1,6 +1,6 @@
-import type { ExitCode } from '../../cli/exit.ts'
+import type { ExitCode } from '../../cli/common/exit.ts'
+import type { Terminal } from '../../cli/common/terminal.ts'
 import { runCommand } from '../../cli/main.ts'
-import type { Terminal } from '../../cli/terminal.ts'
 
 export interface Outcome {
   readonly exitCode: ExitCode

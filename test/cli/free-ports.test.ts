@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
-import { requireFree } from '../../cli/free-ports.ts'
+import { requireFree } from '../../cli/common/free-ports.ts'
 import { freePorts } from '../support/free-ports.ts'
 
 const run = promisify(execFile)

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Command } from 'commander'
-import { commandTree, type TreeCommand } from '../../cli/command-tree.ts'
+import { commandTree, type TreeCommand } from '../../cli/completion/command-tree.ts'
 import { createProgram } from '../../cli/program.ts'
-import { blankTerminal } from '../../cli/reference.ts'
 import { run } from './fake-terminal.ts'
+import { blankTerminal } from './reference.ts'
 
 const tree = commandTree(await createProgram([], blankTerminal))
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Tree } from '../../cli/read-trees.ts'
+import type { Tree } from '../../bench/cluster/read-trees.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
 

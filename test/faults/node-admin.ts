@@ -1,4 +1,4 @@
-import type { Tree } from '../../cli/read-trees.ts'
+import type { Tree } from '../../bench/cluster/read-trees.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 
 const timeoutMs = 20_000

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
-import type { RepairRunStatus } from '../../client/repair-types.ts'
+import type { RepairRunStatus } from '../../client/admin-types.ts'
 import { hintsOf } from '../faults/node-admin.ts'
 import { lwwBucket, Oracle } from '../faults/oracle.ts'
 import { program } from '../house/program.ts'

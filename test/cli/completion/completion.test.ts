@@ -4,10 +4,10 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { commandTree } from '../../../cli/command-tree.ts'
+import { commandTree } from '../../../cli/completion/command-tree.ts'
 import { createProgram } from '../../../cli/program.ts'
-import { blankTerminal } from '../../../cli/reference.ts'
 import { run } from '../fake-terminal.ts'
+import { blankTerminal } from '../reference.ts'
 
 type Shell = 'bash' | 'zsh' | 'fish'
 

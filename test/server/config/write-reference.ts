@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { commandReference } from '../../../cli/reference.ts'
+import { commandReference } from '../../cli/reference.ts'
 import { publishedSchema, replaceSection, settingsTable } from './reference.ts'
 
 const folder = join(import.meta.dirname, '../../../docs/reference')
