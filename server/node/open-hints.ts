@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { type DeliveryOutcome, HintDelivery } from '../../repair/hints/hint-delivery.ts'
-import type { DeliveryVerdict } from '../../repair/pacing/delivery-pace.ts'
+import type { DeliveryVerdict } from '../../repair/hints/send-window.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import { HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
 import { partitionOf } from '../../ring/token.ts'

@@ -25,7 +25,7 @@ import type {
   StoreHintRequest,
   Surveyed
 } from '../peers/wire/frames.ts'
-import { IngestService } from '../replica/ingest-service.ts'
+import { IngestService } from '../replica/replica-service.ts'
 import { keyOf } from '../requests/coordinator-context.ts'
 import type { Node } from './node.ts'
 

@@ -35,14 +35,14 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A hint goes only when its target has it on disk.',
     edits: [
       {
-        file: 'server/replica/ingest-service.ts',
+        file: 'server/replica/replica-service.ts',
         find: 'local.receiveBytes(keyOf(bucket, key), object, sender).then(answerTo)',
         replace: `Promise.resolve(synced
       ? local.takeBytes(keyOf(bucket, key), object, sender, () => true)
       : local.receiveBytes(keyOf(bucket, key), object, sender)).then(answerTo)`
       },
       {
-        file: 'server/replica/ingest-service.ts',
+        file: 'server/replica/replica-service.ts',
         find: 'return synced ? received.then((answer) => local.sync().then(() => answer)) : received',
         replace: 'return received'
       }

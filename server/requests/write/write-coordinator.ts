@@ -30,7 +30,7 @@ import { anyReplica, resolveQuorum, shortfall } from '../quorum.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { fetchHeads } from './fetch-heads.ts'
 import { begunTooLate, type WriteContext, WriteOperation } from './write-operation.ts'
-import { writeUnavailable } from './write-shortage.ts'
+import { writeUnavailable } from '../quorum-errors.ts'
 
 export interface WriteOptions {
   readonly w: QuorumSpec

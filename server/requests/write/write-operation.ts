@@ -27,7 +27,7 @@ import {
   shortfall
 } from '../quorum.ts'
 import type { WriteOptions, WriteResult } from './write-coordinator.ts'
-import { writeUnavailable } from './write-shortage.ts'
+import { writeUnavailable } from '../quorum-errors.ts'
 import { type WriteDecision, WriteTally } from './write-tally.ts'
 
 const epochRetriesMax = 3

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { DeliveryPace, type DeliveryVerdict } from '../../../repair/pacing/delivery-pace.ts'
+import { DeliveryPace, type DeliveryVerdict } from '../../../repair/hints/send-window.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 

@@ -1,14 +1,14 @@
-import { AnnealError, type ErrorDetails } from '../../../core/errors.ts'
-import type { WriteKind } from '../../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../../peers/wire/frames.ts'
-import { describeSpace, whatToDo } from '../../process/full-disk.ts'
+import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { FullDisk } from '../peers/wire/frames.ts'
+import { describeSpace, whatToDo } from '../process/full-disk.ts'
 import {
   type CoordinatorContext,
   downAmong,
   quorumUnavailable,
   shortageCode
-} from '../coordinator-context.ts'
-import { canBeMet, type Quorum, type QuorumNumbers } from '../quorum.ts'
+} from './coordinator-context.ts'
+import { canBeMet, type Quorum, type QuorumNumbers } from './quorum.ts'
 
 /** A write that too few replicas take. */
 export interface WriteShortage {
