@@ -27,7 +27,7 @@ export interface Ring {
   /** Those that hold the partition, its owner first; fewer than asked for where there are not enough members. */
   replicas(partition: number): readonly string[]
   /** All members in the ring, replicas first, then in the order in which they stand in for them. */
-  walk(partition: number): readonly string[]
+  preferenceList(partition: number): readonly string[]
 }
 
 /**
@@ -60,7 +60,7 @@ export function buildRing(
     owners: preferences.flatMap(({ replicas }) => replicas.slice(0, 1)),
     memberIds,
     replicas: (partition) => preferences[partition]?.replicas ?? [],
-    walk: (partition) => preferences[partition]?.walk ?? memberIds
+    preferenceList: (partition) => preferences[partition]?.walk ?? memberIds
   }
 }
 

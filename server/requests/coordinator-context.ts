@@ -69,7 +69,7 @@ export function fallbacksFor(
   const { ring } = context.cluster
   const partition = partitionOf(key.token, ring.partitions)
   const replicas = ring.replicas(partition)
-  const candidates = ring.walk(partition).filter((id) => !replicas.includes(id) && isHealthy(id))
+  const candidates = ring.preferenceList(partition).filter((id) => !replicas.includes(id) && isHealthy(id))
   return new Fallbacks(candidates, (node, replica) => mayFallbackFor(context, node, replica))
 }
 

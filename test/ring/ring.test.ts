@@ -24,7 +24,7 @@ function replicaSets(ring: Ring): readonly (readonly string[])[] {
 
 /** All that can be seen of a ring. */
 function contentOf(ring: Ring): unknown {
-  const walks = Array.from({ length: ring.partitions }, (_, partition) => ring.walk(partition))
+  const walks = Array.from({ length: ring.partitions }, (_, partition) => ring.preferenceList(partition))
   const { epoch, owners, memberIds } = ring
   return { epoch, owners, memberIds, walks, replicas: replicaSets(ring) }
 }
@@ -33,7 +33,7 @@ describe('ring', () => {
   it('is the same from release to release, since nodes of both must agree on it', () => {
     const members = historyOf(foundersOf(4, 2), [2, 4, 1, 6, 3], { least: 3, most: 9, zones: 2 })
     const ring = ringOf(members.at(-1) ?? [])
-    const walks = Array.from({ length: partitions }, (_, partition) => ring.walk(partition))
+    const walks = Array.from({ length: partitions }, (_, partition) => ring.preferenceList(partition))
     assert.equal(ring.epoch, 'd9cbb8a08987cb2f')
     assert.equal(toHex(hash64(Buffer.from(walks.join(' ')))), '28d8ed403d7c2bfc')
   })
@@ -68,7 +68,7 @@ describe('ring', () => {
           .sort()
         assert.deepEqual(ring.memberIds, expected)
         for (let partition = 0; partition < partitionCount; partition++) {
-          const walk = ring.walk(partition)
+          const walk = ring.preferenceList(partition)
           assert.deepEqual([...walk].sort(), expected)
           const replicas = ring.replicas(partition)
           assert.deepEqual(replicas, walk.slice(0, replicas.length))
@@ -84,7 +84,7 @@ describe('ring', () => {
     const ring = ringOf([memberOf('a', { state: 'joining' })])
     assert.deepEqual(ring.owners, [])
     assert.deepEqual(ring.replicas(0), [])
-    assert.deepEqual(ring.walk(0), [])
+    assert.deepEqual(ring.preferenceList(0), [])
   })
 
   it('follows the owners clockwise where zones do not matter', () => {
@@ -94,7 +94,7 @@ describe('ring', () => {
         { length: partitions },
         (_, step) => ring.owners[(partition + step) % partitions] ?? ''
       )
-      assert.deepEqual(ring.walk(partition), [...new Set(clockwise)])
+      assert.deepEqual(ring.preferenceList(partition), [...new Set(clockwise)])
     }
   })
 
@@ -186,7 +186,7 @@ describe('a ring over several regions', () => {
       assert.equal(replicas.filter((id) => id.startsWith('u')).length, 2)
       assert.equal(replicas.length, 5)
     }
-    assert.equal(ring.walk(0).at(-1), 'o1')
+    assert.equal(ring.preferenceList(0).at(-1), 'o1')
   })
 
   it('moves nothing in one region when another changes', () => {

@@ -314,7 +314,7 @@ export const serverMutants: readonly Mutant[] = [
       {
         file: 'server/requests/coordinator-context.ts',
         find: '  return ring.replicas(partitionOf(key.token, ring.partitions))\n',
-        replace: `  const walk = ring.walk(partitionOf(key.token, ring.partitions))
+        replace: `  const walk = ring.preferenceList(partitionOf(key.token, ring.partitions))
   return walk.filter((id) => id === context.selfId || context.peers.isUp(id)).slice(0, 3)\n`
       }
     ]

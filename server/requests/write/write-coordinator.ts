@@ -284,7 +284,7 @@ export class WriteCoordinator {
     if (!sloppy || hints === null || replicas.some((id) => peers.accepts(id, kind)))
       return undefined
     const isHealthy = (id: string) => (id === selfId ? accepts(kind) : peers.accepts(id, kind))
-    const walk = cluster.ring.walk(partitionOf(key.token, cluster.ring.partitions))
+    const walk = cluster.ring.preferenceList(partitionOf(key.token, cluster.ring.partitions))
     return this.#stoppingLast(walk).find(
       (id) => !replicas.includes(id) && !tried.has(id) && isHealthy(id)
     )
