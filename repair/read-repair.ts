@@ -1,63 +1,50 @@
 import type { ObjectKey } from '../storage/rows/keys.ts'
 import type { Versions } from '../storage/versions/version.ts'
 
-/** What became of one push to one replica; `skipped`: it was not made, since another one was on its way. */
+/** `skipped`: a repair of the same key, or of too many keys, was already in flight. */
 export const readRepairOutcomes = ['repaired', 'failed', 'skipped'] as const
-export type ReadRepairOutcome = 'repaired' | 'failed'
 
-export interface ReadRepairOptions {
-  /** Sends a replica the merged object, which it merges like any write; calls back once. */
-  readonly push: (
-    replica: string,
-    key: ObjectKey,
-    versions: Versions,
-    done: (outcome: ReadRepairOutcome) => void
-  ) => void
-  readonly keysInFlightMax: number
-  readonly onOutcome: (outcome: ReadRepairOutcome | 'skipped') => void
+interface ReadRepairOptions {
+  /** Sends the merged object to a replica, and reports once whether the replica stored it. */
+  push(replica: string, key: ObjectKey, versions: Versions, done: (ok: boolean) => void): void
+  onOutcome(outcome: (typeof readRepairOutcomes)[number]): void
 }
 
+const keysInFlightMax = 1024
+
 /**
- * Gives the merged object to the replicas that a read found stale. One repair a key is in flight: a hot key that is
- * read a thousand times while its repair is under way is repaired once.
+ * Sends the merged object to the replicas that a read found stale. Each key has at most one repair
+ * in flight, so a thousand concurrent reads of a hot key repair it once.
  */
 export class ReadRepair {
   readonly #options: ReadRepairOptions
-  /** By the id of the key, who waits for its repair. */
+  /** The callbacks that wait for each key's repair. */
   readonly #inFlight = new Map<string, (() => void)[]>()
 
   constructor(options: ReadRepairOptions) {
     this.#options = options
   }
 
-  /**
-   * `done` is called once all replicas have answered, also where another repair of the key is under way, or at once where
-   * nothing is sent; null: nobody waits for it.
-   */
-  repair(
-    key: ObjectKey,
-    versions: Versions,
-    replicas: readonly string[],
-    done: (() => void) | null
-  ): void {
-    const { push, keysInFlightMax, onOutcome } = this.#options
+  /** Calls `done` when this repair, or the one in flight for the key, has finished. */
+  repair(key: ObjectKey, merged: Versions, replicas: readonly string[], done: (() => void) | null) {
+    const { push, onOutcome } = this.#options
     if (replicas.length === 0) return done?.()
-    const underWay = this.#inFlight.get(key.id)
-    if (underWay !== undefined || this.#inFlight.size >= keysInFlightMax) {
+    const running = this.#inFlight.get(key.id)
+    if (running !== undefined || this.#inFlight.size >= keysInFlightMax) {
       onOutcome('skipped')
-      if (underWay === undefined) done?.()
-      else if (done !== null) underWay.push(done)
+      if (running === undefined) done?.()
+      else if (done !== null) running.push(done)
       return
     }
     const waiting = done === null ? [] : [done]
     this.#inFlight.set(key.id, waiting)
     let outstanding = replicas.length
     for (const replica of replicas) {
-      push(replica, key, versions, (outcome) => {
-        onOutcome(outcome)
+      push(replica, key, merged, (ok) => {
+        onOutcome(ok ? 'repaired' : 'failed')
         if (--outstanding > 0) return
         this.#inFlight.delete(key.id)
-        for (const tell of waiting) tell()
+        for (const callback of waiting) callback()
       })
     }
   }

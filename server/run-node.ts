@@ -204,7 +204,7 @@ async function stop(node: Node, http: HttpServer, drainMs: number): Promise<void
   await setTimeout(noticeMs)
   const leftMs = drainMs - noticeMs
   const doneForPeers = Promise.race([
-    node.data.doneForPeers(),
+    node.requests.writes.drainForwarded(),
     setTimeout(leftMs, null, { ref: false })
   ])
   await Promise.all([http.close(leftMs), doneForPeers])

@@ -4,9 +4,9 @@ import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
-import { DeliveryPace, type DeliveryVerdict } from './send-window.ts'
 import type { WorkShare } from '../pacing/work-share.ts'
 import { type HintRoute, hintAgeMs, routeHint } from './hint-route.ts'
+import { DeliveryPace, type DeliveryVerdict } from './send-window.ts'
 
 /** How a delivery ended; the reason is one of a few words, for metrics. */
 export interface DeliveryOutcome {

@@ -68,9 +68,8 @@ function send(
 ): void {
   if (to === selfId) {
     // No sync here: the deletion of the hint is a write barrier.
-    local.receiveHere(key, versions, (outcome) => {
-      const verdict = outcome === 'repaired' ? 'acknowledged' : 'refused'
-      done({ verdict, reason: outcome })
+    void local.tryReceive(key, versions).then((ok) => {
+      done({ verdict: ok ? 'acknowledged' : 'refused', reason: ok ? 'acknowledged' : 'failed' })
     })
     return
   }

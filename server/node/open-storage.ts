@@ -21,7 +21,7 @@ import { ConfigError } from '../config/config-error.ts'
 import { replicasSetting } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
 import { DiskWatch } from '../process/full-disk.ts'
-import { keyOf } from '../requests/coordinator-context.ts'
+import { keyOf } from '../replica/object-key.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 

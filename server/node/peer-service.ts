@@ -1,46 +1,36 @@
-import { ByteWriter, equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { DamagedRowError } from '../../storage/rows/store.ts'
-import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
-import { hashObject } from '../../storage/versions/version.ts'
-import { encodeVector } from '../../storage/versions/version-vector.ts'
-import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import { digestsFor, metadataFor } from '../peers/metadata-for-peer.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { encodeDetails } from '../peers/wire/failure-details.ts'
 import type {
-  CoordinateRequest,
   GossipRequest,
-  InspectRequest,
-  ListKeysRequest,
   NodeCondition,
-  PeerCheckRequest,
-  ReadRequest,
-  ReplicateRequest,
   Request,
   Response,
-  StoreHintRequest,
   Surveyed
 } from '../peers/wire/frames.ts'
-import { IngestService } from '../replica/replica-service.ts'
-import { keyOf } from '../requests/coordinator-context.ts'
+import { keyOf } from '../replica/object-key.ts'
+import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
 
 type Respond = (response: Response) => void
+type DataRequest = Exclude<
+  Request,
+  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'reconcile' }
+>
 
 const uint32Max = 2 ** 32 - 1
 
 /** Answers the requests of peers by passing each to the responsible part of the node. */
 export class PeerService implements PeerHandler {
   readonly #node: Node
-  readonly #ingest: IngestService
+  readonly #replica: ReplicaService
 
   constructor(node: Node) {
     this.#node = node
-    this.#ingest = new IngestService({ ...node.arriving, reports: node.repair.reports })
+    this.#replica = new ReplicaService({ ...node, ...node.arriving })
   }
 
   readonly onUp = (id: string): void => {
@@ -74,7 +64,7 @@ export class PeerService implements PeerHandler {
   }
 
   #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
-    const { cluster, foreground } = this.#node
+    const { cluster } = this.#node
     if (request.kind === 'ping') {
       this.#node.peers.hear(origin.nodeId, request)
       return respond({
@@ -102,35 +92,37 @@ export class PeerService implements PeerHandler {
       const message = `node ${origin.nodeId} goes by ring ${origin.epoch}, this node by ${cluster.ring.epoch}`
       return respond({ kind: 'failure', code: 'epoch', message, details: '' })
     }
+    if (request.kind === 'reconcile') {
+      return this.#node.repair.service.incoming.handle(request, origin, respond)
+    }
+    const response = this.#answer(request, origin)
+    if (!(response instanceof Promise)) return respond(response)
+    response.then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
+  }
+
+  #answer(request: DataRequest, origin: RequestOrigin): Response | Promise<Response> {
+    const { foreground, requests, repair, arriving } = this.#node
     switch (request.kind) {
       case 'read':
         foreground.served()
-        if (request.fallback) return respond(this.#fallback(request, origin))
-        return this.#readWhenHeard(request, origin, respond)
+        return this.#replica.read(request, origin)
       case 'replicate':
         foreground.served()
-        return this.#replicate(request, origin, respond)
+        return this.#replica.replicate(request, origin.nodeId)
       case 'storeHint':
-        return this.#storeHint(request, origin, respond)
-      case 'coordinate':
-        return this.#coordinate(request, origin, respond)
+        return this.#replica.storeHint(request)
       case 'consult':
-        return this.#consult(request, origin, respond)
+        return this.#replica.vote(request)
+      case 'coordinate':
+        if (this.#node.isReady) return requests.writes.answerForwarded(request, origin.version)
+        throw new AnnealError('not_ready', 'this node is starting or stopping')
       case 'report':
-        return respond(this.#ingest.report(request, origin.nodeId))
-      case 'reconcile':
-        return this.#node.repair.service.incoming.handle(request, origin, respond)
+        return repair.reports.answer(request, origin.nodeId)
       case 'inspect':
-        return respond(this.#inspect(request))
+        return arriving.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':
-        return this.#listKeys(request, origin, respond)
+        return requests.keyScan.answer(request, origin.nodeId)
     }
-  }
-
-  #consult(request: PeerCheckRequest, origin: RequestOrigin, respond: Respond): void {
-    this.#ingest
-      .consult(request)
-      .then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
   }
 
   /** Answers once what was learned is on disk. */
@@ -145,137 +137,6 @@ export class PeerService implements PeerHandler {
     cluster.persisted.then(answer, (error: unknown) =>
       respond(this.#failure(request, origin, error))
     )
-  }
-
-  #readWhenHeard(request: ReadRequest, origin: RequestOrigin, respond: Respond): void {
-    const objectKey = keyOf(request.bucket, request.key)
-    const heard = this.#node.arriving.local.hearing(objectKey, origin.nodeId)
-    if (heard === null) return respond(this.#read(request, objectKey, origin))
-    heard
-      .then(() => respond(this.#read(request, objectKey, origin)))
-      .catch((error: unknown) => respond(this.#failure(request, origin, error)))
-  }
-
-  #read(
-    { objectHash }: ReadRequest,
-    objectKey: ObjectKey,
-    { channel, nodeId }: RequestOrigin
-  ): Response {
-    const { local } = this.#node.arriving
-    const reply = {
-      kind: 'readReply',
-      same: false,
-      object: noBytes,
-      useBulk: false,
-      damaged: false,
-      watermark: noBytes
-    } as const
-    if (local.isBehind(objectKey, nodeId)) throw isBehind()
-    try {
-      const row = local.row(objectKey)
-      if (row === null) return { ...reply, watermark: local.watermarkName(objectKey) }
-      if (equalBytes(row.objectHash, objectHash)) return { ...reply, same: true }
-      const object = local.wholeObject(objectKey, row)
-      const useBulk = channel === 'small' && object.length > smallMessageBytesMax
-      const watermark = local.watermarkName(objectKey)
-      return useBulk ? { ...reply, useBulk } : { ...reply, object, watermark }
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return { ...reply, damaged: true }
-      throw thrown
-    }
-  }
-
-  /** What is kept here of the key for its replicas; nothing is an answer too. */
-  #fallback({ bucket, key, objectHash }: ReadRequest, { channel }: RequestOrigin): Response {
-    const { local: hints, store: hintStore } = this.#node.handoff
-    if (hints === null && hintStore.targets.length === 0) throw this.#standsInForNobody()
-    const versions = hintStore.heldFor(keyOf(bucket, key))
-    const isSame = versions.length > 0 && equalBytes(hashObject(versions), objectHash)
-    const isSent = versions.length > 0 && !isSame
-    const object = isSent ? encodeObject(versions, 'whole') : noBytes
-    const useBulk = channel === 'small' && object.length > smallMessageBytesMax
-    return {
-      kind: 'readReply',
-      same: isSame,
-      object: useBulk ? noBytes : object,
-      useBulk,
-      damaged: false,
-      watermark: noBytes
-    }
-  }
-
-  #storeHint(request: StoreHintRequest, origin: RequestOrigin, respond: Respond): void {
-    const hints = this.#node.handoff.local
-    if (hints === null) throw this.#standsInForNobody()
-    const { bucket, key, object, target } = request
-    if (this.#node.cluster.member(target) === undefined) {
-      throw new DecodeError(`a hint for ${target}, which is no member of this cluster`)
-    }
-    const versions = decodeForeignObject(object)
-    if (versions.length === 0) throw new DecodeError('a hint without versions')
-    this.#checkWritable(() => kindOfObject(versions))
-    hints.store(target, keyOf(bucket, key), versions).then(
-      () => respond({ kind: 'acknowledged', quarantined: noBytes }),
-      (error: unknown) => respond(this.#failure(request, origin, error))
-    )
-  }
-
-  #standsInForNobody(): AnnealError {
-    return new AnnealError('not_ready', 'this node stands in for nobody: hints.enabled is false')
-  }
-
-  #replicate(request: ReplicateRequest, origin: RequestOrigin, respond: Respond): void {
-    const { local } = this.#node.arriving
-    const { bucket, key, object } = request
-    this.#checkWritable(() => local.kindOfIngest(keyOf(bucket, key), object))
-    this.#ingest
-      .replicate(request, origin.nodeId)
-      .then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
-  }
-
-  #coordinate(request: CoordinateRequest, origin: RequestOrigin, respond: Respond): void {
-    // Others can do it, who know the other nodes already, or are not about to leave.
-    if (!this.#node.isReady) {
-      throw new AnnealError('not_ready', 'this node is starting or stopping')
-    }
-    const key = keyOf(request.bucket, request.key)
-    this.#node.requests.writes.coordinateFor(key, request, origin.version).then(
-      ({ context, versions, coordinator: _, ...told }) => {
-        const writer = new ByteWriter()
-        encodeVector(writer, context)
-        const object = versions === null ? noBytes : encodeObject(versions, 'whole')
-        respond({ kind: 'coordinated', ...told, context: writer.finish(), object })
-      },
-      (error: unknown) => respond(this.#failure(request, origin, error))
-    )
-  }
-
-  #inspect({ bucket, key }: InspectRequest): Response {
-    try {
-      const row = this.#node.arriving.local.row(keyOf(bucket, key))
-      if (row === null) return { kind: 'inspected', state: 'missing', object: noBytes }
-      return { kind: 'inspected', state: 'ok', object: row.objectBytes }
-    } catch (thrown) {
-      if (!(thrown instanceof DamagedRowError)) throw thrown
-      return { kind: 'inspected', state: 'damaged', object: noBytes }
-    }
-  }
-
-  #listKeys(request: ListKeysRequest, origin: RequestOrigin, respond: Respond): void {
-    const list = async (): Promise<Response> => {
-      const slice = await this.#node.requests.keyScan.local(request, origin.nodeId)
-      if (slice === null) throw isBehind()
-      return { kind: 'keysListed', keys: slice.keys, next: slice.next ?? noBytes }
-    }
-    list().then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
-  }
-
-  /** `kind` is asked for only while values are refused. Errors: why this node does not take such a write. */
-  #checkWritable(kind: () => WriteKind): void {
-    const { writesRefused } = this.#node
-    if (writesRefused('value') === null) return
-    const refused = writesRefused(writesRefused('delete') === null ? kind() : 'delete')
-    if (refused !== null) throw refused
   }
 
   #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
@@ -315,11 +176,4 @@ export function surveyOf(node: Node): Surveyed {
     quarantined: Math.min(uint32Max, node.arriving.quarantine.count),
     repairHeld: node.repair.service.pauseReason
   }
-}
-
-function isBehind(): AnnealError {
-  return new AnnealError(
-    'not_ready',
-    'the data of this node is older than what its peers have proven: it answers reads of the partition again after an exchange'
-  )
 }

@@ -3,143 +3,112 @@ import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
-import {
-  type Coordinated,
-  type CoordinateRules,
-  coordinate,
-  type Write
-} from '../../storage/versions/apply-write.ts'
+import { type CoordinateRules, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { encodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
+import { beforeIngest, type LocalStore, type StagedWrite } from './local-replica.ts'
 
-export interface LocalHintsOptions {
+interface LocalHintsOptions extends LocalStore {
   readonly selfId: string
-  readonly store: Store
   readonly hints: HintStore
   readonly log: Log
   readonly partitionOf: (key: ObjectKey) => number
-  /** Before the first write: the cluster has taken data from now on. */
-  readonly beforeWrite: () => void
-  /** Nobody keeps what the target missed: it needs an exchange of the partition soon. */
+  /** The target missed a write and got no hint, so the partition needs anti-entropy soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
-  /** Resolves once every node that is up knows for which targets this node keeps hints. */
+  /** Resolves once every node that is up knows which hints this node holds. */
   readonly announce: () => Promise<void>
 }
 
-/** What this node does for replicas that cannot be reached: keeps writes for them, answers and coordinates for them. */
+/** Stores hints on this node, as a fallback or as the coordinator of a write. */
 export class LocalHints {
   readonly #options: LocalHintsOptions
-  /** Of the hints of a period: resolves once all nodes know of them. */
-  readonly #announced = new WeakMap<HintPeriod, Promise<void>>()
+  readonly #announcements = new WeakMap<HintPeriod, Promise<void>>()
 
   constructor(options: LocalHintsOptions) {
     this.#options = options
   }
 
   /**
-   * Keeps for a target what a coordinator asks this node to. Resolves once it is durable, and other nodes know to ask for it.
+   * Stores a hint as a fallback. Resolves once it is durable and announced.
    *
-   * Errors: throws `overloaded` where the room for the target is used up, and what the store has failed with.
+   * Errors: throws `overloaded` at the target's size limit, or the store's failure.
    */
   store(target: string, key: ObjectKey, versions: Versions): Promise<void> {
-    const { hints, store, selfId, beforeWrite } = this.#options
-    beforeWrite()
-    if (store.dotGenerator.hasForgotten(versions)) {
-      store.renewIncarnation('a peer holds a dot of this node that it does not remember')
-    }
-    const put = hints.put(target, key, versions)
-    if (put.kind === 'stored') return this.#findable([target], key, put.durable)
-    throw new AnnealError(
-      'overloaded',
-      `node ${selfId} keeps as much for node ${target} as it may (hints.maxBytesPerTarget)`
+    beforeIngest(this.#options, versions)
+    const put = this.#options.hints.put(target, key, versions)
+    if (put.kind !== 'stored') throw this.#limitReached([target])
+    return this.#announce([target], key, put.durable)
+  }
+
+  /** Stores a hint as the coordinator. It does not count for the quorum, so it is best effort. */
+  keep(target: string, key: ObjectKey, versions: Versions): void {
+    const { hints } = this.#options
+    this.#orMarkMissed(target, key, () => hints.put(target, key, versions).kind === 'stored')
+  }
+
+  /** As `keep`, but returns the changes, for the batch that writes the row. */
+  changes(targets: readonly string[], key: ObjectKey, versions: Versions): SystemRowChange[] {
+    const { hints } = this.#options
+    return targets.flatMap(
+      (target) => this.#orMarkMissed(target, key, () => hints.change(target, key, versions)) ?? []
     )
   }
 
   /**
-   * A hint that counts for a write has to be found by reads. Once its target is back, reads ask the target, and this node too
-   * if they know that it keeps hints for the target. So they know before the write is confirmed. This costs time only for the
-   * first hint in a partition.
-   */
-  async #findable(
-    targets: readonly string[],
-    key: ObjectKey,
-    durable: Promise<void>
-  ): Promise<void> {
-    const { hints, announce, partitionOf } = this.#options
-    const heard = targets.map((target) => {
-      const period = hints.places.periodOf(target, partitionOf(key))
-      if (period === null) return null
-      const known = this.#announced.get(period) ?? announce()
-      this.#announced.set(period, known)
-      return known
-    })
-    await durable
-    await Promise.all(heard)
-  }
-
-  /** Keeps for a target what this node has coordinated itself. What cannot be kept is repaired by an exchange. */
-  keep(target: string, key: ObjectKey, versions: Versions): void {
-    const { hints, log, onRangeMissed, partitionOf } = this.#options
-    try {
-      if (hints.put(target, key, versions).kind === 'overflow') {
-        onRangeMissed(partitionOf(key), target)
-      }
-    } catch (error) {
-      log.debug({ target, error }, 'a write that a replica missed is not kept for it')
-      onRangeMissed(partitionOf(key), target)
-    }
-  }
-
-  /** As `keep`, for the batch that the row itself goes into. */
-  changes(targets: readonly string[], key: ObjectKey, versions: Versions): SystemRowChange[] {
-    const { onRangeMissed, partitionOf } = this.#options
-    const changes: SystemRowChange[] = []
-    for (const target of targets) {
-      const change = this.#change(target, key, versions)
-      if (change === null) onRangeMissed(partitionOf(key), target)
-      else changes.push(change)
-    }
-    return changes
-  }
-
-  // The write that it goes with has been minted already, and is not to fail for want of a hint.
-  #change(target: string, key: ObjectKey, versions: Versions): SystemRowChange | null {
-    const { hints, log } = this.#options
-    try {
-      return hints.change(target, key, versions)
-    } catch (error) {
-      log.debug({ target, error }, 'a write that a replica missed is not kept for it')
-      return null
-    }
-  }
-
-  /**
-   * Coordinates a write in place of the targets, which cannot be reached: mints a version and merges it into what waits
-   * here under the key. This node forgets what it held once the hints are delivered, so that it begins a new epoch unless
-   * what waits here still knows of the last write that it coordinated.
+   * Coordinates a write as a fallback: creates a version and merges it into the hints for the key.
+   * The version gets a new actor, because this node forgets the key when its hints are delivered.
    *
-   * Errors: as `coordinate`; `overloaded` where nothing more is kept for any of the targets, and nothing has changed.
+   * Errors: `stale`, `too_many_siblings`; `overloaded` if all targets are at their size limit.
    */
-  coordinate(
+  applyWrite(
     key: ObjectKey,
     write: Write,
     rules: CoordinateRules,
     targets: readonly string[]
-  ): { readonly result: Coordinated; readonly durable: Promise<void> } {
-    const { store, hints, selfId, beforeWrite } = this.#options
+  ): StagedWrite {
+    const { store, hints, beforeWrite } = this.#options
     beforeWrite()
     store.checkRoom()
-    const versions = hints.heldFor(key)
-    const held = { versions, localActor: null }
+    const held = { versions: hints.heldFor(key), localActor: null }
     const result = coordinate(key, held, write, store.dotGenerator, rules)
     const changes = this.changes(targets, key, result.versions)
-    if (changes.length === 0) {
-      throw new AnnealError(
-        'overloaded',
-        `no replica of this key can be reached, and node ${selfId} keeps as much for ${targets.join(', ')} as it may (hints.maxBytesPerTarget)`
-      )
+    if (changes.length === 0) throw this.#limitReached(targets)
+    const durable = this.#announce(targets, key, store.changeSystemRows(changes))
+    return { result, object: encodeObject(result.versions, 'whole'), durable }
+  }
+
+  /**
+   * Once a target is back, reads ask this node only if they know of its hints. So all nodes must
+   * know before the write is acknowledged. This delays only the first hint in a partition.
+   */
+  async #announce(targets: readonly string[], key: ObjectKey, durable: Promise<void>) {
+    const { hints, announce, partitionOf } = this.#options
+    const announcements = targets.map((target) => {
+      const period = hints.places.periodOf(target, partitionOf(key))
+      if (period === null) return null
+      if (!this.#announcements.has(period)) this.#announcements.set(period, announce())
+      return this.#announcements.get(period)
+    })
+    await durable
+    await Promise.all(announcements)
+  }
+
+  /** A write must not fail for lack of a hint. Anti-entropy brings it to the target instead. */
+  #orMarkMissed<T>(target: string, key: ObjectKey, store: () => T): T | null {
+    const { log, onRangeMissed, partitionOf } = this.#options
+    try {
+      const stored = store()
+      if (stored) return stored
+    } catch (error) {
+      log.debug({ target, error }, 'could not store a hint')
     }
-    return { result, durable: this.#findable(targets, key, store.changeSystemRows(changes)) }
+    onRangeMissed(partitionOf(key), target)
+    return null
+  }
+
+  #limitReached(targets: readonly string[]): AnnealError {
+    const message = `node ${this.#options.selfId} cannot store more hints for ${targets.join(', ')}: bring the replicas back, or raise hints.maxBytesPerTarget`
+    return new AnnealError('overloaded', message)
   }
 }

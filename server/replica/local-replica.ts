@@ -1,7 +1,10 @@
-import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
+import { assert } from '../../core/assert.ts'
+import { noBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
-import { DamagedRowError, type Mutation, type Store } from '../../storage/rows/store.ts'
+import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
   type Coordinated,
@@ -11,22 +14,30 @@ import {
 } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
-import { type ConflictMode, hashObject, type Versions } from '../../storage/versions/version.ts'
+import type { ConflictMode, Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { ReadAnswer } from '../requests/read/read-tally.ts'
+import type { Inspected } from '../peers/wire/frames.ts'
 
-export interface LocalReplicaOptions {
+export interface LocalStore {
   readonly store: Store
-  readonly ingest: Ingest
-  readonly modeOf: (key: ObjectKey) => ConflictMode
-  /** Before the first write: the cluster has taken data from now on. */
+  /** Records that the cluster holds data. */
   readonly beforeWrite: () => void
 }
 
-/** `hashObject` of no versions: what a replica answers with that holds nothing. */
-export const nothingHash: Uint8Array = hashObject([])
+interface LocalReplicaOptions extends LocalStore {
+  readonly ingest: Ingest
+  readonly modeOf: (key: ObjectKey) => ConflictMode
+}
 
-/** What this node does as one replica among others: each operation is one read or one mutation of the store. */
+/** A client's write that its coordinator has applied and queued for the disk. */
+export interface StagedWrite {
+  readonly result: Coordinated
+  /** The merged object for the other replicas. The new version alone would cover unseen siblings. */
+  readonly object: Buffer
+  readonly durable: Promise<void>
+}
+
+/** Applies client writes and incoming objects to this node's rows. */
 export class LocalReplica {
   readonly #options: LocalReplicaOptions
 
@@ -34,172 +45,114 @@ export class LocalReplica {
     this.#options = options
   }
 
-  /** Values that are kept apart are filled in. */
-  read(key: ObjectKey): ReadAnswer {
-    const { store } = this.#options
-    if (this.isBehind(key)) return { kind: 'failed', unknown: false, behind: true }
-    try {
-      const row = store.read(key)
-      if (row === null) return { kind: 'versions', versions: [], objectHash: nothingHash }
-      const versions = store.withValues(key, row.versions)
-      return { kind: 'versions', versions, objectHash: row.objectHash }
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return { kind: 'damaged' }
-      throw thrown
-    }
-  }
-
-  /** Whether this node must not answer reads of the key, here of the node `asking`: see `Reception.isBehind`. */
-  isBehind(key: ObjectKey, asking: string | null = null): boolean {
-    return this.#options.ingest.isBehind(key, asking)
-  }
-
-  /** What a read of the key waits for, soon after the start; nearly always null. */
-  hearing(key: ObjectKey, asking: string | null = null): Promise<void> | null {
-    return this.#options.ingest.hearing(key, asking)
-  }
-
-  /** See `Reception.answersFor`. */
-  answersFor(partition: number, asking: string | null): Promise<boolean> {
-    return this.#options.ingest.answersFor(partition, asking)
-  }
-
-  /** 8 bytes; empty where nothing is proven in the key's partition. */
-  watermarkName(key: ObjectKey): Uint8Array {
-    return this.#options.ingest.watermarkName(key)
-  }
-
-  /** The row as it is, for answering peers. Errors: DamagedRowError. */
-  row(key: ObjectKey): Row | null {
-    return this.#options.store.read(key)
-  }
-
-  /** What it would ask of the disk to take in an object from a peer. Errors: DecodeError for bytes that are none. */
-  kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind {
-    return kindOfIngest(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))
-  }
-
-  #held(key: ObjectKey): Versions {
-    try {
-      return this.#options.store.read(key)?.versions ?? []
-    } catch (thrown) {
-      // What cannot be read has to be stored anew.
-      if (thrown instanceof DamagedRowError) return []
-      throw thrown
-    }
-  }
-
-  /** The object with all values as it goes to peers; empty for no row. Errors: DamagedRowError. */
-  wholeObject(key: ObjectKey, row: Row): Buffer {
-    return this.#options.store.wholeObject(key, row)
-  }
-
   /**
-   * Takes in an object from elsewhere: merged, never overwritten. Resolves once it is durable, or was refused. `sender`
-   * is the node that holds the object; null where it is nobody's.
+   * Creates a version and merges it into the row. The changes from `hintsFor` join the same batch.
    *
-   * Errors: throws or rejects with `overloaded`, or what the store has failed with.
+   * Errors: `stale`, `too_many_siblings`, and those of `Store.mutate`.
    */
-  receive(key: ObjectKey, arriving: Versions, sender: string | null): Promise<ReceiveOutcome> {
-    this.#noteArrival(arriving)
-    return this.#options.ingest.receive(key, arriving, sender)
-  }
-
-  /** As `receive`, telling how it ended instead of throwing. */
-  receiveHere(
-    key: ObjectKey,
-    arriving: Versions,
-    done: (outcome: 'repaired' | 'failed') => void
-  ): void {
-    try {
-      this.receive(key, arriving, null).then(
-        ({ kind }) => done(kind === 'refused' ? 'failed' : 'repaired'),
-        () => done('failed')
-      )
-    } catch {
-      done('failed')
-    }
-  }
-
-  /** As `receive`, from the bytes of a peer. Errors: also DecodeError for bytes that are no object. */
-  receiveBytes(key: ObjectKey, object: Uint8Array, sender: string): Promise<ReceiveOutcome> {
-    const arriving = decodeForeignObject(object)
-    this.#noteArrival(arriving)
-    return this.#options.ingest.receive(key, arriving, sender, object)
-  }
-
-  /** As `receiveBytes`, answering as soon as the object is staged: see `Reception.take`. */
-  takeBytes(
-    key: ObjectKey,
-    object: Uint8Array,
-    sender: string,
-    isWanted: () => boolean
-  ): ReceiveOutcome | Promise<ReceiveOutcome> {
-    const arriving = decodeForeignObject(object)
-    this.#noteArrival(arriving)
-    return this.#options.ingest.take(key, arriving, sender, object, isWanted)
-  }
-
-  #noteArrival(arriving: Versions): void {
-    const { store, beforeWrite } = this.#options
-    beforeWrite()
-    if (store.dotGenerator.hasForgotten(arriving)) {
-      store.renewIncarnation('a peer holds a dot of this node that it does not remember')
-    }
-  }
-
-  /** The receiver of an object answered with the dots of versions of it that all others had done away with. */
-  setAside(key: ObjectKey, quarantined: Uint8Array): void {
-    if (quarantined.length === 0) return
-    try {
-      // A failed write stops the node, which says so itself.
-      this.#options.ingest.setAside(key, decodeDots(quarantined)).catch(() => {})
-    } catch {
-      // Whatever prevents it now, the next exchange finds the same version again.
-    }
-  }
-
-  /**
-   * Mints a version and merges it into what is held. What `alongside` makes of that goes into the same batch.
-   *
-   * Errors: as `coordinate` and `Store.mutate`.
-   */
-  coordinate(
+  applyWrite(
     key: ObjectKey,
     write: Write,
     rules: CoordinateRules,
-    alongside?: (coordinated: Coordinated) => readonly SystemRowChange[]
-  ): Mutation<Coordinated> {
+    hintsFor?: (merged: Versions) => readonly SystemRowChange[]
+  ): StagedWrite {
     const { store, beforeWrite } = this.#options
     beforeWrite()
-    for (;;) {
-      try {
-        return store.mutate(
-          key,
-          (current) => {
-            // The merged object goes out whole, so values that are kept apart are read before anything is minted.
-            const held = current && {
-              versions: store.withValues(key, current.versions),
-              localActor: current.localActor
-            }
-            const result = coordinate(key, held, write, store.dotGenerator, rules)
-            return { next: { versions: result.versions, localActor: result.localActor }, result }
-          },
-          alongside && (({ result }) => alongside(result))
-        )
-      } catch (thrown) {
-        // The store knows one damaged value more now and leaves it out; there are no more of them than versions.
-        if (!(thrown instanceof DamagedRowError)) throw thrown
+    const apply = (row: Pick<Row, 'versions' | 'localActor'> | null) => {
+      // Large values are loaded first, so that a damaged one throws before a dot is generated.
+      const held = row && {
+        versions: store.withValues(key, row.versions),
+        localActor: row.localActor
       }
+      const result = coordinate(key, held, write, store.dotGenerator, rules)
+      return { next: { versions: result.versions, localActor: result.localActor }, result }
+    }
+    const { result, row, durable } = retryOnDamage(() =>
+      store.mutate(key, apply, hintsFor && (({ result }) => hintsFor(result.versions)))
+    )
+    assert(row !== null, 'a write leaves a row')
+    return { result, object: store.wholeObject(key, row), durable }
+  }
+
+  /**
+   * Merges an object into the row, and resolves once it is durable or refused. `sender` is the node
+   * that holds the object, and `encoded` its bytes if they are at hand.
+   *
+   * Errors: throws or rejects with `overloaded` or the store's failure.
+   */
+  receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
+    beforeIngest(this.#options, versions)
+    return this.#options.ingest.receive(key, versions, sender, encoded)
+  }
+
+  /** As `receive` without a sender. Resolves with false on a refusal or an error. */
+  async tryReceive(key: ObjectKey, versions: Versions): Promise<boolean> {
+    try {
+      return (await this.receive(key, versions, null)).kind !== 'refused'
+    } catch {
+      return false
     }
   }
 
-  /** Resolves when all that this node has taken in so far outlives a power failure. */
-  sync(): Promise<void> {
-    return this.#options.store.sync()
+  /** As `receive`, but returns as soon as the object is staged. Errors: also DecodeError. */
+  takeBytes(key: ObjectKey, object: Uint8Array, sender: string, isWanted: () => boolean) {
+    const versions = decodeForeignObject(object)
+    beforeIngest(this.#options, versions)
+    return this.#options.ingest.take(key, versions, sender, object, isWanted)
   }
 
-  mode(key: ObjectKey): ConflictMode {
-    return this.#options.modeOf(key)
+  /** Whether a peer's object would add a value or only delete. Errors: DecodeError. */
+  kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind {
+    const row = this.#row(key)
+    const held = typeof row === 'string' ? [] : row.versions
+    return kindOfIngest(held, decodeForeignObject(object), this.#options.modeOf(key))
   }
+
+  inspect(key: ObjectKey): Inspected {
+    const row = this.#row(key)
+    if (typeof row === 'string') return { kind: 'inspected', state: row, object: noBytes }
+    return { kind: 'inspected', state: 'ok', object: row.objectBytes }
+  }
+
+  /** Quarantines the versions that a peer's acknowledgement reported as resurrected. */
+  quarantine(key: ObjectKey, encodedDots: Uint8Array): void {
+    if (encodedDots.length === 0) return
+    const quarantine = async () => this.#options.ingest.setAside(key, decodeDots(encodedDots))
+    // After a failure, the next anti-entropy session finds the same versions again.
+    quarantine().catch(() => {})
+  }
+
+  #row(key: ObjectKey): Row | 'missing' | 'damaged' {
+    try {
+      return this.#options.store.read(key) ?? 'missing'
+    } catch (thrown) {
+      if (thrown instanceof DamagedRowError) return 'damaged'
+      throw thrown
+    }
+  }
+}
+
+/** Terminates because the store leaves out each damaged value once it has met it. */
+function retryOnDamage<T>(mutate: () => T): T {
+  for (;;) {
+    try {
+      return mutate()
+    } catch (thrown) {
+      if (!(thrown instanceof DamagedRowError)) throw thrown
+    }
+  }
+}
+
+/** A node that has forgotten one of its own dots must not generate that dot again. */
+export function beforeIngest({ store, beforeWrite }: LocalStore, versions: Versions): void {
+  beforeWrite()
+  if (store.dotGenerator.hasForgotten(versions)) {
+    store.renewIncarnation('a peer holds a dot of this node that it does not remember')
+  }
+}
+
+export function behindError(): AnnealError {
+  const message =
+    'this node is behind its peers in this partition, and serves reads again after an anti-entropy session'
+  return new AnnealError('not_ready', message)
 }

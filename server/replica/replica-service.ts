@@ -1,68 +1,137 @@
-import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { equalBytes, noBytes } from '../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { smallMessageBytesMax } from '../../core/limits.ts'
 import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
-import type { Vote } from '../../repair/ingest/ingest-rule.ts'
 import { voteCodes } from '../../repair/ingest/peer-check.ts'
-import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
+import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
+import { hashObject } from '../../storage/versions/version.ts'
+import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type {
-  Consulted,
   PeerCheckRequest,
+  ReadRequest,
   ReplicateRequest,
-  Reported,
-  ReportRequest,
-  Response
+  Response,
+  StoreHintRequest
 } from '../peers/wire/frames.ts'
-import { keyOf } from '../requests/coordinator-context.ts'
-import type { LocalReplica } from './local-replica.ts'
+import type { LocalHints } from './local-hints.ts'
+import { behindError, type LocalReplica } from './local-replica.ts'
+import { keyOf } from './object-key.ts'
 
-export interface IngestServiceOptions {
+interface ReplicaParts {
+  readonly cluster: ClusterState
+  readonly store: Store
   readonly local: LocalReplica
   readonly ingest: Ingest
-  readonly reports: ReportGossip
+  readonly handoff: { readonly local: LocalHints | null; readonly store: HintStore }
+  readonly writesRefused: (kind: WriteKind) => AnnealError | null
 }
 
-/** Answers peers that bring an object, ask about one, or tell what has been proven. */
-export class IngestService {
-  readonly #options: IngestServiceOptions
+const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
+const notFound = {
+  kind: 'readReply',
+  same: false,
+  object: noBytes,
+  useBulk: false,
+  damaged: false,
+  watermark: noBytes
+} as const
 
-  constructor(options: IngestServiceOptions) {
-    this.#options = options
+/** Answers the requests of coordinators, as a replica or a fallback. Methods may throw or reject. */
+export class ReplicaService {
+  readonly #parts: ReplicaParts
+
+  constructor(parts: ReplicaParts) {
+    this.#parts = parts
   }
 
-  /** Errors: throws or rejects with DecodeError, `not_ready` where the object cannot be judged yet, or what the store has. */
-  replicate(request: ReplicateRequest, sender: string): Promise<Response> {
-    const { local } = this.#options
-    const { bucket, key, object, synced } = request
-    const received = local.receiveBytes(keyOf(bucket, key), object, sender).then(answerTo)
-    return synced ? received.then((answer) => local.sync().then(() => answer)) : received
+  read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
+    const key = keyOf(request.bucket, request.key)
+    if (request.fallback) return this.#readHints(key, request, origin)
+    const startup = this.#parts.ingest.hearing(key, origin.nodeId)
+    if (startup === null) return this.#readRow(key, request, origin)
+    return startup.then(() => this.#readRow(key, request, origin))
   }
 
-  /** Errors: rejects with DecodeError. */
-  async consult({ bucket, key, dots }: PeerCheckRequest): Promise<Consulted> {
-    const { ingest } = this.#options
-    const objectKey = keyOf(bucket, key)
-    const { votes, floor } = await ingest.votes(objectKey, decodeDots(dots))
-    const has = ingest.isOnlyDamaged(objectKey) ? 'damaged' : 'has'
-    const codeOf = (vote: Vote) => voteCodes.indexOf(vote === 'has' ? has : vote)
-    return {
-      kind: 'consulted',
-      votes: Uint8Array.from(votes, codeOf),
-      watermark: encodeWatermark(floor)
+  replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
+    const { local, store } = this.#parts
+    const key = keyOf(bucket, name)
+    this.#checkWritable(() => local.kindOfIngest(key, object))
+    const reply = local.receive(key, decodeForeignObject(object), sender, object).then(acknowledge)
+    return synced ? reply.then(() => store.sync()).then(() => reply) : reply
+  }
+
+  async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Response> {
+    const { handoff, cluster } = this.#parts
+    if (handoff.local === null) throw hintsDisabled()
+    if (!cluster.member(target)) throw new DecodeError(`a hint for unknown member ${target}`)
+    const versions = decodeForeignObject(object)
+    if (versions.length === 0) throw new DecodeError('a hint without versions')
+    this.#checkWritable(() => kindOfObject(versions))
+    await handoff.local.store(target, keyOf(bucket, key), versions)
+    return acknowledged
+  }
+
+  /** Votes in a peer check. */
+  async vote(request: PeerCheckRequest): Promise<Response> {
+    const { ingest } = this.#parts
+    const key = keyOf(request.bucket, request.key)
+    const { votes, floor } = await ingest.votes(key, decodeDots(request.dots))
+    const has = ingest.isOnlyDamaged(key) ? 'damaged' : 'has'
+    const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote === 'has' ? has : vote))
+    return { kind: 'consulted', votes: codes, watermark: encodeWatermark(floor) }
+  }
+
+  #readRow(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
+    const { store, ingest } = this.#parts
+    if (ingest.isBehind(key, origin.nodeId)) throw behindError()
+    try {
+      const row = store.read(key)
+      if (row !== null && equalBytes(row.objectHash, objectHash)) return { ...notFound, same: true }
+      const object = row === null ? noBytes : store.wholeObject(key, row)
+      return replyWith(object, ingest.watermarkName(key), origin)
+    } catch (thrown) {
+      if (thrown instanceof DamagedRowError) return { ...notFound, damaged: true }
+      throw thrown
     }
   }
 
-  /** Errors: DecodeError. */
-  report(request: ReportRequest, sender: string): Reported {
-    return this.#options.reports.answer(request, sender)
+  #readHints(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
+    const { handoff } = this.#parts
+    if (handoff.local === null && handoff.store.targets.length === 0) throw hintsDisabled()
+    const versions = handoff.store.heldFor(key)
+    if (versions.length === 0) return notFound
+    if (equalBytes(hashObject(versions), objectHash)) return { ...notFound, same: true }
+    return replyWith(encodeObject(versions, 'whole'), noBytes, origin)
+  }
+
+  /** Calls `kind`, which is costly, only while the disk takes deletes but no values. */
+  #checkWritable(kind: () => WriteKind): void {
+    const { writesRefused } = this.#parts
+    if (writesRefused('value') === null) return
+    const refusal = writesRefused('delete') ?? writesRefused(kind())
+    if (refusal !== null) throw refusal
   }
 }
 
-const taken: Response = { kind: 'acknowledged', quarantined: noBytes }
+/** A large object would block the small channel, so the coordinator asks again on the bulk one. */
+function replyWith(object: Buffer, watermark: Uint8Array, { channel }: RequestOrigin): Response {
+  const useBulk = channel === 'small' && object.length > smallMessageBytesMax
+  return useBulk ? { ...notFound, useBulk } : { ...notFound, object, watermark }
+}
 
-function answerTo(outcome: ReceiveOutcome): Response {
-  if (outcome.kind === 'taken') return taken
+function acknowledge(outcome: ReceiveOutcome): Response {
+  if (outcome.kind === 'taken') return acknowledged
   if (outcome.kind === 'refused') throw new AnnealError('not_ready', outcome.reason)
   return { kind: 'acknowledged', quarantined: encodeDots(outcome.dots) }
+}
+
+function hintsDisabled(): AnnealError {
+  return new AnnealError('not_ready', 'this node is not a fallback: hints.enabled is false')
 }

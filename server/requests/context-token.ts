@@ -28,11 +28,6 @@ export function knowsHeads(version: number): boolean {
   return version >= versionOfRelease02
 }
 
-/** The entries that a whole context may have. `version`: that of the peer protocol which all nodes speak. */
-export function contextEntriesFor(version: number, entriesMax = contextEntriesMax): number {
-  return knowsHeads(version) ? entriesMax : Number.POSITIVE_INFINITY
-}
-
 /**
  * Contexts as clients carry them: base64url of format | time | vector | 16 bytes keyed digest over bucket, key and
  * these. A context that a client could make up, or take from another key, would delete writes that nobody has seen.

@@ -1,78 +1,90 @@
 /**
- * Who stands in for the replicas of one key that cannot be reached, for one request (Dynamo's sloppy quorum, DeCandia
- * et al. 2007, section 4.6). Each node stands in for one replica at the most, so that counting replicas still counts
- * distinct nodes.
+ * Chooses the fallbacks of reads and writes: the next healthy nodes of the preference list take the
+ * place of unreachable replicas (Dynamo's sloppy quorum, DeCandia et al. 2007, section 4.6).
  */
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
+import type { ReplicaFilter } from './quorum.ts'
+
+/** The unused fallbacks of one request. Each is used once, so a quorum counts distinct nodes. */
 export class Fallbacks {
-  readonly #free: string[]
-  readonly #mayFallbackFor: (node: string, replica: string) => boolean
+  readonly #unused: string[]
+  readonly #mayReplace: (node: string, replica: string) => boolean
 
-  /** `candidates`: healthy nodes that are no replicas of the key, in the order of the ring. */
-  constructor(
-    candidates: readonly string[],
-    mayFallbackFor: (node: string, replica: string) => boolean
-  ) {
-    this.#free = [...candidates]
-    this.#mayFallbackFor = mayFallbackFor
+  constructor(nodes: readonly string[], mayReplace: (node: string, replica: string) => boolean) {
+    this.#unused = [...nodes]
+    this.#mayReplace = mayReplace
   }
 
-  /** Null where nobody is left. Whoever was taken once is not taken again, however that ended. */
+  static of(context: CoordinatorContext, key: ObjectKey, isHealthy: ReplicaFilter): Fallbacks {
+    const nodes = fallbackCandidates(context, key).filter(isHealthy)
+    return new Fallbacks(nodes, (node, replica) => mayReplace(context, node, replica))
+  }
+
+  /** Takes the next fallback for the replica; null if none is left. */
   take(replica: string): string | null {
-    const at = this.#free.findIndex((node) => this.#mayFallbackFor(node, replica))
-    const [taken] = at < 0 ? [] : this.#free.splice(at, 1)
-    return taken ?? null
+    const at = this.#unused.findIndex((node) => this.#mayReplace(node, replica))
+    return at < 0 ? null : (this.#unused.splice(at, 1)[0] ?? null)
   }
 
-  /** Takes this very node for the first of the replicas that it may stand in for; null where there is none. */
+  /** Takes `node` for the first of `replicas` that it may replace, and returns that replica. */
   takeNode(node: string, replicas: readonly string[]): string | null {
-    const replica = replicas.find((id) => this.#mayFallbackFor(node, id))
-    const at = this.#free.indexOf(node)
+    const replica = replicas.find((id) => this.#mayReplace(node, id))
+    const at = this.#unused.indexOf(node)
     if (replica === undefined || at < 0) return null
-    this.#free.splice(at, 1)
+    this.#unused.splice(at, 1)
     return replica
   }
 }
 
-/** What becomes of a write at the replicas that cannot be reached when it begins. */
-export interface FallbackPlan {
-  readonly down: readonly string[]
-  /** By replica: another node that keeps the write for it, and counts in its place. */
-  readonly fallbacks: ReadonlyMap<string, string>
-  /** The replica in whose place this node itself counts, which is no replica of the key; null where it is one. */
-  readonly own: string | null
-  /** Replicas that nobody stands in for: this node keeps the write for them, and does not count. */
-  readonly kept: readonly string[]
+/** The key's preference list without its replicas. */
+export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey): string[] {
+  const preferenceList = context.cluster.ring.preferenceList(context.partitionOf(key))
+  return preferenceList.slice(context.replicasOf(key).length)
 }
 
-/** What is known of the replicas of a key when a write begins. */
-export interface ReplicaStates {
-  /** Whether it takes the write. */
-  readonly acceptsWrites: (replica: string) => boolean
-  /** Whether reads ask it. One that they do, though it takes no writes, is not stood in for: nobody would ask the stand-in. */
-  readonly isUp: (replica: string) => boolean
+/** A fallback in another region would count for the quorum of a region that lacks the write. */
+export function mayReplace(context: CoordinatorContext, node: string, replica: string): boolean {
+  return 'n' in context.replication || context.regionOf(node) === context.regionOf(replica)
+}
+
+/** Which nodes store the hints for the replicas that cannot accept a write when it starts. */
+export interface FallbackPlan {
+  readonly down: readonly string[]
+  /** Maps a replica to the peer that stores its hint and counts in its place. */
+  readonly fallbacks: ReadonlyMap<string, string>
+  /** The replica in whose place the coordinator counts, if the coordinator is a fallback. */
+  readonly own: string | null
+  /** Replicas without a fallback. The coordinator stores their hints, which do not count. */
+  readonly kept: readonly string[]
+  /** Null for a strict quorum. */
+  readonly unused: Fallbacks | null
 }
 
 /**
- * `free` is null where only replicas count. `fallback` is this node where it coordinates without being a replica: it
- * always keeps the write for somebody, since what it has minted must lie somewhere before anybody is sent it.
+ * Assigns a fallback to each replica that is down. A replica that is up but refuses writes gets
+ * none: reads still ask that replica, and would not ask its fallback.
+ *
+ * `coordinator` is this node's id if it is not a replica. It then always stores a hint, because a
+ * new version must be stored on its coordinator.
  */
 export function planFallbacks(
   replicas: readonly string[],
-  { acceptsWrites, isUp }: ReplicaStates,
-  free: Fallbacks | null,
-  fallback: string | null
+  { acceptsWrites, isUp }: Record<'acceptsWrites' | 'isUp', ReplicaFilter>,
+  unused: Fallbacks | null,
+  coordinator: string | null
 ): FallbackPlan {
   const down = replicas.filter((replica) => !acceptsWrites(replica))
   const upLast = [...down.filter((id) => !isUp(id)), ...replicas.filter(acceptsWrites)]
-  const own = fallback === null || free === null ? null : free.takeNode(fallback, upLast)
+  const own = coordinator === null || unused === null ? null : unused.takeNode(coordinator, upLast)
   const fallbacks = new Map<string, string>()
   const kept: string[] = []
   for (const replica of down) {
     if (replica === own) continue
-    const node = isUp(replica) ? null : (free?.take(replica) ?? null)
+    const node = isUp(replica) ? null : (unused?.take(replica) ?? null)
     if (node === null) kept.push(replica)
     else fallbacks.set(replica, node)
   }
-  if (fallback !== null && own === null && kept.length === 0) kept.push(...upLast.slice(0, 1))
-  return { down, fallbacks, own, kept }
+  if (coordinator !== null && own === null && kept.length === 0) kept.push(...upLast.slice(0, 1))
+  return { down, fallbacks, own, kept, unused }
 }

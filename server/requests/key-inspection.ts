@@ -1,110 +1,51 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leafOf, partitionOf } from '../../ring/token.ts'
+import { leafOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { DamagedRowError } from '../../storage/rows/store.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
-import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
+import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
-import { type CoordinatorContext, keyOf, replicasOf } from './coordinator-context.ts'
+import type { Outcome } from '../peers/peer-link.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
 import { etagOf } from './data-service.ts'
 
-export type ReplicaState = 'ok' | 'missing' | 'damaged' | 'unreachable'
-
-export interface InspectedVersion {
-  readonly etag: string
-  readonly dot: string
-  readonly tombstone: boolean
-  readonly lastModified: string
-  readonly expires: string | null
-  readonly bytes: number
-}
-
-export interface InspectedReplica {
-  readonly node: string
-  readonly state: ReplicaState
-  readonly digest: string | null
-  readonly versions: readonly InspectedVersion[]
-}
-
-export interface KeyInspected {
-  readonly partition: number
-  readonly leaf: number
-  readonly replicas: readonly InspectedReplica[]
-}
-
-/** Leaves of a partition's hash tree: the next bits of the token. */
 const leavesPerPartition = 1024
 const timeoutMs = 2000
 
-/** What every replica holds for a key, side by side and unmerged. */
-export class KeyInspection {
-  readonly #context: CoordinatorContext
-
-  constructor(context: CoordinatorContext) {
-    this.#context = context
-  }
-
-  /** With `localOnly` no other node is asked. */
-  async inspect(bucket: Buffer, name: Buffer, localOnly: boolean): Promise<KeyInspected> {
-    const { selfId, cluster } = this.#context
-    const key = keyOf(bucket, name)
-    const { partitions } = cluster.ring
-    const nodes = localOnly ? [selfId] : replicasOf(this.#context, key)
-    const replicas = await Promise.all(nodes.map((node) => this.#replica(node, key)))
-    return {
-      partition: partitionOf(key.token, partitions),
-      leaf: leafOf(key.token, partitions, leavesPerPartition),
-      replicas
-    }
-  }
-
-  #replica(node: string, key: ObjectKey): Promise<InspectedReplica> {
-    const { selfId, peers } = this.#context
-    if (node === selfId) return Promise.resolve(this.#local(key))
-    const { bucket, key: name } = key
-    return new Promise((done) => {
-      peers.request(node, 'small', { kind: 'inspect', bucket, key: name }, timeoutMs, (outcome) => {
-        if (outcome.kind !== 'inspected') return done(withoutVersions(node, 'unreachable'))
-        if (outcome.state !== 'ok') {
-          return done(withoutVersions(node, outcome.state === 'missing' ? 'missing' : 'damaged'))
-        }
-        try {
-          done(withVersions(node, decodeObject(outcome.object)))
-        } catch (thrown) {
-          if (!(thrown instanceof DecodeError)) throw thrown
-          done(withoutVersions(node, 'damaged'))
-        }
-      })
+/** Reports what each replica holds for a key, unmerged. */
+export async function inspectKey(context: CoordinatorContext, key: ObjectKey, localOnly: boolean) {
+  const { selfId, cluster, local, peers } = context
+  const request = { kind: 'inspect', bucket: key.bucket, key: key.key } as const
+  const inspect = async (node: string) => {
+    const outcome = await new Promise<Outcome>((done) => {
+      if (node === selfId) done(local.inspect(key))
+      else peers.request(node, 'small', request, timeoutMs, done)
     })
+    return { node, digest: null, versions: [], ...describeRow(outcome) }
   }
-
-  #local(key: ObjectKey): InspectedReplica {
-    const { selfId, local } = this.#context
-    try {
-      const row = local.row(key)
-      return row === null ? withoutVersions(selfId, 'missing') : withVersions(selfId, row.versions)
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return withoutVersions(selfId, 'damaged')
-      throw thrown
-    }
-  }
-}
-
-function withoutVersions(node: string, state: ReplicaState): InspectedReplica {
-  return { node, state, digest: null, versions: [] }
-}
-
-function withVersions(node: string, versions: Versions): InspectedReplica {
+  const nodes = localOnly ? [selfId] : context.replicasOf(key)
   return {
-    node,
-    state: 'ok',
-    digest: toHex(hashObject(versions)),
-    versions: versions.map(describe)
+    partition: context.partitionOf(key),
+    leaf: leafOf(key.token, cluster.ring.partitions, leavesPerPartition),
+    replicas: await Promise.all(nodes.map(inspect))
   }
 }
 
-function describe(version: Version): InspectedVersion {
+function describeRow(outcome: Outcome) {
+  if (outcome.kind !== 'inspected') return { state: 'unreachable' } as const
+  if (outcome.state === 'missing') return { state: 'missing' } as const
+  if (outcome.state !== 'ok') return { state: 'damaged' } as const
+  try {
+    const versions = decodeObject(outcome.object)
+    const digest = toHex(hashObject(versions))
+    return { state: 'ok', digest, versions: versions.map(describeVersion) } as const
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return { state: 'damaged' } as const
+    throw thrown
+  }
+}
+
+function describeVersion(version: Version) {
   const { tombstone, timeMs, expiresAtMs, size, dot } = version
   return {
     etag: etagOf(version),

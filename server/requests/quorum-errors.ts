@@ -2,81 +2,117 @@ import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk } from '../peers/wire/frames.ts'
 import { describeSpace, whatToDo } from '../process/full-disk.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
 import {
-  type CoordinatorContext,
-  downAmong,
-  quorumUnavailable,
-  shortageCode
-} from './coordinator-context.ts'
-import { canBeMet, type Quorum, type QuorumNumbers } from './quorum.ts'
+  isMetBy,
+  type Quorum,
+  type QuorumNumbers,
+  type ReplicaFilter,
+  resolveQuorum,
+  shortfall
+} from './quorum.ts'
 
-/** A write that too few replicas take. */
-export interface WriteShortage {
+export function quorumTimeout(
+  what: 'read' | 'listing',
+  numbers: QuorumNumbers,
+  timeoutMs: number
+): AnnealError {
+  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the ${what} needs answered within ${timeoutMs} ms`
+  return new AnnealError('timeout', message, { ...numbers })
+}
+
+/** Names the replicas that are down, and those in `behind`, which refuse reads. */
+export function quorumUnavailable(
+  context: CoordinatorContext,
+  what: 'read' | 'write',
+  replicas: readonly string[],
+  numbers: QuorumNumbers,
+  behind: readonly string[] = []
+): AnnealError {
+  const down = replicas.filter((id) => !context.isUp(id))
+  const reasons: string[] = []
+  if (replicas.length === 0) {
+    reasons.push('no node is in a region that `replication.regions` names')
+  } else if (numbers.asked < numbers.needed) {
+    reasons.push('there are no more nodes: start some, or set `replication` to fewer replicas')
+  }
+  if (down.length > 0) reasons.push(`down: ${down.join(', ')}`)
+  if (behind.length > 0) reasons.push(`still catching up: ${behind.join(', ')}`)
+  const why = reasons.length > 0 ? ` (${reasons.join('; ')})` : ''
+  const message = `the ${what} needs ${numbers.needed} replicas, and ${numbers.answered} of ${numbers.asked} answered${why}`
+  return new AnnealError(unavailableCode(context), message, { ...numbers, down })
+}
+
+/** Right after a process pause, a peer that seems down may only have gone unheard. */
+function unavailableCode({ peers }: CoordinatorContext): 'overloaded' | 'quorum_unavailable' {
+  return peers.hasStalled ? 'overloaded' : 'quorum_unavailable'
+}
+
+interface FailedWrite {
   readonly kind: WriteKind
   readonly replicas: readonly string[]
   readonly quorum: Quorum
-  /** Whether the replica has taken the write or may still do so, also through a fallback. */
-  readonly counts: (replica: string) => boolean
-  readonly numbers: QuorumNumbers
-  /** False where it is certain that nothing was stored. */
-  readonly mayBeStored: boolean
-  /** Replicas that have refused this write for want of space, with what they said of it. */
-  readonly refused: ReadonlyMap<string, ErrorDetails>
+  /** Whether the replica or its fallback has stored the write, or still may. */
+  readonly counts: ReplicaFilter
+  readonly numbers?: QuorumNumbers
+  /** The details of a replica's `disk_full` refusal, which is newer than its last heartbeat. */
+  readonly diskRefusalOf?: (replica: string) => ErrorDetails | undefined
 }
 
 /**
- * Why a write fails that too few replicas take: `disk_full` where it would succeed if the full disks had room, otherwise
- * `quorum_unavailable`. Either names the replicas with full disks and those that are down, each with what to do about it.
+ * Explains why a write misses its quorum. The code is `disk_full` if free space alone would let it
+ * succeed. The message names the replicas that are full or down, and says what to do.
  */
-export function writeUnavailable(
-  context: CoordinatorContext,
-  shortage: WriteShortage
-): AnnealError {
-  const { replicas, quorum, counts, numbers, mayBeStored } = shortage
-  const facts = mayBeStored ? numbers : { ...numbers, stored: false }
-  const full = fullDisks(context, shortage)
-  if (full.size === 0) return quorumUnavailable(context, 'write', replicas, facts)
-  const down = downAmong(context, replicas)
-  const disks = [...full].map(([id, disk]) =>
-    disk === null ? id : `${id} (${describeSpace(disk)})`
-  )
+export function writeUnavailable(context: CoordinatorContext, write: FailedWrite): AnnealError {
+  const { replicas, quorum, counts, numbers = shortfall(quorum, counts) } = write
+  const full = fullDisks(context, write)
+  if (full.size === 0) return quorumUnavailable(context, 'write', replicas, numbers)
+  const down = replicas.filter((id) => !context.isUp(id))
+  const disks = [...full].map(([id, disk]) => (disk ? `${id} (${describeSpace(disk)})` : id))
   const known = [...full.values()].filter((disk) => disk !== null)
-  const acceptsDeletes = shortage.kind === 'value' && known.some((disk) => disk.acceptsDeletes)
+  const acceptsDeletes = write.kind === 'value' && known.some((disk) => disk.acceptsDeletes)
   const reasons = [`nearly full disks: ${disks.join(', ')}`]
   if (down.length > 0) reasons.push(`down: ${down.join(', ')}`)
-  const advice = down.length > 0 ? `start ${down.join(', ')}, or mind the disks: ` : ''
-  const isForRoom = canBeMet(quorum, (id) => counts(id) || full.has(id))
-  const [least] = known.sort((a, b) => a.freeBytes - b.freeBytes)
+  const advice = down.length > 0 ? `start ${down.join(', ')}, or ` : ''
+  const [fullest] = known.sort((a, b) => a.freeBytes - b.freeBytes)
+  const space = fullest && { freeBytes: fullest.freeBytes, minFreeBytes: fullest.minFreeBytes }
   return new AnnealError(
-    isForRoom ? 'disk_full' : shortageCode(context),
+    isMetBy(quorum, (id) => counts(id) || full.has(id)) ? 'disk_full' : unavailableCode(context),
     `the write needs ${numbers.needed} replicas, and ${numbers.answered} of ${numbers.asked} took it (${reasons.join('; ')}): ${advice}${whatToDo({ acceptsDeletes })}`,
-    {
-      ...facts,
-      down,
-      full: [...full.keys()],
-      ...(least && { freeBytes: least.freeBytes, minFreeBytes: least.minFreeBytes })
-    }
+    { ...numbers, down, full: [...full.keys()], ...space }
   )
 }
 
-/** Null for a replica that has not told how much is free. */
+/** Maps each full replica to its free space, or to null if it has not reported that. */
 function fullDisks(
   { peers, selfId, accepts, fullDisk }: CoordinatorContext,
-  { replicas, kind, refused }: WriteShortage
+  { replicas, kind, diskRefusalOf }: FailedWrite
 ): ReadonlyMap<string, FullDisk | null> {
   const full = new Map<string, FullDisk | null>()
   for (const id of replicas) {
-    const isSelf = id === selfId
-    const told = isSelf ? fullDisk() : peers.fullDisk(id)
-    const isFull = isSelf ? !accepts(kind) : peers.isUp(id) && !peers.accepts(id, kind)
-    const said = refused.get(id)
-    if (isFull || said !== undefined) full.set(id, told ?? spaceIn(said ?? {}, kind))
+    const reported = id === selfId ? fullDisk() : peers.fullDisk(id)
+    const isFull = id === selfId ? !accepts(kind) : peers.isUp(id) && !peers.accepts(id, kind)
+    const refusal = diskRefusalOf?.(id)
+    if (isFull || refusal !== undefined) full.set(id, reported ?? spaceIn(refusal ?? {}, kind))
   }
   return full
 }
 
-/** From the refusal of a write, which comes before the next heartbeat. */
 function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): FullDisk | null {
   if (typeof freeBytes !== 'number' || typeof minFreeBytes !== 'number') return null
   return { freeBytes, minFreeBytes, acceptsDeletes: kind === 'value' }
+}
+
+/** Explains that the cluster has too few members for the default quorums; null if it has enough. */
+export function memberShortage(context: CoordinatorContext): string | null {
+  const { config, cluster } = context
+  const missed = (['r', 'w'] as const)
+    .flatMap((name) =>
+      resolveQuorum(context, name, config.replication[name], cluster.ring.memberIds)
+    )
+    .find(({ replicas, needed }) => replicas.length < needed)
+  if (missed === undefined) return null
+  const { replicas, needed } = missed
+  const members = replicas.length === 1 ? 'is 1 member' : `are ${replicas.length} members`
+  return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes are refused: start more nodes with this one among their seeds or, to run one alone, give it \`replication.n\` 1 and a new data directory`
 }

@@ -2,23 +2,32 @@ import { AnnealError } from '../../core/errors.ts'
 import { majority } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import type { Replication } from '../../ring/ring.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
 
-/** At least `needed` of these replicas. */
+/** Requires answers from `needed` of these replicas. */
 export interface QuorumGroup {
   readonly replicas: readonly string[]
   readonly needed: number
 }
 
-/** Every group must have its number. One group, unless regions count apart. */
+/** A quorum is met when every group is. Only `each_quorum` has several groups, one per region. */
 export type Quorum = readonly QuorumGroup[]
 
-export interface QuorumContext {
-  readonly replication: Replication
-  /** The replicas that the ring names, in order of preference; fewer than configured in a small cluster. */
-  readonly replicas: readonly string[]
-  readonly regionOf: (replica: string) => string
-  readonly ownRegion: string
+export interface QuorumNumbers {
+  readonly needed: number
+  readonly answered: number
+  readonly asked: number
 }
+
+/** How many replicas took part in a successful request. */
+export interface ReplicaCounts {
+  readonly asked: number
+  readonly answered: number
+  /** How many of the answers came from fallbacks. */
+  readonly hinted: number
+}
+
+export type ReplicaFilter = (replica: string) => boolean
 
 export function replicaCount(replication: Replication): number {
   if ('n' in replication) return replication.n
@@ -28,53 +37,50 @@ export function replicaCount(replication: Replication): number {
 }
 
 /**
- * What a request's `r` or `w` asks for, at one key.
+ * Turns a request's `r` or `w` into a quorum over the replicas of one key.
  *
- * Errors: `bad_parameter` for a number above the number of replicas; `parameter` names it.
+ * Errors: `bad_parameter` for a number outside 1 to N.
  */
 export function resolveQuorum(
-  spec: QuorumSpec,
+  { replication, regionOf, region }: CoordinatorContext,
   parameter: 'r' | 'w',
-  context: QuorumContext
+  spec: QuorumSpec,
+  replicas: readonly string[],
+  localRegion = region
 ): Quorum {
-  const { replicas, replication } = context
   const total = replicaCount(replication)
   if (typeof spec === 'number') {
-    if (spec < 1 || spec > total) {
-      throw new AnnealError(
-        'bad_parameter',
-        `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`,
-        { parameter }
-      )
-    }
-    return [{ replicas, needed: spec }]
+    if (spec >= 1 && spec <= total) return [{ replicas, needed: spec }]
+    const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
+    throw new AnnealError('bad_parameter', message, { parameter })
   }
   if (spec === 'one') return [{ replicas, needed: 1 }]
   if (spec === 'all') return [{ replicas, needed: total }]
   if (spec === 'quorum' || 'n' in replication) return [{ replicas, needed: majority(total) }]
-  const regions = [...replication.regions].map(([region, count]) => ({
-    region,
-    group: {
-      replicas: replicas.filter((replica) => context.regionOf(replica) === region),
+  const groups = [...replication.regions]
+    .filter(([name]) => spec === 'each_quorum' || name === localRegion)
+    .map(([name, count]) => ({
+      replicas: replicas.filter((replica) => regionOf(replica) === name),
       needed: majority(count)
-    }
-  }))
-  if (spec === 'each_quorum') return regions.map(({ group }) => group)
-  const local = regions.find(({ region }) => region === context.ownRegion)
-  return local === undefined ? [{ replicas, needed: majority(total) }] : [local.group]
+    }))
+  return groups.length > 0 ? groups : [{ replicas, needed: majority(total) }]
 }
 
-export interface QuorumNumbers {
-  readonly needed: number
-  readonly answered: number
-  readonly asked: number
+/** Whether the replicas that pass the filter make up the quorum. */
+export function isMetBy(quorum: Quorum, counts: ReplicaFilter): boolean {
+  for (const { replicas, needed } of quorum) {
+    let count = 0
+    for (const replica of replicas) if (counts(replica)) count++
+    if (count < needed) return false
+  }
+  return true
 }
 
-/** By how much a quorum was missed. Of several groups it is the first that fell short: others cannot make up for it. */
+/** Returns the numbers of the first group that falls short, for an error message. */
 export function shortfall(
   quorum: Quorum,
-  answered: (replica: string) => boolean,
-  asked: (replica: string) => boolean
+  answered: ReplicaFilter,
+  asked: ReplicaFilter = () => true
 ): QuorumNumbers {
   const numbers = quorum.map(({ replicas, needed }) => ({
     needed,
@@ -83,17 +89,4 @@ export function shortfall(
   }))
   const [first = { needed: 0, answered: 0, asked: 0 }] = numbers
   return numbers.find((group) => group.answered < group.needed) ?? first
-}
-
-/** All of them, wherever a question about a replica is asked. */
-export const anyReplica = (): boolean => true
-
-/** Whether these replicas, and no others, could make up the quorum. */
-export function canBeMet(quorum: Quorum, available: (replica: string) => boolean): boolean {
-  for (const { replicas, needed } of quorum) {
-    let count = 0
-    for (const replica of replicas) if (available(replica)) count++
-    if (count < needed) return false
-  }
-  return true
 }

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { toHex } from '../../core/bytes.ts'
 import type { Node } from '../../server/node/node.ts'
 import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
-import { keyOf } from '../../server/requests/coordinator-context.ts'
+import { keyOf } from '../../server/replica/object-key.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 
 const settings = [
@@ -290,7 +290,7 @@ describe('repair in a simulated cluster', () => {
     void damaged.start()
     assert.equal(await cluster.untilReady(60_000), true)
     await cluster.settle(
-      cluster.nodeAt(0).requests.keyRepair.repair(Buffer.from('b'), Buffer.from('key0'))
+      cluster.nodeAt(0).requests.reads.repairKey(keyOf(Buffer.from('b'), Buffer.from('key0')))
     )
     assert.equal(
       (damaged.node as Node).store.read(keyOf(Buffer.from('b'), Buffer.from('key0')))?.versions

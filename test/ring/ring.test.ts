@@ -24,7 +24,9 @@ function replicaSets(ring: Ring): readonly (readonly string[])[] {
 
 /** All that can be seen of a ring. */
 function contentOf(ring: Ring): unknown {
-  const walks = Array.from({ length: ring.partitions }, (_, partition) => ring.preferenceList(partition))
+  const walks = Array.from({ length: ring.partitions }, (_, partition) =>
+    ring.preferenceList(partition)
+  )
   const { epoch, owners, memberIds } = ring
   return { epoch, owners, memberIds, walks, replicas: replicaSets(ring) }
 }
@@ -33,7 +35,9 @@ describe('ring', () => {
   it('is the same from release to release, since nodes of both must agree on it', () => {
     const members = historyOf(foundersOf(4, 2), [2, 4, 1, 6, 3], { least: 3, most: 9, zones: 2 })
     const ring = ringOf(members.at(-1) ?? [])
-    const walks = Array.from({ length: partitions }, (_, partition) => ring.preferenceList(partition))
+    const walks = Array.from({ length: partitions }, (_, partition) =>
+      ring.preferenceList(partition)
+    )
     assert.equal(ring.epoch, 'd9cbb8a08987cb2f')
     assert.equal(toHex(hash64(Buffer.from(walks.join(' ')))), '28d8ed403d7c2bfc')
   })

@@ -1,4 +1,4 @@
-import { keyOf } from '../../server/requests/coordinator-context.ts'
+import { keyOf } from '../../server/replica/object-key.ts'
 import { decodeHint, hintRowKey } from '../../storage/hints/hint-row.ts'
 import {
   isMalformed,

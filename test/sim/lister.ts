@@ -1,12 +1,8 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import type { Node } from '../../server/node/node.ts'
-import {
-  type Cursor,
-  decodeCursor,
-  encodeCursor,
-  type KeyPage
-} from '../../server/requests/list/key-scan.ts'
+import { type Cursor, decodeCursor, encodeCursor } from '../../server/requests/list/cursor.ts'
+import type { KeyPage } from '../../server/requests/list/key-scan.ts'
 import type { KeyHistory } from './key-history.ts'
 import type { ReplicaPlaces } from './replica-places.ts'
 import type { SeededRandom } from './seeded-random.ts'

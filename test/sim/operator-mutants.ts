@@ -41,9 +41,9 @@ export const operatorMutants: readonly Mutant[] = [
     test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [
       {
-        file: 'server/requests/read/repair-by-push.ts',
-        find: "? 'repaired' : 'failed'",
-        replace: "? 'repaired' : 'repaired'"
+        file: 'server/requests/read/read-coordinator.ts',
+        find: "done(outcome.kind === 'acknowledged')",
+        replace: 'done(true)'
       }
     ]
   },

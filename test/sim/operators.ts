@@ -225,10 +225,9 @@ function shippedBy(counters: { rowsSent: number; rowsReceived: number; quarantin
 }
 
 async function repairKey({ requests }: Node, name: string): Promise<void> {
-  const { keyRepair, inspection } = requests
-  const key = [Buffer.from(bucket), Buffer.from(name)] as const
-  await keyRepair.repair(...key)
-  await inspection.inspect(...key, false)
+  const key = requests.data.checkKey(bucket, name)
+  await requests.reads.repairKey(key)
+  await requests.inspectKey(key, false)
 }
 
 function verifyTrees({ repair }: Node): Promise<unknown> {

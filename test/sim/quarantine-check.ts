@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Node } from '../../server/node/node.ts'
-import { keyOf } from '../../server/requests/coordinator-context.ts'
+import { keyOf } from '../../server/replica/object-key.ts'
 import type { WriteId } from './key-history.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { bucket, idOf } from './written-values.ts'

@@ -36,15 +36,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/replica/replica-service.ts',
-        find: 'local.receiveBytes(keyOf(bucket, key), object, sender).then(answerTo)',
-        replace: `Promise.resolve(synced
-      ? local.takeBytes(keyOf(bucket, key), object, sender, () => true)
-      : local.receiveBytes(keyOf(bucket, key), object, sender)).then(answerTo)`
-      },
-      {
-        file: 'server/replica/replica-service.ts',
-        find: 'return synced ? received.then((answer) => local.sync().then(() => answer)) : received',
-        replace: 'return received'
+        find: 'const reply = local.receive(',
+        replace:
+          'if (synced) return Promise.resolve(local.takeBytes(key, object, sender, () => true)).then(acknowledge)\nconst reply = local.receive('
       }
     ]
   },

@@ -19,9 +19,14 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'The other replicas are sent the merged object, not the new version alone.',
     edits: [
       {
-        file: writeOperation,
-        find: 'this.#object = local.wholeObject(this.#key, row)',
-        replace: "this.#object = encodeObject([result.version], 'whole')"
+        file: 'server/replica/local-replica.ts',
+        find: 'object: store.wholeObject(key, row)',
+        replace: "object: encodeObject([result.version], 'whole')"
+      },
+      {
+        file: 'server/replica/local-replica.ts',
+        find: 'import { decodeForeignObject }',
+        replace: 'import { decodeForeignObject, encodeObject }'
       }
     ]
   },
@@ -31,9 +36,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: regionsThatFail,
     edits: [
       {
-        file: 'server/requests/write/write-coordinator.ts',
-        find: "localRegion === '' ? own : { ...own, localRegion }",
-        replace: 'own'
+        file: 'server/requests/write/forwarding.ts',
+        find: 'request.localRegion || undefined',
+        replace: 'undefined'
       }
     ]
   },
@@ -91,9 +96,9 @@ export const serverMutants: readonly Mutant[] = [
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
-        file: 'server/requests/write/write-coordinator.ts',
-        find: 'if (this.#mayBeGivenUp(request))',
-        replace: 'if (request.notAfterMs < 0)'
+        file: 'server/requests/write/forwarding.ts',
+        find: 'nowMs > request.notAfterMs - marginMs',
+        replace: 'request.notAfterMs < 0'
       }
     ]
   },
@@ -116,8 +121,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/replica/local-replica.ts',
-        find: 'return kindOfIngest(this.#held(key), decodeForeignObject(object), this.#options.modeOf(key))',
-        replace: "return kindOfIngest(this.#held(key), [], 'siblings')"
+        find: 'kindOfIngest(held, decodeForeignObject(object),',
+        replace: 'kindOfIngest(held, [],'
       }
     ]
   },
@@ -154,19 +159,19 @@ export const serverMutants: readonly Mutant[] = [
       },
       {
         file: writeTally,
-        find: '    if (this.#isAcknowledged(replica)) return wait\n',
-        replace: '    if (this.#isAcknowledged(replica)) replica += "\'"\n'
+        find: 'if (!this.counts(replica)) this.#answers.set(replica, answer)',
+        replace: "this.#answers.set(this.counts(replica) ? replica + '+' : replica, answer)"
       },
       {
         file: writeTally,
-        find: '    for (const replica of this.#replicas) if (this.#isAcknowledged(replica)) count++\n',
+        find: '    for (const replica of this.replicas) if (this.counts(replica)) count++\n',
         replace:
-          '    for (const replica of this.#answers.keys()) if (this.#isAcknowledged(replica)) count++\n'
+          '    for (const replica of this.#answers.keys()) if (this.counts(replica)) count++\n'
       },
       {
         file: writeTally,
-        find: 'if (canBeMet(this.#quorum, (id) => this.#isAcknowledged(id))) {',
-        replace: 'if (this.acknowledged >= (this.#quorum[0]?.needed ?? 1)) {'
+        find: 'if (isMetBy(this.quorum, this.counts)) {',
+        replace: 'if (this.acknowledged >= (this.quorum[0]?.needed ?? 1)) {'
       }
     ]
   },
@@ -209,9 +214,9 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A write that was passed on, with an outcome that is not known, is not passed on again.',
     edits: [
       {
-        file: 'server/requests/write/write-coordinator.ts',
-        find: "return outcome.reason === 'unreachable' || outcome.reason === 'overloaded'",
-        replace: 'return outcome.reason !== null'
+        file: 'server/requests/write/forwarding.ts',
+        find: "if (refusal.details['stored'] !== false)",
+        replace: "if (outcome.kind === 'failure' && refusal.details['stored'] !== false)"
       }
     ]
   },
@@ -221,8 +226,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: readTally,
-        find: 'if (canBeMet(this.#quorum, isIn) && this.answered >= this.#extra) return this.#answer()',
-        replace: 'if (this.answered >= Math.max(1, this.#extra)) return this.#answer()'
+        find: 'isMetBy(this.#quorum, this.#counts) && this.answered >= this.#answersMin',
+        replace: 'this.answered >= Math.max(1, this.#answersMin)'
       }
     ]
   },
@@ -232,9 +237,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: returningReplicas,
     edits: [
       {
-        file: readOperation,
-        find: 'this.#hintHolders = hintHoldersOf(this.#context, partition)',
-        replace: 'this.#hintHolders = null'
+        file: 'server/requests/read/read-plan.ts',
+        find: 'hintHoldersOf(context, context.partitionOf(key))',
+        replace: 'null'
       }
     ]
   },
@@ -246,7 +251,7 @@ export const serverMutants: readonly Mutant[] = [
       {
         file: readOperation,
         find: 'Promise.all(holders.map((id) => this.#readHints(id, replica)))',
-        replace: 'Promise.resolve([true])'
+        replace: 'Promise.resolve([null])'
       }
     ]
   },
@@ -255,7 +260,11 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A hint counts for a write once all nodes know who keeps hints for its target.',
     test: returnedReplicasTest,
     edits: [
-      { file: 'server/replica/local-hints.ts', find: '    await Promise.all(heard)\n', replace: '' }
+      {
+        file: 'server/replica/local-hints.ts',
+        find: '    await Promise.all(announcements)\n',
+        replace: ''
+      }
     ]
   },
   {
@@ -273,8 +282,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
-        find: 'const slices = [...hinted, ...rowSlices]',
-        replace: 'const slices = rowSlices'
+        find: 'alignSlices([...hints, ...rows])',
+        replace: 'alignSlices(rows)'
       }
     ]
   },
@@ -286,7 +295,7 @@ export const serverMutants: readonly Mutant[] = [
         file: readTally,
         find: '    this.#answers.set(replica, answer)\n',
         replace: `    const nothing = { kind: 'versions', versions: [], objectHash: hashObject([]) } as const
-    this.#answers.set(replica, answer.kind === 'failed' ? nothing : answer)\n`
+    this.#answers.set(replica, ['versions', 'damaged'].includes(answer.kind) ? answer : nothing)\n`
       }
     ]
   },
@@ -296,14 +305,13 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: writeOperation,
-        find: "this.#carryOut(this.#tally.add(replica, { kind: 'failed', unknown }))",
-        replace:
-          "this.#carryOut(this.#tally.add(replica, unknown ? { kind: 'acknowledged' } : { kind: 'failed', unknown }))"
+        find: "reason === 'timeout' ? 'timeout' : 'failed'",
+        replace: "reason === 'timeout' ? 'acknowledged' : 'failed'"
       },
       {
-        file: writeTally,
-        find: "return { kind: 'fail', timedOut: true }",
-        replace: "return { kind: 'done' }"
+        file: writeOperation,
+        find: "this.#advance('timeout')",
+        replace: "this.#advance('acknowledged')"
       }
     ]
   },
@@ -312,10 +320,10 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'The replicas of a key are those that the ring names, not those that are up at the moment.',
     edits: [
       {
-        file: 'server/requests/coordinator-context.ts',
-        find: '  return ring.replicas(partitionOf(key.token, ring.partitions))\n',
-        replace: `  const walk = ring.preferenceList(partitionOf(key.token, ring.partitions))
-  return walk.filter((id) => id === context.selfId || context.peers.isUp(id)).slice(0, 3)\n`
+        file: 'server/requests/open-requests.ts',
+        find: 'cluster.ring.replicas(context.partitionOf(key))',
+        replace:
+          'cluster.ring.preferenceList(context.partitionOf(key)).filter(context.isUp).slice(0, 3)'
       }
     ]
   },
@@ -369,8 +377,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
-        find: 'cut === undefined ? stopped : Buffer.from(cut.row)',
-        replace: 'cut === undefined ? stopped : Buffer.concat([cut.row, Buffer.of(0)])'
+        find: 'slice.value.keys[room]?.row',
+        replace: 'slice.value.keys[room + 1]?.row'
       }
     ]
   },
@@ -391,9 +399,9 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/data-service.ts',
-        find: 'context: contextOf(versions), contextTimeMs,',
+        find: 'context: contextOf(versions), contextTimeMs:',
         replace:
-          'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs,'
+          'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
       }
     ]
   },
@@ -403,8 +411,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/data-service.ts',
-        find: 'const found = await this.#find(bucket, key, request, null)',
-        replace: 'const found = await this.#find(bucket, key, { ...request, r: 1 }, null)'
+        find: 'const found = await this.#read(bucket, key, request, null)',
+        replace: 'const found = await this.#read(bucket, key, { ...request, r: 1 }, null)'
       }
     ]
   }

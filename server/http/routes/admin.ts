@@ -40,16 +40,14 @@ export function registerAdminRoutes(app: App, node: Node): void {
   })
 
   app.get('/admin/keys/:bucket/:key', { schema: inspect }, (request) => {
-    const bucket = node.data.checkName('bucket', request.params.bucket)
-    const key = node.data.checkName('key', request.params.key)
-    return node.requests.inspection.inspect(bucket, key, request.query.local === true)
+    const key = node.data.checkKey(request.params.bucket, request.params.key)
+    return node.requests.inspectKey(key, request.query.local === true)
   })
 
   app.post('/admin/keys/:bucket/:key/repair', { schema: repairKey }, async (request) => {
-    const bucket = node.data.checkName('bucket', request.params.bucket)
-    const key = node.data.checkName('key', request.params.key)
-    await node.requests.keyRepair.repair(bucket, key)
-    return node.requests.inspection.inspect(bucket, key, false)
+    const key = node.data.checkKey(request.params.bucket, request.params.key)
+    await node.requests.reads.repairKey(key)
+    return node.requests.inspectKey(key, false)
   })
 }
 

@@ -34,7 +34,7 @@ export function describeGauges(
     () =>
       [50, 95, 99].map((p) => [
         String(p),
-        requests.reads.remoteLatency.percentileMs(p / 100) / 1000
+        requests.reads.reader.latency.percentileMs(p / 100) / 1000
       ])
   )
   if (disk === null) return

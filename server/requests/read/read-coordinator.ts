@@ -1,80 +1,66 @@
-import { LatencyHistogram } from '../../../core/latency-histogram.ts'
-import type { ReadRepair } from '../../../repair/read-repair.ts'
-import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import type { Versions } from '../../../storage/versions/version.ts'
-import type { ClientContext } from '../context-token.ts'
+import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { ReadOperation } from './read-operation.ts'
-import type { ResurrectionCheck } from './resurrection-check.ts'
+import {
+  type ReadContext,
+  ReadOperation,
+  type ReadOptions,
+  type ReadResult
+} from './read-operation.ts'
+import { ReplicaReader } from './replica-reader.ts'
+import { ResurrectionCheck } from './resurrection-check.ts'
 
-export interface ReadOptions {
-  readonly r: QuorumSpec
-  readonly timeoutMs: number
-  /** Whether other nodes may answer for replicas that cannot be reached. */
-  readonly sloppy: boolean
-  /** What the answer must know of; null where anything will do. */
-  readonly atLeast: ClientContext | null
-  /** Whether replicas that cannot read their row count as heard: for who wants it mended, and not what it says. */
-  readonly countsDamaged?: boolean
-}
+const repairTimeoutMs = 5000
 
-export interface ReadResult {
-  /** The merge of what the replicas answered, tombstones included; empty where nobody holds anything. */
-  readonly versions: Versions
-  readonly answered: number
-  readonly asked: number
-  /** How many of those that answered stood in for a replica. */
-  readonly hinted: number
-}
-
-export interface ReadRepairPolicy {
-  readonly mode: 'off' | 'async' | 'sync'
-  readonly probability: number
-  readonly waitMs: number
-}
-
-export interface ReadCoordinatorOptions {
-  readonly context: CoordinatorContext
-  readonly repair: ReadRepair
-  readonly resurrections: ResurrectionCheck
-  readonly policy: ReadRepairPolicy
-  readonly onSpeculation: () => void
-  readonly onStale: (replicas: number) => void
-}
-
-const speculationPercentile = 0.99
-const speculationMinMs = 5
-const speculationMaxMs = 1000
-const decayEvery = 2048
-
-/** Coordinates reads: any node may, whether or not it holds the key. */
+/** Coordinates reads. Any node can, whether or not it is a replica of the key. */
 export class ReadCoordinator {
-  readonly options: ReadCoordinatorOptions
-  /** How long remote replicas take; a read that waits longer than most asks one more. */
-  readonly remoteLatency = new LatencyHistogram()
-  #sinceDecay = 0
+  readonly reader: ReplicaReader
+  readonly #context: ReadContext
 
-  constructor(options: ReadCoordinatorOptions) {
-    this.options = options
+  constructor(context: CoordinatorContext) {
+    this.reader = new ReplicaReader(context)
+    this.#context = {
+      ...context,
+      reader: this.reader,
+      resurrections: new ResurrectionCheck(context),
+      readRepair: createReadRepair(context),
+      policy: context.config.readRepair
+    }
   }
 
-  /** Errors: `quorum_unavailable`, `timeout`, `stale`, `overloaded`. */
+  /** Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`, `bad_parameter`. */
   read(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
-    return new Promise((resolve, reject) => {
-      new ReadOperation(this, key, options, resolve, reject).start()
-    })
+    try {
+      return new ReadOperation(this.#context, key, options).run()
+    } catch (thrown) {
+      return Promise.reject(thrown)
+    }
   }
 
-  observeRemote(durationMs: number): void {
-    this.remoteLatency.observe(durationMs)
-    if (++this.#sinceDecay < decayEvery) return
-    this.#sinceDecay = 0
-    this.remoteLatency.decay()
+  /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
+  async repairKey(key: ObjectKey): Promise<void> {
+    const policy = { mode: 'sync', probability: 1, waitMs: repairTimeoutMs } as const
+    // The shared ReadRepair would skip this repair while it is busy.
+    const context = { ...this.#context, policy, readRepair: createReadRepair(this.#context) }
+    const r = Math.max(1, context.replicasOf(key).filter(context.isUp).length)
+    const options = { r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null }
+    await new ReadOperation(context, key, { ...options, countsDamaged: true }).run()
   }
+}
 
-  get speculationDelayMs(): number {
-    const percentileMs = this.remoteLatency.percentileMs(speculationPercentile)
-    return Math.min(speculationMaxMs, Math.max(speculationMinMs, percentileMs * 2))
-  }
+function createReadRepair({ selfId, local, peers, metrics }: CoordinatorContext): ReadRepair {
+  return new ReadRepair({
+    onOutcome: (outcome) => metrics.readRepairs.inc({ outcome }),
+    push: (replica, objectKey, versions, done) => {
+      if (replica === selfId) return void local.tryReceive(objectKey, versions).then(done)
+      const { bucket, key } = objectKey
+      const object = encodeObject(versions, 'whole')
+      const request = { kind: 'replicate', bucket, key, object, synced: false } as const
+      peers.request(replica, 'bulk', request, repairTimeoutMs, (outcome) => {
+        if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
+        done(outcome.kind === 'acknowledged')
+      })
+    }
+  })
 }

@@ -1,4 +1,4 @@
-import { equalBytes, noBytes } from '../../../core/bytes.ts'
+import { equalBytes } from '../../../core/bytes.ts'
 import {
   type ConflictMode,
   hashObject,
@@ -6,33 +6,33 @@ import {
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'
+import type { ReadFailure } from '../peer-outcome.ts'
 import {
-  anyReplica,
-  canBeMet,
+  isMetBy,
   type Quorum,
-  type QuorumGroup,
   type QuorumNumbers,
+  type ReplicaFilter,
   shortfall
 } from '../quorum.ts'
 
-/**
- * What one replica said to a read. `damaged`: it holds something that it cannot read, and must be given a copy.
- * `unknown`: it did not answer in time. `behind`: its data is older than what its peers have proven, so it refuses.
- */
-export type ReadAnswer =
-  | VersionsAnswer
-  | { readonly kind: 'damaged' }
-  | { readonly kind: 'failed'; readonly unknown: boolean; readonly behind?: boolean }
+/** One node's answer to a read. `damaged`: the replica cannot read its row and needs a copy. */
+export type ReadAnswer = VersionsAnswer | { readonly kind: 'damaged' | ReadFailure }
 
 export interface VersionsAnswer {
   readonly kind: 'versions'
   readonly versions: Versions
   readonly objectHash: Uint8Array
-  /** The name of the replica's watermark; absent where it was not worth telling. */
+  /** The name of the peer's watermark. Absent for the coordinator's own copy. */
   readonly watermark?: Uint8Array
 }
 
-/** What to do next. */
+/** Versions found for a replica: in its own row, or in a hint on another node. */
+interface Copy {
+  readonly replica: string
+  readonly answer: VersionsAnswer
+  readonly isHint: boolean
+}
+
 export type ReadDecision =
   | { readonly kind: 'wait' }
   | { readonly kind: 'ask'; readonly replicas: readonly string[] }
@@ -42,41 +42,40 @@ export type ReadDecision =
 const wait: ReadDecision = { kind: 'wait' }
 
 /**
- * Counts the answers to one read: fed with what each replica said, it tells whether to wait, to ask further replicas,
- * to answer, or to give up (as riak_kv_get_core does). It never answers before the quorum of distinct replicas is met.
+ * Counts the answers to one read and decides whether to wait, ask more replicas, answer or fail,
+ * like riak_kv_get_core. It never answers before a quorum of distinct replicas has.
  */
 export class ReadTally {
-  readonly #quorum: Quorum
   readonly #replicas: readonly string[]
+  readonly #quorum: Quorum
   readonly #mode: ConflictMode
-  readonly #asked = new Set<string>()
-  readonly #answers = new Map<string, ReadAnswer>()
-  /** Replicas that others have answered for; nearly always none. */
-  readonly #stoodInFor: string[] = []
-  /** What other nodes keep for the replicas. It is part of what is read, and is not counted. */
-  readonly #hints: { readonly replica: string; readonly answer: VersionsAnswer }[] = []
-  /** What was read, of replicas and hints alike. */
-  readonly #found: VersionsAnswer[] = []
   readonly #countsDamaged: boolean
-  #decided = false
-  #extra = 0
+  readonly #asked = new Set<string>()
+  /** The first answer for each replica in `#asked`. */
+  readonly #answers = new Map<string, ReadAnswer>()
+  /** The replicas whose entry in `#answers` came from a fallback. */
+  readonly #replaced: string[] = []
+  readonly #copies: Copy[] = []
+  /** Set by an `answer` or `fail` decision, and cleared only by `widen`. */
+  #isDecided = false
+  /** Raised above the quorum by `widen`. */
+  #answersMin = 0
 
-  /** `replicas` in the order in which they are asked; the groups of the quorum are subsets. */
+  /** `replicas` are in the order in which to ask them. */
   constructor(
     replicas: readonly string[],
     quorum: Quorum,
     mode: ConflictMode,
     countsDamaged = false
   ) {
-    this.#countsDamaged = countsDamaged
     this.#replicas = replicas
     this.#quorum = quorum
     this.#mode = mode
+    this.#countsDamaged = countsDamaged
   }
 
-  /** The replicas to begin with; `all` consults every one of them, to find the stale. */
-  start(all: boolean): readonly string[] {
-    return this.#ask(all ? this.#replicas : this.#quorum.flatMap((group) => this.#missing(group)))
+  get asked(): number {
+    return this.#asked.size
   }
 
   get answered(): number {
@@ -85,246 +84,165 @@ export class ReadTally {
     return count
   }
 
-  /** How many of the answers are those of stand-ins. */
   get hinted(): number {
-    return this.#stoodInFor.filter((id) => this.#answers.get(id)?.kind === 'versions').length
+    return this.#replaced.filter((id) => this.#answers.get(id)?.kind === 'versions').length
   }
 
-  get asked(): number {
-    return this.#asked.size
-  }
-
-  /** By how much the quorum is missed; those that stand in know too little to be counted. */
-  get shortfall(): QuorumNumbers {
-    const answered = (id: string) =>
-      this.#counts(this.#answers.get(id)) && !this.#stoodInFor.includes(id)
-    return shortfall(this.#quorum, answered, (id) => this.#asked.has(id))
-  }
-
-  /** As `shortfall`, those that may still answer included: by how much the quorum is missed at the best. */
-  get shortfallAtBest(): QuorumNumbers {
-    const answered = (id: string) => {
-      const answer = this.#answers.get(id)
-      return answer === undefined || (this.#counts(answer) && !this.#stoodInFor.includes(id))
-    }
-    return shortfall(this.#quorum, answered, anyReplica)
-  }
-
-  /** Whether every replica that was asked has said something. */
-  get complete(): boolean {
+  /** Whether no answer is outstanding. */
+  get isComplete(): boolean {
     return this.#answers.size === this.#asked.size
   }
 
-  /** A replica is slow: one more is asked, where there is one that is `worthAsking`. */
-  speculate(worthAsking: (replica: string) => boolean): readonly string[] {
-    if (this.#decided) return []
-    const helps = this.#whoHelps()
-    return this.#askOneMore((id) => helps(id) && worthAsking(id))
+  /** The numbers for an error message, without fallbacks. */
+  get shortfall(): QuorumNumbers {
+    const answered = (id: string) => this.#counts(id) && !this.#replaced.includes(id)
+    return shortfall(this.#quorum, answered, (id) => this.#asked.has(id))
   }
 
-  /** Whether one that is `worthAsking` and could help was not asked yet. */
-  isAnyLeft(worthAsking: (replica: string) => boolean): boolean {
-    const helps = this.#whoHelps()
-    return this.#replicas.some((id) => !this.#asked.has(id) && helps(id) && worthAsking(id))
+  /** As `shortfall`, but counts the replicas that could still answer. */
+  get shortfallAtBest(): QuorumNumbers {
+    return shortfall(this.#quorum, (id) => this.#mayCount(id) && !this.#replaced.includes(id))
   }
 
-  /** Of a quorum that counts regions apart, those of the regions that still lack answers. */
-  #whoHelps(): (replica: string) => boolean {
-    const isIn = (id: string) => this.#counts(this.#answers.get(id))
-    const short = this.#quorum.filter((group) => group.replicas.filter(isIn).length < group.needed)
-    return short.length === 0
-      ? anyReplica
-      : (id) => short.some(({ replicas }) => replicas.includes(id))
+  /** Returns the replicas to ask first: just enough for the quorum, or all. */
+  start(all: boolean): readonly string[] {
+    return this.#ask(all ? this.#replicas : this.#missing())
   }
 
-  /** What was found is not new enough for the reader. Answers with whom to ask, or null where all were. */
-  widen(): readonly string[] | null {
-    if (this.complete && this.#asked.size === this.#replicas.length) return null
-    this.#decided = false
-    this.#extra = this.answered + 1
-    return this.complete ? this.#askOneMore() : []
-  }
-
-  /** `byFallback`: another node has answered in place of the replica; it counts, and is not to be repaired. */
+  /** A fallback's answer counts for the quorum, but says nothing about the replica's row. */
   add(replica: string, answer: ReadAnswer, byFallback = false): ReadDecision {
     if (!this.#asked.has(replica) || this.#answers.has(replica)) return wait
-    if (byFallback) this.#stoodInFor.push(replica)
+    if (byFallback) this.#replaced.push(replica)
     this.#answers.set(replica, answer)
-    if (answer.kind === 'versions') this.#found.push(answer)
-    return this.#decided ? wait : this.#decide()
+    if (answer.kind === 'versions') this.#copies.push({ replica, answer, isHint: byFallback })
+    if (this.#isDecided) return wait
+    const decision = this.#decide()
+    this.#isDecided = decision.kind === 'answer' || decision.kind === 'fail'
+    return decision
   }
 
-  /** Another node keeps these versions for the replica. It has to be heard before the replica is asked. */
+  /** Adds hints for a replica to the result. They do not count for the quorum. */
   addHints(replica: string, answer: VersionsAnswer): void {
-    this.#hints.push({ replica, answer })
-    this.#found.push(answer)
+    if (answer.versions.length > 0) this.#copies.push({ replica, answer, isHint: true })
   }
 
-  /**
-   * What replicas have answered, where they have not all answered the same; else nothing. What another node shows in place
-   * of a replica is among it, and may have been let go by those that are there; it has let go of nothing itself.
-   */
-  differing(): { replica: string; versions: Versions; watermark: Uint8Array | null }[] {
-    if (!this.#differ()) return []
-    // Of a bucket that had siblings once, what has lost is shown to nobody, and so in nobody's doubt.
-    const shown = (versions: Versions) => merge(versions, [], this.#mode)
-    const answers = [...this.#answers].flatMap(([replica, answer]) => {
-      if (answer.kind !== 'versions') return []
-      const { versions, watermark = null } = answer
-      const isFallback = this.#stoodInFor.includes(replica)
-      return [{ replica, versions: shown(versions), watermark: isFallback ? noBytes : watermark }]
-    })
-    const hints = this.#hints.map(({ replica, answer: { versions } }) => ({
-      replica,
-      versions: shown(versions),
-      watermark: noBytes
-    }))
-    return [...answers, ...hints]
+  /** The replicas that were not asked yet and whose region still lacks answers. */
+  spares(): string[] {
+    const unmet = this.#quorum.filter((group) => !isMetBy([group], this.#counts))
+    const helps = (id: string) => unmet.some(({ replicas }) => replicas.includes(id))
+    return this.#replicas.filter((id) => !this.#asked.has(id) && (unmet.length === 0 || helps(id)))
   }
 
-  #differ(): boolean {
-    let hash: Uint8Array | null = null
-    for (const { objectHash } of this.#found) {
-      if (hash !== null && !equalBytes(hash, objectHash)) return true
-      hash = objectHash
-    }
-    return false
+  /** Returns at most one more replica to ask, because another is slow. */
+  speculate(isEligible: ReplicaFilter): readonly string[] {
+    return this.#ask(this.spares().filter(isEligible).slice(0, 1))
   }
 
-  /** The merge of all that was answered so far, without the versions that `isHidden` picks. */
-  mergedWithout(isHidden: (version: Version) => boolean): Versions {
+  /** Requires one more answer. Returns the replicas to ask, or null if all have answered. */
+  widen(): readonly string[] | null {
+    if (this.#answers.size === this.#replicas.length) return null
+    this.#isDecided = false
+    this.#answersMin = this.answered + 1
+    return this.isComplete ? this.#ask(this.spares().slice(0, 1)) : []
+  }
+
+  /** Returns all copies if any two differ, otherwise none. */
+  differing(): readonly Copy[] {
+    const hash = this.#copies[0]?.answer.objectHash
+    const differ = hash && this.#copies.some(({ answer }) => !equalBytes(answer.objectHash, hash))
+    return differ ? this.#copies : []
+  }
+
+  /** Merges all copies so far, optionally only the versions that pass `keep`. */
+  merged(keep?: (version: Version) => boolean): Versions {
     let merged: Versions = []
-    for (const { versions } of this.#found) {
-      const shown = versions.filter((version) => !isHidden(version))
-      merged = merge(merged, shown, this.#mode)
+    let firstHash: Uint8Array | null = null
+    for (const { answer } of this.#copies) {
+      if (firstHash !== null && equalBytes(firstHash, answer.objectHash)) continue
+      merged = merge(merged, keep ? answer.versions.filter(keep) : answer.versions, this.#mode)
+      firstHash ??= answer.objectHash
     }
     return merged
   }
 
-  /** The merge of all that was answered so far. */
-  merged(): Versions {
-    let merged: Versions | null = null
-    let hash: Uint8Array | null = null
-    for (const answer of this.#found) {
-      // Replicas agree nearly always; then there is nothing to merge.
-      if (hash !== null && equalBytes(hash, answer.objectHash)) continue
-      merged = merge(merged ?? [], answer.versions, this.#mode)
-      hash ??= answer.objectHash
-    }
-    return merged ?? []
-  }
-
-  /** The replicas that refused because they are behind. */
-  get behind(): string[] {
-    return [...this.#answers].flatMap(([replica, answer]) =>
-      answer.kind === 'failed' && answer.behind === true ? [replica] : []
+  /** The replicas that gave this kind of answer themselves. */
+  replicasWith(kind: ReadAnswer['kind']): string[] {
+    return this.#replicas.filter(
+      (id) => this.#answers.get(id)?.kind === kind && !this.#replaced.includes(id)
     )
   }
 
-  /** Whether some replica has said that it cannot read its row. */
-  get hasDamage(): boolean {
-    for (const { kind } of this.#answers.values()) if (kind === 'damaged') return true
-    return false
-  }
-
   /**
-   * The replicas that cannot read their row, and are to be given `versions`. Nothing is given only where every replica
-   * was heard: a damaged row that no other knows of would else be no answer for ever.
+   * The damaged replicas to repair with `merged`. An empty object clears a damaged row, so it is
+   * sent only if every replica has answered and none holds the key.
    */
-  damaged(versions: Versions): string[] {
-    if (versions.length === 0 && !this.#allWereHeard()) return []
-    const replicas = [...this.#answers].filter(([, { kind }]) => kind === 'damaged')
-    return replicas.flatMap(([id]) => (this.#stoodInFor.includes(id) ? [] : [id]))
+  damaged(merged: Versions): string[] {
+    const damaged = this.replicasWith('damaged')
+    if (damaged.length === 0 || merged.length > 0) return damaged
+    const answered = damaged.length + this.replicasWith('versions').length
+    return answered === this.#replicas.length ? damaged : []
   }
 
-  /** The replicas that are to be given `versions`: the damaged ones, and those that answered with something else. */
-  stale(versions: Versions): string[] {
-    const stale = this.damaged(versions)
-    if (versions.length === 0) return stale
+  /** The replicas to repair with `merged`: the damaged ones, and those with a different row. */
+  stale(merged: Versions): string[] {
+    const stale = this.damaged(merged)
+    if (merged.length === 0) return stale
     let hash: Uint8Array | null = null
-    for (const [replica, answer] of this.#answers) {
-      if (this.#stoodInFor.includes(replica)) continue
-      if (answer.kind !== 'versions' || answer.versions === versions) continue
-      hash ??= hashObject(versions)
+    for (const { replica, answer, isHint } of this.#copies) {
+      if (isHint || answer.versions === merged) continue
+      hash ??= hashObject(merged)
       if (!equalBytes(answer.objectHash, hash)) stale.push(replica)
     }
     return stale
   }
 
-  #counts(answer: ReadAnswer | undefined): boolean {
-    return answer?.kind === 'versions' || (this.#countsDamaged && answer?.kind === 'damaged')
+  readonly #counts: ReplicaFilter = (replica) => {
+    const kind = this.#answers.get(replica)?.kind
+    return kind === 'versions' || (this.#countsDamaged && kind === 'damaged')
   }
 
-  #allWereHeard(): boolean {
-    return this.#replicas.every((replica) => {
-      const kind = this.#answers.get(replica)?.kind
-      return (kind === 'versions' || kind === 'damaged') && !this.#stoodInFor.includes(replica)
-    })
-  }
+  readonly #mayCount: ReplicaFilter = (id) => !this.#answers.has(id) || this.#counts(id)
 
   #decide(): ReadDecision {
-    const isIn = (replica: string) => this.#counts(this.#answers.get(replica))
-    if (canBeMet(this.#quorum, isIn) && this.answered >= this.#extra) return this.#answer()
-    const isPossible = (replica: string) => {
-      const answer = this.#answers.get(replica)
-      return answer === undefined || this.#counts(answer)
+    if (isMetBy(this.#quorum, this.#counts) && this.answered >= this.#answersMin) {
+      return this.#answer()
     }
-    if (!canBeMet(this.#quorum, isPossible)) {
-      this.#decided = true
-      return { kind: 'fail', timedOut: this.#someUnknown() }
-    }
-    const replicas = this.#ask(this.#quorum.flatMap((group) => this.#missing(group)))
-    if (replicas.length > 0) return { kind: 'ask', replicas }
-    if (!this.complete) return wait
-    // Widened, and nobody is left to ask: what there is must do.
-    return this.#answer()
+    if (!isMetBy(this.#quorum, this.#mayCount)) return this.#fail()
+    return this.#askOrWait(this.#missing()) ?? this.#answer()
   }
 
-  /**
-   * Nodes that stand in know only of what was written since the replicas went away: where nobody else was heard, that
-   * they have nothing does not mean that there is nothing.
-   */
+  /** Fallbacks hold only the writes since an outage began, so they alone cannot say "not found". */
   #answer(): ReadDecision {
     const versions = this.merged()
-    if (versions.length === 0 && this.#stoodInFor.length > 0 && this.hinted === this.answered) {
-      const replicas = this.#askOneMore()
-      if (replicas.length > 0) return { kind: 'ask', replicas }
-      if (!this.complete) return wait
-      this.#decided = true
-      return { kind: 'fail', timedOut: this.#someUnknown() }
+    const onlyFallbacks = this.#replaced.length > 0 && this.hinted === this.answered
+    if (versions.length > 0 || !onlyFallbacks) return { kind: 'answer', versions }
+    return this.#askOrWait(this.spares().slice(0, 1)) ?? this.#fail()
+  }
+
+  #fail(): ReadDecision {
+    const timedOut = [...this.#answers.values()].some(({ kind }) => kind === 'timeout')
+    return { kind: 'fail', timedOut }
+  }
+
+  /** Returns null if no further answer can arrive. */
+  #askOrWait(replicas: readonly string[]): ReadDecision | null {
+    if (replicas.length > 0) return { kind: 'ask', replicas: this.#ask(replicas) }
+    return this.isComplete ? null : wait
+  }
+
+  /** The replicas to ask now so that every group can still be met. */
+  #missing(): string[] {
+    const missing: string[] = []
+    for (const { replicas, needed } of this.#quorum) {
+      let lacking = needed
+      for (const id of replicas) if (this.#asked.has(id) && this.#mayCount(id)) lacking--
+      for (const id of replicas) if (!this.#asked.has(id) && lacking-- > 0) missing.push(id)
     }
-    this.#decided = true
-    return { kind: 'answer', versions }
+    return missing
   }
 
-  /** Of a group, those that have to be asked now so that it can reach its number. */
-  #missing({ replicas, needed }: QuorumGroup): string[] {
-    let possible = 0
-    for (const replica of replicas) {
-      if (!this.#asked.has(replica)) continue
-      const answer = this.#answers.get(replica)
-      if (answer === undefined || this.#counts(answer)) possible++
-    }
-    if (possible >= needed) return []
-    const unasked = replicas.filter((replica) => !this.#asked.has(replica))
-    return unasked.slice(0, needed - possible)
-  }
-
-  #askOneMore(worthAsking: (replica: string) => boolean = anyReplica): string[] {
-    const next = this.#replicas.find((id) => !this.#asked.has(id) && worthAsking(id))
-    return next === undefined ? [] : this.#ask([next])
-  }
-
-  #ask(replicas: readonly string[]): string[] {
-    const added = replicas.filter((replica) => !this.#asked.has(replica))
-    for (const replica of added) this.#asked.add(replica)
-    return added
-  }
-
-  #someUnknown(): boolean {
-    for (const answer of this.#answers.values()) {
-      if (answer.kind === 'failed' && answer.unknown) return true
-    }
-    return false
+  #ask(replicas: readonly string[]): readonly string[] {
+    for (const replica of replicas) this.#asked.add(replica)
+    return replicas
   }
 }

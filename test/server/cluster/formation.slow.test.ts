@@ -3,7 +3,7 @@ import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
 import { BucketTable } from '../../../ring/bucket-table.ts'
 import type { BucketRecord } from '../../../ring/cluster-metadata.ts'
-import { keyOf } from '../../../server/requests/coordinator-context.ts'
+import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
 // Who hears of nobody for 1.5 s becomes a member alone, and goes through whom it has dialed. With lines as slow as some of

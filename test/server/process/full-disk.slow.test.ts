@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { keyOf } from '../../../server/replica/object-key.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import { keyOf } from '../../../server/requests/coordinator-context.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 import type { SimNode } from '../../sim/sim-node.ts'
 

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { nothingHash } from '../../../server/replica/local-replica.ts'
 import { Fallbacks, planFallbacks } from '../../../server/requests/fallbacks.ts'
-import { type Quorum, resolveQuorum } from '../../../server/requests/quorum.ts'
+import type { Quorum } from '../../../server/requests/quorum.ts'
 import { ReadTally } from '../../../server/requests/read/read-tally.ts'
 import { WriteTally } from '../../../server/requests/write/write-tally.ts'
 import { hashObject } from '../../../storage/versions/version.ts'
@@ -13,13 +12,7 @@ import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/op
 const replicas = ['a', 'b', 'c']
 const others = ['d', 'e', 'f']
 
-const quorumOf = (needed: number): Quorum =>
-  resolveQuorum(needed, 'w', {
-    replication: { n: 3 },
-    replicas,
-    regionOf: () => '',
-    ownRegion: ''
-  })
+const quorumOf = (needed: number): Quorum => [{ replicas, needed }]
 
 /** What happens to one write: who acknowledges or fails, for itself or in place of a replica. */
 const events = fc.array(
@@ -38,17 +31,12 @@ describe('a write with stand-ins', () => {
       const acknowledging = new Set<string>()
       for (const { kind, replica, node } of list) {
         const decision =
-          kind === 'fallback'
-            ? tally.addFallback(replica, node)
-            : tally.add(
-                replica,
-                kind === 'failed' ? { kind, unknown: false } : { kind: 'acknowledged' }
-              )
+          kind === 'fallback' ? tally.addFallback(replica, node) : tally.add(replica, kind)
         if (kind === 'acknowledged') acknowledging.add(replica)
         if (kind === 'fallback') acknowledging.add(node)
         assert.ok(tally.acknowledged <= acknowledging.size, 'no node counts twice')
         assert.ok(tally.acknowledged <= replicas.length && tally.hinted <= tally.acknowledged)
-        if (decision.kind === 'done') assert.ok(tally.acknowledged >= needed)
+        if (decision === 'acknowledged') assert.ok(tally.acknowledged >= needed)
       }
     })
     fc.assert(law, lawRuns(1000))
@@ -56,55 +44,55 @@ describe('a write with stand-ins', () => {
 
   it('is done with one replica and one stand-in, and says so', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
-    assert.equal(tally.add('a', { kind: 'acknowledged' }).kind, 'wait')
-    assert.equal(tally.addFallback('b', 'd').kind, 'done')
+    assert.equal(tally.add('a', 'acknowledged'), 'wait')
+    assert.equal(tally.addFallback('b', 'd'), 'acknowledged')
     assert.deepEqual([tally.acknowledged, tally.hinted], [2, 1])
   })
 
   it('is not done by one node in place of two replicas', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
-    tally.kept()
+    tally.addCoordinatorHints()
     tally.addFallback('a', 'd')
-    assert.equal(tally.addFallback('b', 'd').kind, 'wait')
-    assert.equal(tally.addFallback('a', 'e').kind, 'wait')
-    assert.equal(tally.addFallback('b', 'e').kind, 'done')
+    assert.equal(tally.addFallback('b', 'd'), 'wait')
+    assert.equal(tally.addFallback('a', 'e'), 'wait')
+    assert.equal(tally.addFallback('b', 'e'), 'acknowledged')
   })
 
   it('waits for a replica, or for what its coordinator keeps, besides the hints of others', () => {
     const standsOnReplica = new WriteTally(replicas, quorumOf(2))
     standsOnReplica.addFallback('a', 'd')
-    assert.equal(standsOnReplica.addFallback('b', 'e').kind, 'wait')
-    assert.equal(standsOnReplica.add('c', { kind: 'acknowledged' }).kind, 'done')
+    assert.equal(standsOnReplica.addFallback('b', 'e'), 'wait')
+    assert.equal(standsOnReplica.add('c', 'acknowledged'), 'acknowledged')
     const standsOnCoordinator = new WriteTally(replicas, quorumOf(2))
     standsOnCoordinator.addFallback('a', 'd')
     standsOnCoordinator.addFallback('b', 'e')
-    assert.equal(standsOnCoordinator.kept().kind, 'done')
+    assert.equal(standsOnCoordinator.addCoordinatorHints(), 'acknowledged')
   })
 
   it('fails where only hints of others are left, and no replica that could still answer', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
-    assert.equal(tally.add('a', { kind: 'acknowledged' }).kind, 'wait')
+    assert.equal(tally.add('a', 'acknowledged'), 'wait')
     const now = ['b', 'c', 'd']
-    tally.changeReplicas(now, [{ replicas: now, needed: 2 }])
-    assert.equal(tally.addFallback('b', 'x').kind, 'wait')
-    assert.equal(tally.addFallback('c', 'y').kind, 'wait')
-    const last = tally.add('d', { kind: 'failed', unknown: false })
-    assert.deepEqual(last, { kind: 'fail', timedOut: false })
-    assert.ok(tally.decided)
+    tally.replicas = now
+    tally.quorum = [{ replicas: now, needed: 2 }]
+    assert.equal(tally.addFallback('b', 'x'), 'wait')
+    assert.equal(tally.addFallback('c', 'y'), 'wait')
+    assert.equal(tally.add('d', 'failed'), 'failed')
   })
 
   it('counts a stand-in that became a replica meanwhile as that one only', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     tally.addFallback('b', 'd')
     const now = ['a', 'b', 'd']
-    tally.changeReplicas(now, [{ replicas: now, needed: 2 }])
-    assert.equal(tally.add('d', { kind: 'acknowledged' }).kind, 'wait')
-    assert.equal(tally.add('a', { kind: 'acknowledged' }).kind, 'done')
+    tally.replicas = now
+    tally.quorum = [{ replicas: now, needed: 2 }]
+    assert.equal(tally.add('d', 'acknowledged'), 'wait')
+    assert.equal(tally.add('a', 'acknowledged'), 'acknowledged')
   })
 })
 
 describe('a read with stand-ins', () => {
-  const nothing = { kind: 'versions', versions: [], objectHash: nothingHash } as const
+  const nothing = { kind: 'versions', versions: [], objectHash: hashObject([]) } as const
 
   it('counts their answers and does not repair in their place', async () => {
     const { store } = await openStore(await memoryDatabase())
@@ -134,7 +122,7 @@ describe('a read with stand-ins', () => {
   it('that fails before all have answered says how many could have', () => {
     const tally = new ReadTally(replicas, quorumOf(3), 'siblings')
     tally.start(true)
-    const refused = tally.add('b', { kind: 'failed', unknown: false, behind: true })
+    const refused = tally.add('b', { kind: 'not_ready' })
     assert.deepEqual(refused, { kind: 'fail', timedOut: false })
     const { needed, answered, asked } = tally.shortfallAtBest
     assert.deepEqual([needed, answered, asked], [3, 2, 3])

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { keyOf } from '../../../../server/requests/coordinator-context.ts'
-import type { WalkRequest } from '../../../../server/requests/list/key-scan.ts'
+import { keyOf } from '../../../../server/replica/object-key.ts'
+import type { ScanRequest } from '../../../../server/requests/list/key-scan.ts'
 import { SimCluster } from '../../../sim/sim-cluster.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
 const bucket = Buffer.from('bucket')
 const nothing = { versions: [], localActor: null }
 const start = { partition: 0, from: Buffer.alloc(0) }
-const everything: WalkRequest = {
+const everything: ScanRequest = {
   bucket,
   prefix: Buffer.alloc(0),
   limit: 1000,
@@ -132,9 +132,9 @@ describe('a listing in a simulated cluster', () => {
     await lose(cluster, 1, everySecond(1))
     for (const limit of [1, 4, 10]) {
       const found: string[] = []
-      let cursor: WalkRequest['cursor'] | null = start
+      let cursor: ScanRequest['cursor'] | null = start
       while (cursor !== null) {
-        const request: WalkRequest = { ...everything, limit, cursor }
+        const request: ScanRequest = { ...everything, limit, cursor }
         const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
         assert.ok(page.keys.length <= limit, `${page.keys.length} keys for limit ${limit}`)
         found.push(...page.keys)
@@ -154,10 +154,10 @@ describe('a listing in a simulated cluster', () => {
       cluster.network.setLatency('n1', other, { minMs: 100, maxMs: 100 })
     }
     const found: string[] = []
-    let cursor: WalkRequest['cursor'] | null = start
+    let cursor: ScanRequest['cursor'] | null = start
     let pages = 0
     for (; cursor !== null; pages++) {
-      const request: WalkRequest = { ...everything, timeoutMs: 1000, cursor }
+      const request: ScanRequest = { ...everything, timeoutMs: 1000, cursor }
       const beganMs = cluster.time.nowMs
       const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
       assert.ok(cluster.time.nowMs - beganMs <= 1000, 'a page keeps to its time')
@@ -183,9 +183,9 @@ describe('a listing in a simulated cluster', () => {
       return last.then(() => read(range, limit))
     }
     const found: string[] = []
-    let cursor: WalkRequest['cursor'] | null = start
+    let cursor: ScanRequest['cursor'] | null = start
     while (cursor !== null) {
-      const request: WalkRequest = { ...everything, r: 1, timeoutMs: 1000, cursor }
+      const request: ScanRequest = { ...everything, r: 1, timeoutMs: 1000, cursor }
       const page = await cluster.settle(requests.keyScan.page(request))
       found.push(...page.keys)
       cursor = page.next

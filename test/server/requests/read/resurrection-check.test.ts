@@ -5,7 +5,7 @@ import {
   type WatermarkVector
 } from '../../../../repair/tombstones/watermark-vector.ts'
 import {
-  type HeardAnswer,
+  type ReplicaCopy,
   ResurrectionCheck
 } from '../../../../server/requests/read/resurrection-check.ts'
 import { formatDot, incarnationOf } from '../../../../storage/versions/version-vector.ts'
@@ -26,21 +26,21 @@ async function denied({ isNamed }: { isNamed: boolean }) {
   const replicas = ['n2', 'n3', 'n4']
   const resurrections = new ResurrectionCheck({
     selfId: 'n1',
-    partitions: 1,
+    partitionOf: () => 0,
     watermarks: replica.watermarks,
     ingest: replica.ingest,
     peerCheck: consult(replicas, replica.answers, replica.asked),
     replicasOf: () => replicas
   })
-  const answers: HeardAnswer[] = [
+  const answers: ReplicaCopy[] = [
     { replica: 'n2', versions: [], watermark: Buffer.from(nameOfWatermark(watermark), 'hex') },
     { replica: 'n3', versions, watermark: Buffer.alloc(0) }
   ]
   const conclude = async () => {
     const found = resurrections.find(answers, 'siblings')
-    return found === null
+    return found.length === 0
       ? null
-      : (await resurrections.judge(key, found)).get(formatDot(version.dot))
+      : (await resurrections.check(key, found)).get(formatDot(version.dot))
   }
   return { replica, watermark, conclude }
 }

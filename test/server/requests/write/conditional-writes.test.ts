@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { keyOf } from '../../../../server/requests/coordinator-context.ts'
+import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { SimCluster } from '../../../sim/sim-cluster.ts'
 

@@ -1,0 +1,19 @@
+import type { Outcome } from '../peers/peer-link.ts'
+
+/** Returns why a peer request failed: the peer's error code, or why no response came. */
+export function reasonOf(outcome: Outcome | undefined) {
+  if (outcome?.kind === 'failure') return outcome.code
+  return outcome?.kind === 'noResponse' ? outcome.reason : null
+}
+
+/**
+ * Why a node gave no data to a read or a listing. `not_ready`: a replica is behind its peers, or a
+ * fallback has hinted handoff turned off and holds no hints. `epoch`: ring epoch mismatch.
+ */
+export type ReadFailure = 'unreachable' | 'timeout' | 'not_ready' | 'epoch' | 'failed'
+
+export function failureOf(outcome: Outcome): ReadFailure {
+  const reason = reasonOf(outcome)
+  if (reason === 'lost' || reason === 'unreachable') return 'unreachable'
+  return reason === 'timeout' || reason === 'not_ready' || reason === 'epoch' ? reason : 'failed'
+}

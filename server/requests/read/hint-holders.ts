@@ -1,0 +1,36 @@
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { mayReplace } from '../fallbacks.ts'
+import type { ReadFailure } from '../peer-outcome.ts'
+
+/**
+ * Maps each replica of a partition to the fallbacks that may hold hints for it; null if there are
+ * none. Reads and listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
+ *
+ * Hints on another replica are left out. They did not count for any quorum, and that replica has
+ * the same writes in its own rows.
+ */
+export function hintHoldersOf(
+  context: CoordinatorContext,
+  partition: number
+): ReadonlyMap<string, readonly string[]> | null {
+  const { selfId, hintStore, peers, cluster } = context
+  const replicas = cluster.ring.replicas(partition)
+  if (replicas.length === cluster.ring.memberIds.length) return null
+  if (!peers.hasHintHolders && hintStore.places.isEmpty) return null
+  const found = new Map<string, readonly string[]>()
+  for (const replica of replicas) {
+    const nodes = [...peers.hintHolders(replica, partition)]
+    if (hintStore.places.periodOf(replica, partition) !== null) nodes.push(selfId)
+    const holders = nodes.filter((id) => !replicas.includes(id) && mayReplace(context, id, replica))
+    if (holders.length > 0) found.set(replica, holders)
+  }
+  return found.size > 0 ? found : null
+}
+
+/**
+ * Whether a request may go on without the hints of a holder that failed this way. A holder that
+ * just went down is out of reach for the next request too. Any other failure may hide a write.
+ */
+export function maySkipHolder(failure: ReadFailure | 'damaged'): boolean {
+  return failure === 'unreachable' || failure === 'not_ready'
+}

@@ -1,0 +1,66 @@
+import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { Fallbacks } from '../fallbacks.ts'
+import { isMetBy, type Quorum, resolveQuorum, shortfall } from '../quorum.ts'
+import { quorumUnavailable } from '../quorum-errors.ts'
+import { hintHoldersOf } from './hint-holders.ts'
+
+/** Decides which nodes one read asks, and in which order. */
+export class ReadPlan {
+  /** Fastest first. */
+  readonly replicas: readonly string[]
+  readonly quorum: Quorum
+  readonly hintHolders: ReadonlyMap<string, readonly string[]> | null
+  readonly #context: CoordinatorContext
+  readonly #key: ObjectKey
+  readonly #sloppy: boolean
+  /** Both are null until a replica is unreachable. A replica gets at most one fallback. */
+  #unused: Fallbacks | null = null
+  #fallbackOf: Map<string, string> | null = null
+
+  /** Errors: `bad_parameter`; `quorum_unavailable` if too few nodes are up. */
+  constructor(context: CoordinatorContext, key: ObjectKey, r: QuorumSpec, sloppy: boolean) {
+    this.#context = context
+    this.#key = key
+    this.#sloppy = sloppy && context.hints !== null
+    this.hintHolders = hintHoldersOf(context, context.partitionOf(key))
+    const replicas = context.replicasOf(key)
+    const down = replicas.filter((id) => !context.isUp(id))
+    const cost = (id: string) => (down.includes(id) ? 5 : this.#costOf(id))
+    const isSorted = replicas.every((id, i) => i === 0 || cost(replicas[i - 1] ?? id) <= cost(id))
+    this.replicas = isSorted ? replicas : replicas.toSorted((a, b) => cost(a) - cost(b))
+    this.quorum = resolveQuorum(context, 'r', r, this.replicas)
+    for (const replica of down) this.assignFallback(replica)
+    const canAnswer = (id: string) => !down.includes(id) || this.hasFallback(id)
+    if (isMetBy(this.quorum, canAnswer)) return
+    throw quorumUnavailable(context, 'read', this.replicas, shortfall(this.quorum, canAnswer))
+  }
+
+  /** The node that answers for the replica: its fallback if it has one, otherwise itself. */
+  nodeFor(replica: string): string {
+    return this.#fallbackOf?.get(replica) ?? replica
+  }
+
+  hasFallback(replica: string): boolean {
+    return this.nodeFor(replica) !== replica
+  }
+
+  /** Returns whether the replica got a fallback. */
+  assignFallback(replica: string): boolean {
+    if (!this.#sloppy || this.hasFallback(replica)) return false
+    this.#unused ??= Fallbacks.of(this.#context, this.#key, this.#context.isUp)
+    this.#fallbackOf ??= new Map()
+    this.#fallbackOf.set(replica, this.#unused.take(replica) ?? replica)
+    return this.hasFallback(replica)
+  }
+
+  /** This node, then its region, then other regions. Pending hints cost one more round trip. */
+  #costOf(replica: string): number {
+    const { selfId, region, regionOf } = this.#context
+    const isNear = replica === selfId || regionOf(replica) === region
+    if (this.hintHolders?.has(replica)) return isNear ? 2 : 4
+    if (replica === selfId) return 0
+    return isNear ? 1 : 3
+  }
+}

@@ -1,0 +1,99 @@
+import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { LatencyHistogram } from '../../../core/latency-histogram.ts'
+import type { Channel } from '../../../core/ports.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { DamagedRowError } from '../../../storage/rows/store.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import { hashObject } from '../../../storage/versions/version.ts'
+import type { Outcome } from '../../peers/peer-link.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { failureOf } from '../peer-outcome.ts'
+import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
+
+/** A read of one node's row or, with `fallback`, of the hints that it holds for the key. */
+interface NodeRead {
+  readonly node: string
+  readonly key: ObjectKey
+  readonly fallback: boolean
+  readonly deadlineMs: number
+  /** The coordinator's own copy. A peer with an equal one answers "same" and sends no object. */
+  readonly own: VersionsAnswer | null
+}
+
+const speculationPercentile = 0.99
+const speculationMinMs = 5
+const speculationMaxMs = 1000
+const decayEvery = 2048
+const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
+
+/** Reads a key from one node, local or remote, and measures how long peers take. */
+export class ReplicaReader {
+  readonly latency = new LatencyHistogram()
+  readonly #context: CoordinatorContext
+  #replies = 0
+
+  constructor(context: CoordinatorContext) {
+    this.#context = context
+  }
+
+  /** How long a read waits before it asks one more replica. */
+  get speculationDelayMs(): number {
+    const percentileMs = this.latency.percentileMs(speculationPercentile)
+    return Math.min(speculationMaxMs, Math.max(speculationMinMs, percentileMs * 2))
+  }
+
+  /** Calls `done` once; synchronously for this node. */
+  read(read: NodeRead, done: (answer: ReadAnswer) => void, channel: Channel = 'small'): void {
+    const { selfId, peers, clock } = this.#context
+    const { node, fallback, own } = read
+    if (node === selfId) return done(this.#readLocal(read))
+    const { bucket, key } = read.key
+    const objectHash = own?.objectHash ?? noBytes
+    const request = { kind: 'read', bucket, key, objectHash, fallback } as const
+    const sentMs = clock.monotonic()
+    peers.request(node, channel, request, read.deadlineMs - sentMs, (outcome) => {
+      if (outcome.kind === 'readReply') {
+        this.latency.observe(clock.monotonic() - sentMs)
+        if (++this.#replies % decayEvery === 0) this.latency.decay()
+        if (outcome.useBulk && channel === 'small') return this.read(read, done, 'bulk')
+      }
+      done(toAnswer(outcome, own))
+    })
+  }
+
+  #readLocal({ key, fallback }: NodeRead): ReadAnswer {
+    const { store, hintStore, ingest } = this.#context
+    try {
+      if (fallback) {
+        const versions = hintStore.heldFor(key)
+        return { kind: 'versions', versions, objectHash: hashObject(versions) }
+      }
+      if (ingest.isBehind(key, null)) return { kind: 'not_ready' }
+      const row = store.read(key)
+      if (row === null) return absent
+      const versions = store.withValues(key, row.versions)
+      return { kind: 'versions', versions, objectHash: row.objectHash }
+    } catch (thrown) {
+      if (thrown instanceof DamagedRowError) return { kind: 'damaged' }
+      // The store has failed and this node is about to stop. Other replicas can still answer.
+      if (thrown instanceof AnnealError) return { kind: 'failed' }
+      throw thrown
+    }
+  }
+}
+
+function toAnswer(outcome: Outcome, own: VersionsAnswer | null): ReadAnswer {
+  if (outcome.kind !== 'readReply') return { kind: failureOf(outcome) }
+  const { object, watermark } = outcome
+  if (outcome.damaged) return { kind: 'damaged' }
+  if (outcome.same) return own ?? { kind: 'failed' }
+  if (object.length === 0) return { ...absent, watermark }
+  try {
+    const versions = decodeForeignObject(object)
+    return { kind: 'versions', versions, objectHash: hashObject(versions), watermark }
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return { kind: 'failed' }
+    throw thrown
+  }
+}

@@ -1,0 +1,26 @@
+import { AnnealError } from '../../../core/errors.ts'
+
+/** Marks an error with `stored: false`, which tells the client that a retry is safe. */
+export function notStored(thrown: unknown): AnnealError {
+  const { code, message, details, cause } = AnnealError.from(thrown)
+  return new AnnealError(code, message, { ...details, stored: false }, cause)
+}
+
+export function timedOutBeforeStart(timeoutMs: number): AnnealError {
+  const message = `the timeout of ${timeoutMs} ms expired before the write started: nothing was written`
+  return new AnnealError('timeout', message, { stored: false })
+}
+
+/** Refuses a write that its client may have abandoned. Applied late, it could replace a newer one. */
+export function startedTooLate(node: string): AnnealError {
+  const message = `node ${node} was overloaded or paused: nothing was written; retry in a second, or on another node`
+  return new AnnealError('overloaded', message, { stored: false })
+}
+
+export function isStartedTooLate(thrown: unknown): boolean {
+  if (!(thrown instanceof AnnealError)) return false
+  return thrown.code === 'overloaded' && thrown.details['stored'] === false
+}
+
+export const unknownOutcome =
+  'the write may or may not be stored; read the key before you write it again'
