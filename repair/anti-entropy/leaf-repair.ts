@@ -1,10 +1,10 @@
 import { DecodeError } from '../../core/errors.ts'
 import { all, perform, type Script } from './calls.ts'
-import { type ComparedLeaf, type RowWork, workOf } from './leaf-comparison.ts'
+import { type ComparedLeaf, type RowWork, workOf } from './transfer-plan.ts'
 import { comparedRows, hiddenRows, packEntries } from './leaf-content.ts'
 import { entryBytes, type LeafReply, wideEntryBytes } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
-import { exchangeRows } from './row-exchange.ts'
+import { exchangeRows } from './row-transfer.ts'
 import { portionMs, type SessionContext } from './session-context.ts'
 import { type LeafSet, laneCount } from './tree-descent.ts'
 

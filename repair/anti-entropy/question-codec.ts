@@ -37,7 +37,7 @@ import {
   writeRef,
   writeRows,
   writeWanted
-} from './wire-parts.ts'
+} from './columns.ts'
 
 const kinds: readonly QuestionKind[] = [
   'open',

@@ -40,7 +40,7 @@ import {
   writePartitions,
   writeRows,
   writeWanted
-} from './wire-parts.ts'
+} from './columns.ts'
 
 const kinds: readonly ReplyKind[] = [
   'opened',

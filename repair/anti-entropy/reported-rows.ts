@@ -1,4 +1,4 @@
-import type { ReportedRow } from './leaf-comparison.ts'
+import type { ReportedRow } from './transfer-plan.ts'
 
 /** Rows that are remembered at the most: those of the leaves compared last, which are about to be asked for. */
 const rowsMax = 8192

@@ -3,10 +3,10 @@ import { leavesPerNode, treeFanOut } from '../../core/limits.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import { perform, type Script } from './calls.ts'
-import { childDigests, childrenIn, differingChildren } from './child-digests.ts'
+import { childDigests, childrenIn, differingChildren } from './tree-nodes.ts'
 import { offersAbout } from './fact-offers.ts'
 import { HiddenRows } from './hidden-rows.ts'
-import { bytesToSend, compareEntries, type ReportedRow, reportedRow } from './leaf-comparison.ts'
+import { bytesToSend, compareEntries, type ReportedRow, reportedRow } from './transfer-plan.ts'
 import { comparedRows, keyDigestOf, startOf } from './leaf-content.ts'
 import {
   type Envelope,
@@ -35,8 +35,8 @@ import type {
   WantedRow
 } from './range-side.ts'
 import { ReportedRows } from './reported-rows.ts'
-import { sharedAge } from './session-opening.ts'
-import { rowBytes, totalRowBytes } from './wire-parts.ts'
+import { sharedAge } from './session-open.ts'
+import { rowBytes, totalRowBytes } from './columns.ts'
 
 export interface ResponderOptions {
   readonly id: Uint8Array

@@ -4,7 +4,7 @@ import { all, perform, type RowSetAside, type Script } from './calls.ts'
 import type { PullPart, Reply } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import type { RowOutcome, RowSequence, RowSlice, SliceRequest } from './range-side.ts'
-import { rowsBytesMax, takeIn } from './row-exchange.ts'
+import { rowsBytesMax, takeIn } from './row-transfer.ts'
 import { portionMs, type SessionContext } from './session-context.ts'
 import { laneCount } from './tree-descent.ts'
 

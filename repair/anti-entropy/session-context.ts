@@ -22,7 +22,7 @@ import type {
 } from './range-side.ts'
 import { decodeReply } from './reply-codec.ts'
 import { noCounters, type SessionCounters } from './session-outcome.ts'
-import { rowBytes, totalRowBytes } from './wire-parts.ts'
+import { rowBytes, totalRowBytes } from './columns.ts'
 
 export interface SessionOptions {
   /** 8 random bytes. */

@@ -2,12 +2,12 @@ import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerNode, treeFanOut } from '../../core/limits.ts'
 import { all, perform, type Script } from './calls.ts'
-import { childDigests, childrenIn, differingChildren } from './child-digests.ts'
+import { childDigests, childrenIn, differingChildren } from './tree-nodes.ts'
 import { type DescendPart, leavesBytes, type NodeAnswer, topBytes } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import type { PartitionSnapshot } from './range-side.ts'
 import type { SessionContext } from './session-context.ts'
-import type { DifferingPartition } from './session-opening.ts'
+import type { DifferingPartition } from './session-open.ts'
 
 /** Leaves that differ, by partition, in rising order. */
 export type LeafSet = Map<PartitionProgress, number[]>

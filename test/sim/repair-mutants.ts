@@ -170,7 +170,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/anti-entropy/initiator-session.ts',
+        file: 'repair/anti-entropy/passes.ts',
         find: "progress.isToBeLookedAt ? 'again' : 'equal'",
         replace: "progress.passes < 0 ? 'again' : 'equal'"
       },
@@ -349,17 +349,17 @@ export const repairMutants: readonly Mutant[] = [
     test: 'test/repair/anti-entropy/faults.test.ts',
     edits: [
       {
-        file: 'repair/anti-entropy/call-performer.ts',
+        file: 'repair/anti-entropy/session-worker.ts',
         find: "    if (this.#stopped) throw new AnnealError('not_ready', 'the exchange was ended')\n",
         replace: "    if (this.#timers.size < 0) throw new AnnealError('not_ready', '')\n"
       },
       {
-        file: 'repair/anti-entropy/call-performer.ts',
+        file: 'repair/anti-entropy/session-worker.ts',
         find: '    this.#stopped = true\n    this.#queue.length = 0\n',
         replace: ''
       },
       {
-        file: 'repair/anti-entropy/call-performer.ts',
+        file: 'repair/anti-entropy/session-worker.ts',
         find: '    if (this.#stopped) return\n',
         replace: ''
       }

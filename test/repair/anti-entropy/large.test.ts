@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bringsRows } from '../../../repair/anti-entropy/messages.ts'
 import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
-import { RequestMemory } from '../../../repair/anti-entropy/request-memory.ts'
+import { RequestMemory } from '../../../repair/anti-entropy/response-cache.ts'
 import { Pair } from './pair.ts'
 import { keyOf, MemorySide, version } from './side.ts'
 

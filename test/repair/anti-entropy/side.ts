@@ -17,7 +17,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/range-side.ts'
-import { rowBytes } from '../../../repair/anti-entropy/wire-parts.ts'
+import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
 import { tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { workOf } from '../../../repair/anti-entropy/leaf-comparison.ts'
+import { workOf } from '../../../repair/anti-entropy/transfer-plan.ts'
 import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
 import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'

@@ -2,13 +2,13 @@ import { equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { perform, type Script } from './calls.ts'
-import type { RowWork } from './leaf-comparison.ts'
+import type { RowWork } from './transfer-plan.ts'
 import { keyDigestOf, startOf } from './leaf-content.ts'
 import type { PresentRoot, Want, WantsPart } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import type { ShippedRow } from './range-side.ts'
 import type { SessionContext } from './session-context.ts'
-import { rowBytes } from './wire-parts.ts'
+import { rowBytes } from './columns.ts'
 
 /** Rows of one message; a single row may be larger. */
 export const rowsBytesMax = 192 * 1024

@@ -6,7 +6,7 @@ import { expectRows, streamRows } from './row-stream.ts'
 import { type Effect, type Outcome, ScriptMachine } from './script.ts'
 import { closePartitions } from './session-close.ts'
 import { SessionContext, type SessionOptions } from './session-context.ts'
-import { openPartitions } from './session-opening.ts'
+import { openPartitions } from './session-open.ts'
 import type { PartitionOutcome, SessionCounters, SessionOutcome } from './session-outcome.ts'
 import { descend, type LeafSet } from './tree-descent.ts'
 
