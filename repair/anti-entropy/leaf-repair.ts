@@ -1,226 +1,151 @@
-import { DecodeError } from '../../core/errors.ts'
-import { all, perform, type Script } from './calls.ts'
-import { type ComparedLeaf, type RowWork, workOf } from './transfer-plan.ts'
-import { comparedRows, hiddenRows, packEntries } from './leaf-content.ts'
-import { entryBytes, type LeafReply, wideEntryBytes } from './messages.ts'
-import type { PartitionProgress } from './partition-progress.ts'
-import { exchangeRows } from './row-transfer.ts'
-import { portionMs, type SessionContext } from './session-context.ts'
-import { type LeafSet, laneCount } from './tree-descent.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import { decodeDeltas, encodeDeltas } from './columns.ts'
+import { contentOf, entryBytes } from './leaf-content.ts'
+import { check } from './messages.ts'
+import { decodeHeaders } from './row-headers.ts'
+import { transferRows } from './row-transfer.ts'
+import { inLanes, passMs, type SessionContext } from './session-context.ts'
+import { type LeafDifference, planTransfers, type RowTransfer } from './transfer-plan.ts'
+import { partitionOfLeaf } from './tree-nodes.ts'
 
-/** Rows that are listed, compared and exchanged at a time, by estimate: what one step may take of a turn. */
-const chunkRowsMax = 1024
-const chunkLeavesMax = 256
-
-/** What a look at the leaves leaves for another one. */
-interface NextLook {
-  /** With differences too young to act on. */
-  readonly young: LeafSet
-  /** In which no difference was found, though the trees differ. */
-  readonly alike: LeafSet
-  waitMs: number
-}
+const rowsPerRequest = 1024
+const leavesPerRequest = 256
 
 /**
- * Lists the leaves on both sides, finds the rows that differ and exchanges what is lacking. A difference that is
- * younger than the time in which a write spreads is looked at again before it is acted on; a leaf without a difference
- * is compared by whole digests before it is taken for equal.
- *
- * Answers with the leaves of partitions that it did not begin with, since others had taken long.
+ * `first` compares truncated digests. `wide` compares whole digests in leaves that showed no difference. `last` revisits
+ * young differences, and leaves them to the next session if they are still young.
  */
-export function* repairLeaves(context: SessionContext, leaves: LeafSet): Script<LeafSet> {
-  const { dryRun } = context.options
-  const endMs = dryRun ? unlimited : (yield* perform({ kind: 'now' })) + portionMs
-  // Those that were left are counted anew.
-  context.counters.leavesToCompare = 0
-  const first = newLook()
-  const rules = { width: entryBytes, next: first, isLast: false, endMs }
-  const left = yield* look(context, leaves, rules)
-  const second = newLook()
-  const wide = { width: wideEntryBytes, next: second, isLast: false, endMs: unlimited }
-  yield* look(context, first.alike, wide)
-  for (const [progress, numbers] of second.young)
-    for (const n of numbers) add(first.young, progress, n)
-  if (first.young.size === 0) return left
-  yield* perform({ kind: 'wait', delayMs: Math.max(first.waitMs, second.waitMs) })
-  const last = { width: entryBytes, next: newLook(), isLast: true, endMs: unlimited }
-  yield* look(context, first.young, last)
-  return left
-}
+type Round = 'first' | 'wide' | 'last'
 
-const unlimited = Number.POSITIVE_INFINITY
+/** Compares the differing leaves of one pass and transfers the missing versions. */
+export class LeafRepair {
+  readonly #context: SessionContext
+  readonly #matching: number[] = []
+  readonly #young = new Set<number>()
+  #youngMs = 0
 
-// Above the numbers that are to be proven a difference does no harm: the next session finds it, if it is still there.
-function noteHot(context: SessionContext, progress: PartitionProgress, { dots }: RowWork): void {
-  const { side, options } = context
-  if (dots.some((dot) => side.isReported(options.table, progress.partition, dot))) {
-    progress.obstacle = 'rows that should be everywhere are being written just now'
+  constructor(context: SessionContext) {
+    this.#context = context
   }
-}
 
-function newLook(): NextLook {
-  return { young: new Map(), alike: new Map(), waitMs: 0 }
-}
-
-function add(leaves: LeafSet, progress: PartitionProgress, leaf: number): void {
-  const numbers = leaves.get(progress)
-  if (numbers === undefined) leaves.set(progress, [leaf])
-  else if (numbers.at(-1) !== leaf) numbers.push(leaf)
-}
-
-/** Answers with the leaves that it did not look at. */
-function* look(context: SessionContext, leaves: LeafSet, rules: LookRules): Script<LeafSet> {
-  for (const numbers of leaves.values()) {
-    numbers.sort((a, b) => a - b)
-    context.counters.leavesToCompare += numbers.length
-  }
-  const chunks = cut(context, leaves)
-  const begun = new Set<PartitionProgress>()
-  const left: LeafSet = new Map()
-  const lane = function* (): Script<void> {
-    for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) {
-      const isOver = (yield* perform({ kind: 'now' })) >= rules.endMs
-      const parts = isOver ? chunk.filter(({ progress }) => begun.has(progress)) : chunk
-      for (const { progress } of parts) begun.add(progress)
-      for (const part of chunk) if (!parts.includes(part)) leave(left, part)
-      yield* lookAtChunk(context, parts, rules)
-    }
-  }
-  yield* all(Array.from({ length: Math.min(laneCount, chunks.length) }, lane))
-  return left
-}
-
-function leave(left: LeafSet, { progress, leaves }: Part): void {
-  if (progress.phase === 'comparing') for (const leaf of leaves) add(left, progress, leaf)
-}
-
-interface Part {
-  readonly progress: PartitionProgress
-  readonly leaves: number[]
-}
-
-function cut(context: SessionContext, leaves: LeafSet): Part[][] {
-  const chunks: Part[][] = []
-  let rows = chunkRowsMax
-  let count = chunkLeavesMax
-  for (const [progress, numbers] of leaves) {
-    const rowsEach = Math.max(1, progress.keys / context.side.leafCount)
-    for (const leaf of numbers) {
-      if (rows >= chunkRowsMax || count >= chunkLeavesMax) {
-        chunks.push([])
-        rows = 0
-        count = 0
+  /** Resolves with the leaves of the partitions that it did not start within `passMs`. */
+  async run(leaves: readonly number[]): Promise<number[]> {
+    const { clock, counters, spec, worker } = this.#context
+    const endMs = clock.monotonic() + passMs
+    const started = new Set<number>()
+    const deferred: number[] = []
+    counters.leavesToCompare = leaves.length
+    await inLanes(this.#chunks(leaves), (chunk) => {
+      const isStarted = (leaf: number) => started.has(partitionOfLeaf(leaf))
+      if (spec.dryRun || clock.monotonic() < endMs) {
+        for (const leaf of chunk) started.add(partitionOfLeaf(leaf))
       }
-      rows += rowsEach
-      count++
-      const chunk = chunks.at(-1) ?? []
-      const part = chunk.at(-1)
-      if (part?.progress === progress) part.leaves.push(leaf)
-      else chunk.push({ progress, leaves: [leaf] })
-    }
-  }
-  return chunks
-}
-
-function* lookAtChunk(
-  context: SessionContext,
-  chunk: readonly Part[],
-  rules: LookRules
-): Script<void> {
-  const { width } = rules
-  const parts = chunk.filter(({ progress }) => progress.phase === 'comparing')
-  if (parts.length === 0) return
-  // What was written while the leaves were listed, there later than here, is no difference yet.
-  const nowMs = yield* perform({ kind: 'now' })
-  const listed = yield* list(context, parts)
-  const reply = yield* context.ask(
-    {
-      kind: 'leaves',
-      width,
-      parts: parts.map(({ progress }, i) => ({
-        ...progress.ref,
-        leaves: (listed[i] ?? []).map(({ leaf, rows }) => ({
-          leaf,
-          entries: packEntries(rows, width)
-        }))
-      }))
-    },
-    'compared'
-  )
-  const work: [PartitionProgress, RowWork[]][] = []
-  for (const [i, { progress }] of parts.entries()) {
-    const answer = reply?.parts[i] ?? null
-    const leaves = listed[i] ?? []
-    yield* perform({ kind: 'turn' })
-    context.counters.leavesCompared += leaves.length
-    context.counters.leavesToCompare = Math.max(0, context.counters.leavesToCompare - leaves.length)
-    if (answer === null) context.restart(progress, 'the peer speaks of another snapshot')
-    else work.push([progress, judge(context, progress, leaves, answer, rules, nowMs)])
-  }
-  if (!context.options.dryRun) yield* exchangeRows(context, work)
-}
-
-function* list(context: SessionContext, parts: readonly Part[]): Script<ComparedLeaf[][]> {
-  const wanted = parts.map(({ progress, leaves }) => ({ partition: progress.partition, leaves }))
-  const listings = yield* perform({ kind: 'list', wanted })
-  let at = 0
-  return parts.map(({ progress, leaves }) =>
-    leaves.map((leaf) => {
-      const listing = listings[at++] ?? { partition: progress.partition, leaf, entries: [] }
-      const rows = comparedRows(context.side, listing, progress.absence(context.age))
-      return { leaf, rows, hidden: hiddenRows(context.options.id, listing, rows) }
+      deferred.push(...chunk.filter((leaf) => !isStarted(leaf)))
+      return this.#repair(chunk.filter(isStarted), 'first')
     })
-  )
-}
-
-interface LookRules {
-  readonly width: number
-  readonly next: NextLook
-  /** What is too young now is left to the next session. */
-  readonly isLast: boolean
-  /** Wall clock: when no further partition is begun. */
-  readonly endMs: number
-}
-
-/** What is to be exchanged now. Differences that are left alone are noted with the partition. */
-function judge(
-  context: SessionContext,
-  progress: PartitionProgress,
-  leaves: readonly ComparedLeaf[],
-  replies: readonly LeafReply[],
-  { width, next, isLast }: LookRules,
-  nowMs: number
-): RowWork[] {
-  if (replies.length !== leaves.length) throw new DecodeError('an answer about other leaves')
-  const { side, options } = context
-  const rules = {
-    side,
-    session: options.id,
-    absence: progress.absence(context.age),
-    nowMs,
-    youngMs: options.youngMs,
-    connectedSinceMs: options.connectedSinceMs
+    await this.#revisit(this.#matching, 'wide')
+    if (this.#young.size > 0) await worker.sleep(this.#youngMs)
+    await this.#revisit([...this.#young], 'last')
+    return deferred.filter((leaf) => this.#progressOf(leaf).phase === 'comparing')
   }
-  const now: RowWork[] = []
-  for (const [i, listed] of leaves.entries()) {
-    const { leaf } = listed
-    const reply = replies[i] ?? { lacking: [], rows: [] }
-    const found = workOf(listed, reply, rules)
-    const isAlike = reply.lacking.length + reply.rows.length === 0
-    if (isAlike && width === entryBytes) add(next.alike, progress, leaf)
-    if (!isAlike && found.length === 0 && listed.hidden.size === 0) {
-      progress.obstacle = 'rows differ of which neither side lacks a version'
+
+  #revisit(leaves: number[], round: Round): Promise<void> {
+    this.#context.counters.leavesToCompare += leaves.length
+    const chunks = this.#chunks(leaves.sort((a, b) => a - b))
+    return inLanes(chunks, (chunk) => this.#repair(chunk, round))
+  }
+
+  *#chunks(leaves: readonly number[]): Generator<number[]> {
+    let chunk: number[] = []
+    let rows = 0
+    for (const leaf of leaves) {
+      rows += Math.max(1, this.#progressOf(leaf).keys / leavesPerPartition)
+      if (chunk.push(leaf) < leavesPerRequest && rows < rowsPerRequest) continue
+      yield chunk
+      chunk = []
+      rows = 0
     }
-    for (const row of found) {
-      if (row.youngMs > 0) {
-        add(next.young, progress, leaf)
-        next.waitMs = Math.max(next.waitMs, row.youngMs)
-        if (isLast) noteHot(context, progress, row)
-        continue
+    if (chunk.length > 0) yield chunk
+  }
+
+  async #repair(chunk: readonly number[], round: Round): Promise<void> {
+    const context = this.#context
+    const { counters } = context
+    const leaves = chunk.filter((leaf) => this.#progressOf(leaf).phase === 'comparing')
+    if (leaves.length === 0) return
+    leaves.sort((a, b) => a - b)
+    // The time is taken first, so that a write between the two listings counts as young.
+    const nowMs = context.clock.now()
+    const differences = await compareLeaves(context, leaves, round === 'wide')
+    counters.leavesCompared += leaves.length
+    counters.leavesToCompare = Math.max(0, counters.leavesToCompare - leaves.length)
+    const transfers: RowTransfer[][] = []
+    for (const difference of differences) {
+      transfers.push(this.#plan(difference, round, nowMs))
+      await context.worker.giveWay()
+    }
+    if (!context.spec.dryRun) await transferRows(context, transfers.flat())
+  }
+
+  /** Returns the transfers that are due now, and records the leaf if it needs another round. */
+  #plan(difference: LeafDifference, round: Round, nowMs: number): RowTransfer[] {
+    const { side, id: session, spec } = this.#context
+    const { leaf, ours, theirs, collectable } = difference
+    const progress = this.#progressOf(leaf)
+    if (ours.length + theirs.length === 0) {
+      if (round === 'first') this.#matching.push(leaf)
+      return []
+    }
+    const { connectedSinceMs, table } = spec
+    const transfers = planTransfers(difference, { side, session, nowMs, connectedSinceMs })
+    if (transfers.length === 0 && collectable.length === 0) {
+      progress.obstacle = 'rows differ although neither replica lacks a version'
+    }
+    for (const { youngMs, dots } of transfers) {
+      if (youngMs === 0) continue
+      this.#young.add(leaf)
+      this.#youngMs = Math.max(this.#youngMs, youngMs)
+      // A version above the report table may differ, because the proof does not cover it.
+      if (round === 'last' && dots.some((dot) => side.isReported(table, progress.partition, dot))) {
+        progress.obstacle = 'rows that differ are still being written'
       }
-      if (progress.countDifference()) context.counters.differences++
-      now.push(row)
     }
+    const due = transfers.filter(({ youngMs }) => youngMs === 0)
+    progress.countDifferences(due.length)
+    return due
   }
-  return now
+
+  #progressOf(leaf: number) {
+    return this.#context.progressOf(partitionOfLeaf(leaf))
+  }
+}
+
+async function compareLeaves(
+  context: SessionContext,
+  leaves: readonly number[],
+  wide: boolean
+): Promise<LeafDifference[]> {
+  const { side, facts, worker } = context
+  const listings = await worker.list(leaves)
+  const contents = listings.map((each) => contentOf(side, each, facts.absenceIn(each.partition)))
+  const entries = contents.flatMap(({ rows }) => rows)
+  const value = {
+    leafDeltas: encodeDeltas(leaves),
+    rowCounts: contents.map(({ rows }) => rows.length),
+    entryDigests: Buffer.concat(
+      entries.map((row) => row.entryDigest.subarray(0, entryBytes(wide)))
+    ),
+    wide
+  }
+  const response = await context.request({ case: 'compare', value }, leaves.map(partitionOfLeaf))
+  if (response === null) return []
+  const headers = decodeHeaders(response.value)
+  const unmatched = new Set(decodeDeltas(response.value.unmatchedDeltas).map((i) => entries[i]))
+  check(!unmatched.has(undefined), 'an unmatched entry does not exist')
+  return leaves.map((leaf, i) => {
+    const [content, theirs] = [contents[i], headers[i]]
+    check(content !== undefined && theirs !== undefined, 'the response omits a leaf')
+    const ours = content.rows.filter((row) => unmatched.has(row))
+    return { leaf, ours, theirs, collectable: content.collectable }
+  })
 }

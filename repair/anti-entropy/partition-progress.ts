@@ -1,131 +1,165 @@
-import type { PartitionRef } from './messages.ts'
-import type { AbsenceRule, AgeRule, FactName, PartitionSnapshot } from './range-side.ts'
-import type { PartitionOutcome } from './session-outcome.ts'
+import { nothingShipped, type PartitionOutcome, type SessionCounters } from './session-outcome.ts'
+
+export type Counters = Record<keyof SessionCounters, number>
 
 /**
- * Where a partition stands in the session that this node began. `equal`: nothing that counts was found to differ.
- * `again`: what differed was shipped, or something changed on the way; it begins anew from its root.
+ * - `waiting`: the next pass opens the partition, for the first time or after it was deferred.
+ * - `comparing`: it is open on both sides.
+ * - `equal`: no difference is left, and the proof is not yet recorded.
+ * - `again`: it was repaired or restarted, so the next pass compares it from the root.
+ * - `over`: it has its verdict.
  */
-export type PartitionPhase = 'waiting' | 'comparing' | 'equal' | 'again' | 'over'
+export type Phase = 'waiting' | 'comparing' | 'equal' | 'again' | 'over'
 
-const asideAgain =
-  'versions were set aside and came again: the quarantine of one of the two may be full (anneal quarantine)'
+/** One pass to repair, one to confirm, and three more for partitions that change meanwhile. */
+const attemptsMax = 5
 
+/** The state of one partition in the initiator's session. It also updates the session's counters. */
 export class PartitionProgress {
   readonly partition: number
-  phase: PartitionPhase = 'waiting'
-  verdict: PartitionOutcome['verdict'] = 'later'
-  reason = 'not got to'
-  snapshot: PartitionSnapshot | null = null
-  peerSnapshot = 0
-  /** The peer's watermark as the peer named it. */
-  peerWatermark: FactName | null = null
-  passes = 0
-  /** Passes in which its turn did not come. */
-  #idlePasses = 0
+  phase: Phase = 'waiting'
+  /** The id of the snapshots with which the partition was last opened. */
+  snapshot = 0
+  /** This node's number of rows in the first pass. */
   keys = 0
-  differences = 0
-  rowsSent = 0
-  rowsReceived = 0
-  bytesSent = 0
-  bytesReceived = 0
-  /** Rows that are still expected to be streamed, where one side holds nothing. */
-  rowsToStream = 0
-  /** Rows were exchanged in this pass, and the roots were not found equal since. */
-  isToBeLookedAt = false
-  /** Why rows that were announced did not go over in this pass; empty where all did. */
-  missing = ''
-  /** A stream brought less than was announced: the next look compares, also where one side still holds nothing. */
-  streamedLess = false
-  /** What keeps the partition from being called equal whatever is compared again; empty for nothing. */
+  passes = 0
+  deferrals = 0
+  /** Rows were transferred in this pass, and the roots have not been found equal since. */
+  needsRecheck = false
+  /** False once a stream has fallen short. Only a comparison tells collectable rows from unreadable ones. */
+  mayStream = true
+  /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
-  /** The pass in which differing keys were counted: those that are met again in the next are not counted again. */
-  #countedPass = 0
-  /** The first pass in which versions were set aside; 0 before. */
-  #asidePass = 0
+  readonly #counters: Counters
+  readonly #shipped = { ...nothingShipped }
+  #verdict: PartitionOutcome['verdict'] = 'later'
+  #reason = 'the session ended before the partition was compared'
+  #rowsToStream = 0
+  /** If not empty, the reason why a listed row was not transferred in this pass. */
+  #missing = ''
+  #firstDifferencePass = 0
+  #firstQuarantinePass = 0
 
-  constructor(partition: number) {
+  constructor(partition: number, counters: Counters) {
     this.partition = partition
+    this.#counters = counters
   }
 
-  begin(snapshot: PartitionSnapshot): void {
+  get outcome(): PartitionOutcome {
+    const { roundTrips } = this.#counters
+    return { ...this.#shipped, verdict: this.#verdict, reason: this.#reason, roundTrips }
+  }
+
+  get hasAttemptsLeft(): boolean {
+    return this.passes - this.deferrals < attemptsMax
+  }
+
+  /** The number of rows that a stream is still expected to carry. */
+  get rowsToStream(): number {
+    return this.#rowsToStream
+  }
+
+  expectRows(rows: number): void {
+    this.#counters.rowsToShip += rows - this.#rowsToStream
+    this.#rowsToStream = rows
+  }
+
+  startPass(keys: number): void {
     this.phase = 'comparing'
-    this.snapshot = snapshot
-    this.passes++
-    this.isToBeLookedAt = false
-    this.missing = ''
+    this.needsRecheck = false
     this.obstacle = ''
-    if (this.passes === 1) this.keys = snapshot.keys
+    this.#missing = ''
+    if (++this.passes === 1) this.keys = keys
   }
 
-  /** Its turn comes in the next pass. */
-  putOff(): void {
+  endPass(dryRun: boolean): void {
+    if (this.obstacle !== '') this.end('differs', this.obstacle)
+    else if (dryRun && this.#shipped.differences > 0) this.end('differs', 'a dry run ships nothing')
+    else this.phase = this.needsRecheck ? 'again' : 'equal'
+    if (this.phase === 'again') this.#reason = 'the partition kept changing'
+  }
+
+  endStream(): void {
+    if (this.phase === 'comparing' && this.#rowsToStream > 0) {
+      this.needsRecheck = true
+      this.mayStream = false
+    }
+    if (this.phase !== 'waiting') this.expectRows(0)
+  }
+
+  /** Leaves the partition to the next pass without using up an attempt. */
+  defer(): void {
     if (this.phase !== 'comparing') return
     this.phase = 'waiting'
-    this.#idlePasses++
+    this.deferrals++
   }
 
-  get wasPutOff(): boolean {
-    return this.#idlePasses > 0
+  restart(reason: string): void {
+    if (this.phase === 'again' || this.phase === 'over') return
+    this.#counters.restarts++
+    this.phase = 'again'
+    this.#reason = reason
   }
 
-  /** Passes in which it was worked on. */
-  get attempts(): number {
-    return this.passes - this.#idlePasses
-  }
-
-  get ref(): PartitionRef {
-    return {
-      partition: this.partition,
-      snapshot: this.snapshot?.id ?? 0,
-      peerSnapshot: this.peerSnapshot
-    }
-  }
-
-  absence(age: AgeRule): AbsenceRule {
-    return { watermark: this.peerWatermark, ...age }
-  }
-
-  /** A key was found to differ; says whether it counts. */
-  countDifference(): boolean {
-    if (this.#countedPass === 0) this.#countedPass = this.passes
-    if (this.#countedPass !== this.passes) return false
-    this.differences++
-    return true
-  }
-
-  /** Whoever holds versions that were set aside takes them out of its rows before the next pass, unless it has no room. */
-  noteAside(): void {
-    if (this.#asidePass === 0) this.#asidePass = this.passes
-    if (this.#asidePass !== this.passes) this.obstacle = asideAgain
-  }
-
-  /** A row that was announced did not go over: it changed meanwhile, or cannot be read; the next pass tells which. */
+  /** Records that a listed row was not transferred. The next pass shows whether it changed or is unreadable. */
   miss(reason: string): void {
-    this.isToBeLookedAt = true
-    this.missing = reason
+    this.needsRecheck = true
+    this.#missing = reason
   }
 
-  end(verdict: PartitionOutcome['verdict'], reason: string): void {
+  giveUp(): void {
+    if (this.#missing !== '') this.end('differs', this.#missing)
+    else
+      this.end('later', `left for the next session after ${attemptsMax} attempts: ${this.#reason}`)
+  }
+
+  end(verdict: PartitionOutcome['verdict'], reason = ''): void {
     this.phase = 'over'
-    this.verdict = verdict
-    this.reason = reason
-    this.snapshot = null
+    this.#verdict = verdict
+    this.#reason = reason
+    this.expectRows(0)
   }
 
-  /** `roundTrips` are those of the session: its partitions share them. */
-  outcomeAfter(roundTrips: number): PartitionOutcome {
-    const { verdict, reason, differences, rowsSent, rowsReceived } = this
-    const { bytesSent, bytesReceived } = this
-    return {
-      verdict,
-      reason,
-      differences,
-      rowsSent,
-      rowsReceived,
-      bytesSent,
-      bytesReceived,
-      roundTrips
-    }
+  /** Counts keys only in the first pass that finds any, because later passes may find the same keys. */
+  countDifferences(keys: number): void {
+    if (keys > 0) this.#firstDifferencePass ||= this.passes
+    if (this.#firstDifferencePass !== this.passes) return
+    this.#shipped.differences += keys
+    this.#counters.differences += keys
+  }
+
+  countStreamed(rows: number): void {
+    this.expectRows(Math.max(0, this.#rowsToStream - rows))
+    this.countDifferences(rows)
+  }
+
+  countSent(bytes: number): void {
+    this.needsRecheck = true
+    this.#shipped.rowsSent++
+    this.#shipped.bytesSent += bytes
+    this.#counters.rowsSent++
+    this.#counters.dataBytesSent += bytes
+  }
+
+  countReceived(bytes: number): void {
+    this.needsRecheck = true
+    this.#shipped.rowsReceived++
+    this.#shipped.bytesReceived += bytes
+    this.#counters.rowsReceived++
+    this.#counters.dataBytesReceived += bytes
+  }
+
+  countRefused(reason: string): void {
+    this.#counters.refused++
+    this.obstacle = `a row was refused: ${reason}`
+  }
+
+  /** The sender removes quarantined versions before the next pass, unless its quarantine is full. */
+  countQuarantined(versions: number): void {
+    this.#counters.quarantined += versions
+    this.#firstQuarantinePass ||= this.passes
+    if (this.#firstQuarantinePass === this.passes) return
+    this.obstacle =
+      'quarantined versions were shipped again: the quarantine of one replica may be full (see anneal quarantine)'
   }
 }

@@ -1,53 +1,157 @@
-import { collectFacts, idOf, learnFacts, mergeOffers } from './fact-offers.ts'
-import type { FactContent, FactRequest } from './messages.ts'
-import type { FactName, FactOffer, RangeSide } from './range-side.ts'
+import { toHex } from '../../core/bytes.ts'
+import {
+  type Fact,
+  FactKind,
+  type OpenRequest,
+  type OpenResponse
+} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { partitionsMax } from '../../ring/token.ts'
+import { decodeRanges, encodeRanges } from './columns.ts'
+import { check } from './messages.ts'
+import type { AbsenceRule, FactName, FactOffer, RangeSide } from './range-side.ts'
 
-/** What the peer of a session said that it knows, on the side that was asked. */
+type FactId = Pick<FactOffer, 'kind' | 'name'>
+
+/** Facts beyond this size wait for the next message. */
+const factBytesMax = 128 * 1024
+/** Enough for a table and a watermark for each partition of the largest cluster. */
+const offeredPartitionsMax = 2 * partitionsMax
+const requestedMax = 3 * partitionsMax
+
+/** Tracks the report tables, watermarks and proofs that the peer of one session offers and requests. */
 export class PeerFacts {
   readonly #side: RangeSide
   readonly #peer: string
   #offers: readonly FactOffer[] = []
+  #age = { nowMs: 0, graceMs: 0 }
   readonly #watermarkOf = new Map<number, FactName>()
+  readonly #requestedByPeer = new Map<string, FactId>()
+  readonly #attempts = new Map<string, number>()
 
   constructor(side: RangeSide, peer: string) {
     this.#side = side
     this.#peer = peer
   }
 
-  offered(offers: readonly FactOffer[]): void {
-    this.#offers = mergeOffers(this.#offers, offers)
-    this.#watermarkOf.clear()
-    for (const { name, partitions } of this.watermarks) {
-      for (const partition of partitions) this.#watermarkOf.set(partition, name)
-    }
-  }
-
   get watermarks(): readonly FactOffer[] {
     return this.#offers.filter(({ kind }) => kind === 'watermark')
   }
 
-  /** The peer's watermark of a partition, by name. */
-  watermarkOf(partition: number): FactName | null {
-    return this.#watermarkOf.get(partition) ?? null
-  }
-
-  /** Takes in content that was asked for; what nobody offered is left alone. Errors: as `RangeSide.learn`. */
-  learn(facts: readonly FactContent[]): void {
-    learnFacts(this.#side, this.#peer, this.#offers, facts)
-  }
-
-  /** What was offered and is not known here yet. */
-  lacking(): FactRequest[] {
-    const lacking = new Map<string, FactRequest>()
-    for (const offer of this.#offers) {
-      if (this.#side.knows(offer)) continue
-      lacking.set(idOf(offer), { kind: offer.kind, name: offer.name })
+  /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
+  opened(open: OpenRequest | OpenResponse, nowMs: number): void {
+    check(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
+    this.#offers = mergeOffers(this.#offers, decodeOffers(open.offers))
+    for (const { name, partitions } of this.watermarks) {
+      for (const partition of partitions) this.#watermarkOf.set(partition, name)
     }
-    return [...lacking.values()]
+    this.#side.heardClock(this.#peer, Number(open.nowMs))
+    this.#age = {
+      nowMs: Math.min(nowMs, Number(open.nowMs)),
+      graceMs: Math.min(this.#side.graceMs, Number(open.graceMs))
+    }
   }
 
-  /** The content that the peer asks for, as far as it fits one message. */
-  collect(wanted: readonly FactRequest[]): readonly FactContent[] {
-    return collectFacts(this.#side, wanted).facts
+  absenceIn(partition: number): AbsenceRule {
+    return { watermark: this.#watermarkOf.get(partition) ?? null, ...this.#age }
   }
+
+  /** Learns each fact once, for all partitions of its offers. Ignores facts without an offer. Errors: DecodeError. */
+  learn(facts: readonly Fact[]): void {
+    if (facts.length === 0) return
+    const offered = Map.groupBy(this.#offers, keyOf)
+    for (const fact of facts) {
+      const id = decodeId(fact)
+      const partitions = offered.get(keyOf(id))?.flatMap((offer) => offer.partitions)
+      offered.delete(keyOf(id))
+      if (partitions !== undefined)
+        this.#side.learn({ ...id, partitions }, fact.content, this.#peer)
+    }
+  }
+
+  /** Returns requests for the offered facts that this node lacks, at most `attemptsMax` times for each. */
+  wanted(attemptsMax = Number.POSITIVE_INFINITY) {
+    const wanted = new Map<string, FactId>()
+    for (const offer of this.#offers) {
+      const key = keyOf(offer)
+      const attempts = this.#attempts.get(key) ?? 0
+      if (wanted.has(key) || attempts >= attemptsMax || this.#side.knows(offer)) continue
+      if (this.#attempts.size < requestedMax) this.#attempts.set(key, attempts + 1)
+      wanted.set(key, offer)
+    }
+    return [...wanted.values()].map(encodeId)
+  }
+
+  /** Queues the peer's requests. Those beyond the limit wait for the next session. Errors: DecodeError. */
+  requested(facts: readonly Fact[]): void {
+    const ids = facts.slice(0, requestedMax - this.#requestedByPeer.size).map(decodeId)
+    for (const id of ids) this.#requestedByPeer.set(keyOf(id), id)
+  }
+
+  /** Returns as many requested facts as fit one message. */
+  takeRequested() {
+    const facts = []
+    let bytes = 0
+    for (const [key, id] of this.#requestedByPeer) {
+      if (bytes >= factBytesMax) break
+      this.#requestedByPeer.delete(key)
+      const content = this.#side.fact(id.kind, id.name)
+      if (content === null) continue
+      bytes += content.length
+      facts.push({ ...encodeId(id), content })
+    }
+    return facts
+  }
+}
+
+/** Removes the other partitions from the offers, and drops offers that are left empty. */
+export function filterOffers(
+  offers: readonly FactOffer[],
+  keeps: (partition: number, offer: FactOffer) => boolean
+): FactOffer[] {
+  return offers
+    .map((offer) => ({ ...offer, partitions: offer.partitions.filter((p) => keeps(p, offer)) }))
+    .filter(({ partitions }) => partitions.length > 0)
+}
+
+/** A newer offer replaces older offers of its kind for its partitions. */
+function mergeOffers(older: readonly FactOffer[], newer: readonly FactOffer[]) {
+  if (older.length === 0) return newer
+  const replaced = new Set(newer.flatMap(({ kind, partitions }) => partitions.map((p) => kind + p)))
+  return [...filterOffers(older, (p, { kind }) => !replaced.has(kind + p)), ...newer]
+}
+
+/** Encodes the offers up to the first one that exceeds the limit of a message. */
+export function encodeOffers(offers: readonly FactOffer[]) {
+  let room = offeredPartitionsMax
+  return offers.flatMap((offer) => {
+    room -= offer.partitions.length
+    return room < 0 ? [] : { ...encodeId(offer), partitionRanges: encodeRanges(offer.partitions) }
+  })
+}
+
+function decodeOffers(offers: readonly Fact[]): FactOffer[] {
+  let room = offeredPartitionsMax
+  return offers.map((offer) => {
+    const partitions = decodeRanges(offer.partitionRanges)
+    room -= partitions.length
+    check(room >= 0, 'the offers name too many partitions')
+    return { ...decodeId(offer), partitions }
+  })
+}
+
+const kinds = ['table', 'watermark', 'proofs'] as const
+const wireKinds = { table: FactKind.TABLE, watermark: FactKind.WATERMARK, proofs: FactKind.PROOFS }
+
+function encodeId({ kind, name }: FactId) {
+  return { kind: wireKinds[kind], name: Buffer.from(name, 'hex') }
+}
+
+function decodeId(fact: Fact): FactId {
+  const kind = kinds.find((known) => wireKinds[known] === fact.kind)
+  check(kind !== undefined && fact.name.length === 8, 'a fact has an invalid kind or name')
+  return { kind, name: toHex(fact.name) }
+}
+
+function keyOf({ kind, name }: FactId): string {
+  return `${kind} ${name}`
 }

@@ -1,112 +1,123 @@
+import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
-import type { Failure, Reconciled } from '../../server/peers/wire/frames.ts'
-import { laneCount } from './tree-descent.ts'
+import type { Clock } from '../../core/ports.ts'
+import {
+  encodeResponse,
+  inTransitResponse,
+  laneCount,
+  type Respond,
+  type ResponseFrame
+} from './messages.ts'
 
-/** One that waits for an answer. */
-interface Waiting {
-  readonly respond: (response: Reconciled | Failure) => void
+/** One delivery of a request: the first, or a retry. */
+interface Attempt {
+  readonly number: number
+  /** A response with rows is not sent twice at once, because the copy would block a slow link. */
+  readonly fetchesRows: boolean
   readonly connection: object
+  readonly respond: Respond
 }
 
-export type Recalled =
-  | { readonly kind: 'new' }
-  | { readonly kind: 'running'; readonly waiting: Waiting[] }
-  | ({ readonly kind: 'answered' } & Answered)
-  /** So long ago that nobody waits for it any more. */
-  | { readonly kind: 'forgotten' }
-
-interface Answered {
-  readonly answer: Buffer
-  /** By which it was sent last: it was lost if that broke. */
-  readonly connection: object | null
-  /** Monotonic; what has not arrived by then was lost as well. */
+interface SentResponse {
+  readonly frame: ResponseFrame
+  /** The response counts as lost if a retry uses another connection or comes after `arrivesByMs`. */
+  readonly connection: object
   readonly arrivesByMs: number
 }
 
-const answersMax = 16
-const answerBytesMax = 8 * 1024 * 1024
-/** The newest answers, which may be on their way just now, are kept whatever they take. */
-const answersMin = laneCount
-/** Numbers that were passed over, at the most: far more than a peer asks side by side. */
-const openMax = 256
+const responsesMax = 16
+const responseBytesMax = 8 * 1024 * 1024
+/** Far more than an initiator has in flight. */
+const gapsMax = 256
 
-/**
- * What was made of the requests of one session, by their numbers: each is carried out once, however often it comes, and
- * its last few answers are kept for those that were lost.
- */
-export class RequestMemory {
-  readonly #running = new Map<number, Waiting[]>()
-  /** In the order in which they were answered. */
-  readonly #answers = new Map<number, Answered>()
-  #bytes = 0
+export const staleResponse = encodeResponse({ step: { case: 'stale', value: true } })
+
+/** Executes each request of a session once, and answers retries from the latest responses. */
+export class ResponseCache {
+  readonly #clock: Clock
+  readonly #running = new Map<number, Attempt[]>()
+  /** Oldest first. */
+  readonly #sent = new Map<number, SentResponse>()
+  #sentBytes = 0
   #highest = 0
-  /** Numbers below the highest that did not arrive yet, since others overtook them, or that failed. */
-  readonly #open = new Set<number>()
+  /** Numbers up to `#highest` that may still be executed, because the request was overtaken or failed. */
+  readonly #gaps = new Set<number>()
 
-  recall(number: number): Recalled {
-    const waiting = this.#running.get(number)
-    if (waiting !== undefined) return { kind: 'running', waiting }
-    const answered = this.#answers.get(number)
-    if (answered !== undefined) return { kind: 'answered', ...answered }
-    const isNew = number > this.#highest || this.#open.has(number)
-    return { kind: isNew ? 'new' : 'forgotten' }
+  constructor(clock: Clock) {
+    this.#clock = clock
   }
 
-  begin(number: number, first: Waiting): void {
-    this.#running.set(number, [first])
-    this.#open.delete(number)
-    for (let n = Math.max(this.#highest + 1, number - openMax); n < number; n++) this.#leaveOpen(n)
-    this.#highest = Math.max(this.#highest, number)
+  /** Responds to an attempt exactly once, and calls `execute` if the request is new. */
+  async handle(attempt: Attempt, execute: () => Promise<ResponseFrame>): Promise<void> {
+    const { number } = attempt
+    const running = this.#running.get(number)
+    const sent = this.#sent.get(number)
+    if (running !== undefined) running.push(attempt)
+    else if (sent !== undefined) {
+      const isInTransit =
+        sent.connection === attempt.connection && this.#clock.monotonic() < sent.arrivesByMs
+      this.#send(attempt, sent.frame, isInTransit)
+    } else if (this.#claim(number)) {
+      this.#running.set(number, [attempt])
+      await execute().then(
+        (frame) => this.#succeed(number, frame),
+        (thrown: unknown) => this.#fail(number, thrown)
+      )
+    } else attempt.respond(staleResponse)
   }
 
-  /** Says who is to be told; who asked last does it by the connection that there is now. */
-  answer(number: number, answer: Buffer, nowMs: number): readonly Waiting[] {
-    const connection = this.#running.get(number)?.at(-1)?.connection ?? null
-    this.#answers.set(number, { answer, connection, arrivesByMs: arrivalOf(answer, nowMs) })
-    this.#bytes += answer.length
-    for (const [oldest, { answer: kept }] of this.#answers) {
-      const { size } = this.#answers
-      if (size <= answersMin || (size <= answersMax && this.#bytes <= answerBytesMax)) break
-      this.#answers.delete(oldest)
-      this.#bytes -= kept.length
+  /** Answers all running requests as stale. */
+  close(): void {
+    for (const number of this.#running.keys()) {
+      for (const { respond } of this.#finish(number)) respond(staleResponse)
     }
-    return this.#end(number)
   }
 
-  sentAgain(number: number, connection: object, nowMs: number): void {
-    const answer = this.#answers.get(number)?.answer
-    if (answer === undefined) return
-    this.#answers.set(number, { answer, connection, arrivesByMs: arrivalOf(answer, nowMs) })
+  #claim(number: number): boolean {
+    if (number <= this.#highest) return this.#gaps.delete(number)
+    for (let n = Math.max(this.#highest + 1, number - gapsMax); n < number; n++) this.#addGap(n)
+    this.#highest = number
+    return true
   }
 
-  /** It is carried out anew when it comes again. Says who is to be told. */
-  fail(number: number): readonly Waiting[] {
-    this.#leaveOpen(number)
-    return this.#end(number)
+  #addGap(number: number): void {
+    const [oldest = number] = this.#gaps.add(number)
+    if (this.#gaps.size > gapsMax) this.#gaps.delete(oldest)
   }
 
-  /** Says who still waits for anything. */
-  abandon(): readonly Waiting[] {
-    const waiting = [...this.#running.values()].flat()
-    this.#running.clear()
-    return waiting
+  #succeed(number: number, frame: ResponseFrame): void {
+    const attempts = this.#finish(number)
+    for (const attempt of attempts) this.#send(attempt, frame, attempt !== attempts.at(-1))
+    this.#sentBytes += frame.payload.length
+    for (const [oldest, sent] of this.#sent) {
+      const { size } = this.#sent
+      // The response of each lane may be in transit, so it stays whatever its size.
+      if (size <= laneCount || (size <= responsesMax && this.#sentBytes <= responseBytesMax)) break
+      this.#sent.delete(oldest)
+      this.#sentBytes -= sent.frame.payload.length
+    }
   }
 
-  #end(number: number): readonly Waiting[] {
-    const waiting = this.#running.get(number) ?? []
+  #fail(number: number, thrown: unknown): void {
+    const { code, message } =
+      thrown instanceof DecodeError
+        ? new AnnealError('bad_request', thrown.message)
+        : AnnealError.from(thrown)
+    this.#addGap(number)
+    const failure = { kind: 'failure', code, message, details: '' } as const
+    for (const { respond } of this.#finish(number)) respond(failure)
+  }
+
+  #finish(number: number): readonly Attempt[] {
+    const attempts = this.#running.get(number) ?? []
     this.#running.delete(number)
-    return waiting
+    return attempts
   }
 
-  #leaveOpen(number: number): void {
-    this.#open.add(number)
-    for (const oldest of this.#open) {
-      if (this.#open.size <= openMax) return
-      this.#open.delete(oldest)
-    }
+  #send(attempt: Attempt, frame: ResponseFrame, isCopy: boolean): void {
+    if (isCopy && attempt.fetchesRows) return attempt.respond(inTransitResponse)
+    const arrivesByMs = this.#clock.monotonic() + frame.payload.length / peerBytesPerMsMin
+    this.#sent.set(attempt.number, { frame, connection: attempt.connection, arrivesByMs })
+    attempt.respond(frame)
   }
-}
-
-function arrivalOf({ length }: Buffer, sentMs: number): number {
-  return sentMs + length / peerBytesPerMsMin
 }

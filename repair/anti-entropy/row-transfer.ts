@@ -1,218 +1,150 @@
 import { equalBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
-import { partitionOf } from '../../ring/token.ts'
-import { perform, type Script } from './calls.ts'
-import type { RowWork } from './transfer-plan.ts'
-import { keyDigestOf, startOf } from './leaf-content.ts'
-import type { PresentRoot, Want, WantsPart } from './messages.ts'
+import type { Rows, TransferResponse } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import {
+  decodeDotLists,
+  decodeRows,
+  encodeDeltas,
+  encodeDigests,
+  encodeDotLists,
+  rowBytes
+} from './columns.ts'
+import { keyDigestOf, keyPrefixBytes, prefixOf } from './leaf-content.ts'
+import { check, rowsBytesMax } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import type { ShippedRow } from './range-side.ts'
 import type { SessionContext } from './session-context.ts'
-import { rowBytes } from './columns.ts'
+import type { RowTransfer } from './transfer-plan.ts'
+import { partitionOfLeaf } from './tree-nodes.ts'
 
-/** Rows of one message; a single row may be larger. */
-export const rowsBytesMax = 192 * 1024
-/** Wants of one message, whose rows the peer bounds by their bytes. */
-const wantsMax = 1024
-/** Where no more is exchanged, the answer tells whether all is equal now, which saves looking once more. */
+const fetchesPerRequest = 1024
+/** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */
 const rowsWithRootsMax = 64
 
-interface Wanted {
-  readonly progress: PartitionProgress
-  readonly want: Want
-}
+const partitionOf = ({ leaf }: RowTransfer) => partitionOfLeaf(leaf)
 
-interface Shipping {
-  readonly progress: PartitionProgress
-  readonly work: RowWork
-}
-
-/** Ships what the peer lacks and fetches what this node lacks, both with the same messages. */
-export function* exchangeRows(
-  context: SessionContext,
-  work: readonly (readonly [PartitionProgress, readonly RowWork[]])[]
-): Script<void> {
-  const ships: Shipping[] = []
-  let wants: Wanted[] = []
-  for (const [progress, rows] of work) {
-    for (const row of rows) {
-      if (row.ship !== null) ships.push({ progress, work: row })
-      if (row.fetch.length === 0) continue
-      const dots = row.fetchesAll ? null : row.fetch
-      wants.push({ progress, want: { leaf: row.leaf, digestStart: startOf(row.keyDigest), dots } })
-    }
+/** Ships the versions that the peer lacks and fetches the versions that this node lacks, in the same round trips. */
+export async function transferRows(context: SessionContext, transfers: readonly RowTransfer[]) {
+  const { counters } = context
+  const ships = transfers.filter(({ ship }) => ship !== null)
+  const fetches = transfers.filter(({ fetch }) => fetch.length > 0)
+  const wantsRoots = ships.length + fetches.length <= rowsWithRootsMax
+  counters.rowsToShip += ships.length + fetches.length
+  let pauses = 0
+  while (ships.length + fetches.length > 0) {
+    const batch = takeBatch(ships)
+    const wanted = fetches.slice(0, fetchesPerRequest)
+    const handled = await transferBatch(context, batch, wanted, wantsRoots)
+    counters.rowsToShip -= batch.length + (handled ?? 0)
+    if (handled === null) break
+    fetches.splice(0, handled)
+    pauses = handled + batch.length === 0 ? pauses + 1 : 0
+    if (pauses > 0) await context.waitForPausedPeer(pauses)
   }
-  context.counters.rowsToShip += ships.length + wants.length
-  const wantsRoots = ships.length + wants.length <= rowsWithRootsMax
-  let shipped = 0
-  let inVain = 0
-  while (shipped < ships.length || wants.length > 0) {
-    const batch = batchFrom(ships, shipped)
-    shipped += batch.length
-    const asked = wants.slice(0, wantsMax)
-    const answered = yield* exchangeOnce(context, batch, asked, wantsRoots)
-    if (answered === null) {
-      // None of them may count as equal: the rest of the rows did not go over either.
-      const left = [...ships.slice(shipped), ...wants]
-      for (const { progress } of left) context.restart(progress, 'rows that differ did not go over')
-      break
-    }
-    inVain = answered === 0 && batch.length === 0 ? inVain + 1 : 0
-    if (inVain > 0) yield* context.awaitRows(inVain)
-    wants = wants.slice(answered)
+  // A partition with rows left over must not count as equal.
+  for (const transfer of [...ships, ...fetches]) {
+    context.progressOf(partitionOf(transfer)).restart('rows that differ were not transferred')
+    counters.rowsToShip--
   }
-  // What is left is not shipped in this pass.
-  context.counters.rowsToShip -= ships.length - shipped + wants.length
 }
 
-function batchFrom(ships: readonly Shipping[], from: number): Shipping[] {
-  const batch: Shipping[] = []
+/** Removes and returns as many transfers as fit one message, and at least one. */
+function takeBatch(ships: RowTransfer[]): RowTransfer[] {
   let bytes = 0
-  for (let i = from; i < ships.length && bytes < rowsBytesMax; i++) {
-    const next = ships[i]
-    if (next === undefined) break
-    bytes += next.work.shipBytes
-    if (batch.length > 0 && bytes > rowsBytesMax) break
-    batch.push(next)
-  }
-  return batch
-}
-
-/** Answers with how many of the wants are done with; null where nothing more is to be exchanged. */
-function* exchangeOnce(
-  context: SessionContext,
-  batch: readonly Shipping[],
-  asked: readonly Wanted[],
-  wantsRoots: boolean
-): Script<number | null> {
-  const wanted = batch.flatMap(({ work }) => (work.ship === null ? [] : [work.ship]))
-  const read = wanted.length === 0 ? [] : yield* perform({ kind: 'read', wanted })
-  const rows: ShippedRow[] = []
-  const senders: PartitionProgress[] = []
-  for (const [i, { progress }] of batch.entries()) {
-    const row = read[i] ?? null
-    // What is there no more was overwritten, and whatever overwrote it is looked at with the partition's next pass.
-    if (row === null) progress.miss('rows of this node could not be read')
-    else {
-      rows.push(row)
-      senders.push(progress)
-    }
-  }
-  context.counters.rowsToShip -= batch.length
-  if (rows.length === 0 && asked.length === 0) return 0
-  const reply = yield* context.ask(
-    { kind: 'exchange', wantsRoots, rows, parts: partsOf(asked) },
-    'exchanged'
-  )
-  if (reply === null) {
-    const reason = 'the peer does not know the session any more'
-    for (const { progress } of [...batch, ...asked]) context.restart(progress, reason)
-    return null
-  }
-  if (reply.outcomes.length !== rows.length) throw new DecodeError('outcomes of other rows')
-  if (reply.answered > asked.length) throw new DecodeError('more answers than wants')
-  const aside: Parameters<typeof setAside>[1] = []
-  for (const [i, outcome] of reply.outcomes.entries()) {
-    const row = rows[i]
-    const progress = senders[i]
-    if (row === undefined || progress === undefined) continue
-    context.countSent(row, progress, outcome)
-    if (outcome.kind === 'quarantined') aside.push({ key: row.key, dots: outcome.dots })
-  }
-  yield* setAside(context, aside)
-  yield* takeIn(context, reply.rows)
-  noteAnswered(context, asked.slice(0, reply.answered), reply.rows)
-  yield* compareRoots(context, reply.roots)
-  context.counters.rowsToShip -= reply.answered
-  if (!reply.stale) return reply.answered
-  for (const { progress } of asked) context.restart(progress, 'the peer speaks of another snapshot')
-  return null
-}
-
-/** A want is done with also where its row did not come; then nothing says yet that there is no difference any more. */
-function noteAnswered(
-  context: SessionContext,
-  answered: readonly Wanted[],
-  rows: readonly ShippedRow[]
-): void {
-  const came = new Set(rows.map(({ key }) => startOf(keyDigestOf(context.options.id, key))))
-  for (const { progress, want } of answered) {
-    progress.isToBeLookedAt = true
-    if (!came.has(want.digestStart)) progress.miss('the peer did not send rows that it told of')
-  }
-}
-
-/** Both sides have taken what the other had: where the roots are equal now, there is nothing left to look at. */
-function* compareRoots(context: SessionContext, theirs: readonly PresentRoot[]): Script<void> {
-  const compared = theirs.flatMap(({ partition, root }) => {
-    const progress = context.partitions.get(partition)
-    return progress?.phase === 'comparing' ? [{ progress, root }] : []
+  const overflow = ships.findIndex(({ shipBytes }) => {
+    bytes += shipBytes
+    return bytes > rowsBytesMax
   })
-  if (compared.length === 0) return
-  const partitions = compared.map(({ progress }) => progress.partition)
-  const snapshots = yield* perform({ kind: 'snapshots', partitions })
-  for (const [i, { progress, root }] of compared.entries()) {
-    const here = snapshots[i]?.root
-    if (here !== undefined && equalBytes(here, root)) progress.isToBeLookedAt = false
-  }
+  return ships.splice(0, overflow === -1 ? ships.length : Math.max(1, overflow))
 }
 
-function* setAside(
+/** Resolves with the number of fetches that the peer handled, or null if the request was stale. */
+async function transferBatch(
   context: SessionContext,
-  rows: { readonly key: ShippedRow['key']; readonly dots: readonly ShippedDot[] }[]
-): Script<void> {
-  if (rows.length > 0 && !context.options.dryRun) yield* perform({ kind: 'setAside', rows })
-}
-
-type ShippedDot = NonNullable<Want['dots']>[number]
-
-function partsOf(asked: readonly Wanted[]): WantsPart[] {
-  const parts: (WantsPart & { wants: Want[] })[] = []
-  for (const { progress, want } of asked) {
-    const last = parts.at(-1)
-    if (last?.partition === progress.partition) last.wants.push(want)
-    else parts.push({ ...progress.ref, wants: [want] })
+  ships: readonly RowTransfer[],
+  fetches: readonly RowTransfer[],
+  wantsRoots: boolean
+): Promise<number | null> {
+  const read = await context.worker.read(ships.flatMap(({ ship }) => ship ?? []))
+  for (const unread of ships.filter((_, i) => read[i] === null)) {
+    context.progressOf(partitionOf(unread)).miss('rows of this node could not be read')
   }
-  return parts
-}
-
-/** Rows that the peer sent: only those of partitions that are being compared are taken. */
-export function* takeIn(context: SessionContext, rows: Iterable<ShippedRow>): Script<void> {
-  const taken: Arrival[] = []
-  const outcomes = yield* perform({ kind: 'receive', rows: compared(context, rows, taken) })
-  const aside = new Map<number, readonly ShippedDot[]>()
-  for (const [i, { index, bytes, progress }] of taken.entries()) {
-    const outcome = outcomes[i] ?? { kind: 'refused', reason: 'no outcome' }
-    context.countReceived(bytes, progress, outcome)
-    if (outcome.kind === 'quarantined') aside.set(index, outcome.dots)
+  const rows = read.filter((row) => row !== null)
+  if (rows.length + fetches.length === 0) return 0
+  const prefixes = fetches.map(({ keyDigest }) => prefixOf(keyDigest))
+  const value = {
+    leafDeltas: encodeDeltas(fetches.map(({ leaf }) => leaf)),
+    keyDigests: encodeDigests(prefixes, keyPrefixBytes),
+    dots: encodeDotLists(fetches.map(({ fetch, fetchesAll }) => (fetchesAll ? [] : fetch))),
+    wantsRoots
   }
-  if (aside.size === 0) return
-  for (const [index, { key }] of [...rows].entries()) {
-    const dots = aside.get(index)
-    if (dots !== undefined) context.untold.push({ key, dots })
+  const partitions = [...new Set([...ships, ...fetches].map(partitionOf))]
+  const response = await context.request({ case: 'transfer', value }, partitions, rows)
+  if (response === null) return null
+  const { handled, roots } = response.value
+  check(handled <= fetches.length, 'the peer handled more rows than were wanted')
+  await recordShipped(context, rows, response.value)
+  await ingestRows(context, response.rows)
+  const received = new Set(
+    decodeRows(response.rows).map(({ key }) => prefixOf(keyDigestOf(context.id, key)))
+  )
+  for (const fetch of fetches.slice(0, handled)) {
+    const progress = context.progressOf(partitionOf(fetch))
+    progress.needsRecheck = true
+    if (!received.has(prefixOf(fetch.keyDigest)))
+      progress.miss('the peer did not send rows that it listed')
   }
-}
-
-/** Of the row itself nothing is kept: it would outlive the collections of garbage while others are taken in. */
-interface Arrival {
-  readonly index: number
-  readonly bytes: number
-  readonly progress: PartitionProgress
-}
-
-/** Looks at each row when it is its turn; notes in `taken` which ones it lets pass. */
-function* compared(
-  { partitions, side }: SessionContext,
-  rows: Iterable<ShippedRow>,
-  taken: Arrival[]
-): Generator<ShippedRow> {
-  let index = 0
-  for (const row of rows) {
-    const progress = partitions.get(partitionOf(row.key.token, side.partitionCount))
-    if (progress?.phase === 'comparing') {
-      taken.push({ index, bytes: rowBytes(row), progress })
-      yield row
+  for (const [i, tree] of (wantsRoots
+    ? await context.worker.snapshots(partitions)
+    : []
+  ).entries()) {
+    const root = roots[i]
+    if (tree && root && equalBytes(tree.root, root)) {
+      context.progressOf(tree.partition).needsRecheck = false
     }
-    index++
+  }
+  return handled
+}
+
+/** Counts shipped rows, and quarantines the versions that the peer has quarantined. */
+export async function recordShipped(
+  context: SessionContext,
+  rows: readonly ShippedRow[],
+  response: TransferResponse
+): Promise<void> {
+  const quarantined = decodeDotLists(response.quarantined)
+  const refused = new Map(response.refused.map(({ position, reason }) => [position, reason]))
+  for (const [i, row] of rows.entries()) {
+    const progress = context.progressOf(context.partitionOf(row))
+    const [reason, dots = []] = [refused.get(i), quarantined[i]]
+    progress.countSent(rowBytes(row))
+    if (reason !== undefined) progress.countRefused(reason)
+    if (dots.length === 0) continue
+    progress.countQuarantined(dots.length)
+    await context.worker.run(() => context.side.setAside(row.key, dots))
+  }
+}
+
+/** Ingests the peer's rows of the partitions that are being compared. */
+export async function ingestRows(context: SessionContext, rows: Rows | undefined): Promise<void> {
+  if (rows === undefined) return
+  // The rows themselves are not kept: see `decodeRows`.
+  const accepted: { position: number; bytes: number; progress: PartitionProgress }[] = []
+  const outcomes = await context.worker.ingest(
+    decodeRows(rows).filter((row, position) => {
+      const progress = context.partitions.get(context.partitionOf(row))
+      if (progress?.phase !== 'comparing') return false
+      accepted.push({ position, bytes: rowBytes(row), progress })
+      return true
+    })
+  )
+  const decoded = outcomes.some(({ kind }) => kind === 'quarantined') ? [...decodeRows(rows)] : []
+  for (const [i, { position, bytes, progress }] of accepted.entries()) {
+    const outcome = outcomes[i]
+    const key = decoded[position]?.key
+    progress.countReceived(bytes)
+    if (outcome?.kind === 'refused') progress.countRefused(outcome.reason)
+    if (outcome?.kind !== 'quarantined' || key === undefined) continue
+    progress.countQuarantined(outcome.dots.length)
+    context.quarantined.push({ key, dots: outcome.dots })
   }
 }

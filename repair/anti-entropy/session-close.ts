@@ -1,43 +1,45 @@
-import { DecodeError } from '../../core/errors.ts'
-import { perform, type Script } from './calls.ts'
+import { noBytes } from '../../core/bytes.ts'
+import { decodeRanges, encodeDotLists, encodeRanges } from './columns.ts'
 import type { SessionContext } from './session-context.ts'
 
-const setAsideMax = 1000
+const quarantinedPerRequest = 1000
 
 /**
- * Ends what was found equal: this side's rows are on disk before it speaks, the peer's before it answers, and each notes
- * the proof only once both are. So the peer's note stays true if its answer is lost, and ours is never made without one.
- * What either prepares with its rows lets it answer, from then on, for what the other may note first.
+ * Records the proofs of the equal partitions, and reports quarantined versions to the peer.
+ *
+ * Each side syncs its rows before it sends its message, and records the proof only when it knows that both have synced.
+ * The peer's proof therefore stays true even if its response is lost.
  */
-export function* closePartitions(context: SessionContext): Script<void> {
-  const { peer, table } = context.options
-  const found = context.inPhase('equal')
-  if (found.length === 0 && context.untold.length === 0) return
-  const partitions = found.map(({ partition }) => partition)
-  const equal = yield* perform({ kind: 'prepareProof', note: { peer, partitions, table } })
-  const ready = found.filter(({ partition }) => equal.includes(partition))
-  for (const progress of found) {
-    if (!ready.includes(progress)) progress.end('later', 'damage was found meanwhile')
+export async function closePartitions(context: SessionContext): Promise<void> {
+  const { side, worker } = context
+  const { peer, table } = context.spec
+  const candidates = context.inPhase('equal').map(({ partition }) => partition)
+  if (candidates.length === 0 && context.quarantined.length === 0) return
+  const equal = await worker.run(() => side.prepareProof({ peer, partitions: candidates, table }))
+  for (const partition of new Set(candidates).difference(new Set(equal))) {
+    context.progressOf(partition).end('later', 'a corrupt row was found during the session')
   }
-  const finished = context.inPhase('over').map(({ partition }) => partition)
-  yield* perform({ kind: 'sync' })
-  const setAside = context.untold.splice(0, setAsideMax)
-  const reply = yield* context.ask({ kind: 'close', table, equal, finished, setAside }, 'closed')
-  if (reply === null) {
-    for (const progress of ready) {
-      context.restart(progress, 'the peer does not know the session any more')
-    }
-    return
+  await worker.run(() => side.sync())
+
+  const quarantined = context.quarantined.splice(0, quarantinedPerRequest)
+  const value = {
+    table: Buffer.from(table, 'hex'),
+    equalRanges: encodeRanges(equal),
+    finishedRanges: encodeRanges(context.inPhase('over').map(({ partition }) => partition)),
+    quarantined: encodeDotLists(quarantined.map(({ dots }) => dots))
   }
-  if (reply.proven.length !== ready.length) throw new DecodeError('other partitions')
-  const proven = ready.filter((_, i) => reply.proven[i])
-  if (proven.length > 0) {
-    const partitions = proven.map(({ partition }) => partition)
-    const watermarks = context.peerOffers.filter(({ kind }) => kind === 'watermark')
-    yield* perform({ kind: 'noteProof', note: { peer, partitions, table, watermarks } })
+  const keys = quarantined.map(({ key }) => ({ key, object: noBytes }))
+  const response = await context.request({ case: 'close', value }, [], keys)
+  if (response === null) return context.restart(equal)
+
+  const proven = new Set(decodeRanges(response.value.provenRanges))
+  const partitions = equal.filter((partition) => proven.has(partition))
+  if (partitions.length > 0) {
+    const { watermarks } = context.facts
+    await worker.run(() => side.noteProof({ peer, partitions, table, watermarks }))
   }
-  for (const progress of ready) {
-    if (proven.includes(progress)) progress.end('equal', '')
-    else progress.end('later', 'the peer could not note the proof')
+  for (const partition of equal) {
+    if (proven.has(partition)) context.progressOf(partition).end('equal')
+    else context.progressOf(partition).end('later', 'the peer could not record the proof')
   }
 }

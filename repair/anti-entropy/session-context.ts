@@ -1,195 +1,168 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { perform, type RowSetAside, type Script } from './calls.ts'
-import { collectFacts, idOf, learnFacts, mergeOffers } from './fact-offers.ts'
-import { wantedMax } from './message-limits.ts'
+import { assert } from '../../core/assert.ts'
+import { AnnealError } from '../../core/errors.ts'
+import type { Clock } from '../../core/ports.ts'
+import { partitionOf } from '../../ring/token.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Dot } from '../../storage/versions/version-vector.ts'
+import { encodeRows, rowBytes, sum } from './columns.ts'
 import {
-  bringsRows,
-  type Envelope,
-  type FactRequest,
-  type Question,
-  type Reply,
-  type ReplyKind
+  check,
+  dataBytesOf,
+  decodeResponse,
+  encodeRequest,
+  fetchesRows,
+  laneCount,
+  type RequestStep,
+  type Response,
+  sessionIdBytes
 } from './messages.ts'
-import { PartitionProgress } from './partition-progress.ts'
-import { encodeQuestion } from './question-codec.ts'
-import type {
-  AgeRule,
-  FactName,
-  FactOffer,
-  RangeSide,
-  RowOutcome,
-  ShippedRow
-} from './range-side.ts'
-import { decodeReply } from './reply-codec.ts'
-import { noCounters, type SessionCounters } from './session-outcome.ts'
-import { rowBytes, totalRowBytes } from './columns.ts'
+import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
+import { PeerFacts } from './peer-facts.ts'
+import type { FactName, RangeSide, ShippedRow } from './range-side.ts'
+import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
+import { noCounters, type PartitionOutcome } from './session-outcome.ts'
+import { SessionWorker } from './session-worker.ts'
 
-export interface SessionOptions {
-  /** 8 random bytes. */
-  readonly id: Uint8Array
+export interface SessionSpec {
   readonly peer: string
-  readonly side: RangeSide
-  /** The report table that is to be proven; taken before the session begins, and so before any snapshot of it. */
-  readonly table: FactName
-  /** In rising order, each locked by this session on this node. */
+  /** Partitions that another session of this node has locked end as busy. */
   readonly partitions: readonly number[]
-  /** How long a write normally takes to reach all replicas; a younger difference is looked at again. */
-  readonly youngMs: number
-  /** Wall-clock time: what was written before it is not on its way between the two any more, however young it is. */
+  /** The report table to prove. It must be older than every snapshot of the session. */
+  readonly table: FactName
+  /** When the two nodes connected, by the wall clock. An earlier write cannot still be in transit between them. */
   readonly connectedSinceMs: number
-  /** Finds and counts, ships and proves nothing. */
-  readonly dryRun: boolean
-  /** Whose trees both sides recompute from the rows first, as far as they are the session's. */
-  readonly recompute: readonly number[]
+  /** Counts differences, but ships and proves nothing. */
+  readonly dryRun?: boolean
+  /** Partitions whose trees both sides first recompute from the rows. */
+  readonly recompute?: readonly number[]
+  /** Receives the partitions that are finished and unlocked while the session continues. */
+  readonly onSettled?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
 }
 
-/** A request is carried in a frame: its id, the epoch, the session, and tags. An upper bound, for the index bytes. */
-const frameBytes = 64
-/** Messages beyond this count among the bytes that repair may move. */
+/**
+ * A pass starts no further partition after this time, so that the finished ones get their proofs. Filling a new disk
+ * can take days, and each proven partition already serves reads.
+ */
+export const passMs = 30_000
+
+/** An upper bound for the frame around a message, which counts as index bytes. */
+const frameBytes = 50
+/** Messages up to this size are not charged to the repair budget. */
 const freeBytesMax = 16 * 1024
 const factAttemptsMax = 3
-/**
- * After so long no further partition is begun, until those that are done with are proven. A new disk may take days to fill: it
- * is read from, and compared with others, as far as it is filled.
- */
-export const portionMs = 30_000
-/**
- * A peer whose repair pauses answers with nothing, after some seconds; so often it is asked again. Then the partitions are
- * given back, so that others can be compared in the meantime.
- */
-const emptyAnswersMax = 5
-const emptyAnswerPauseMs = 1000
+const pausesMax = 5
+const pauseMs = 1000
 
-type ReplyOf<Kind extends ReplyKind> = Extract<Reply, { kind: Kind }>
+type ResponseTo<Step extends RequestStep> = Pick<Response, 'rows'> &
+  Extract<Response['step'], { case: Step['case'] }>
 
-/** What the scripts of one session share: the partitions, the counters, and the way to the peer. */
+/** The state that the steps of an initiator's session share. */
 export class SessionContext {
-  readonly options: SessionOptions
+  readonly id: Uint8Array
+  readonly spec: SessionSpec
   readonly side: RangeSide
-  readonly partitions: ReadonlyMap<number, PartitionProgress>
-  readonly counters: { -readonly [Name in keyof SessionCounters]: number } = { ...noCounters }
-  /** Whose trees both sides have recomputed. */
+  readonly clock: Clock
+  readonly worker: SessionWorker
+  readonly facts: PeerFacts
+  readonly counters: Counters = { ...noCounters }
+  /** In ascending order. */
+  readonly partitions = new Map<number, PartitionProgress>()
+  /** Partitions whose trees both sides have recomputed. */
   readonly recomputed: number[] = []
-  /** As of the last opening. */
-  age: AgeRule = { nowMs: 0, graceMs: 0 }
-  peerOffers: readonly FactOffer[] = []
-  /** Versions that this node set aside, and that the peer is yet to be told of. */
-  readonly untold: RowSetAside[] = []
-  /** Of `rowsToShip` those of partitions that the next pass begins with. */
-  rowsPutOff = 0
-  #number = 0
-  readonly #toSend: FactRequest[] = []
-  readonly #asked = new Map<string, number>()
+  /** Versions that this node has quarantined and not yet reported to the peer. */
+  readonly quarantined: { readonly key: ObjectKey; readonly dots: readonly Dot[] }[] = []
+  readonly #options: InitiatorOptions
+  #requests = 0
 
-  constructor(options: SessionOptions) {
-    this.options = options
+  constructor(options: InitiatorOptions, spec: SessionSpec, locked: readonly number[]) {
+    this.#options = options
+    this.id = options.random.bytes(sessionIdBytes)
+    this.spec = spec
     this.side = options.side
-    this.partitions = new Map(options.partitions.map((p) => [p, new PartitionProgress(p)]))
+    this.clock = options.clock
+    this.worker = new SessionWorker(options, spec.peer)
+    this.facts = new PeerFacts(options.side, spec.peer)
+    for (const partition of locked.toSorted((a, b) => a - b)) {
+      this.partitions.set(partition, new PartitionProgress(partition, this.counters))
+    }
   }
 
-  inPhase(...phases: readonly PartitionProgress['phase'][]): PartitionProgress[] {
+  inPhase(...phases: readonly Phase[]): PartitionProgress[] {
     return [...this.partitions.values()].filter(({ phase }) => phases.includes(phase))
   }
 
-  /**
-   * Sends a question and brings the reply; null where the peer does not know the session (any more).
-   *
-   * Errors: what the request failed with; DecodeError for a reply that does not fit.
-   */
-  *ask<Kind extends ReplyKind>(question: Question, kind: Kind): Script<ReplyOf<Kind> | null> {
-    const number = ++this.#number
-    const sent = question.kind === 'exchange' ? question.rows : []
-    const payload = encodeQuestion(question, this.#envelope())
-    const bytes = payload.length > freeBytesMax ? payload.length : 0
-    if (bytes > 0 || bringsRows(question)) yield* perform({ kind: 'budget', bytes })
-    const isLong = question.kind === 'verify' || bringsRows(question)
-    const answer = yield* perform({ kind: 'ask', number, payload, isLong })
-    // Nobody knows beforehand how much an answer brings, so it is paid for afterwards.
-    if (answer.length > freeBytesMax) yield* perform({ kind: 'charge', bytes: answer.length })
-    const { facts, wanted, reply } = decodeReply(answer)
-    this.counters.roundTrips++
-    const received = reply.kind === 'exchanged' || reply.kind === 'pulled' ? reply.rows : []
-    this.counters.indexBytes += payload.length + answer.length + 2 * frameBytes
-    this.counters.indexBytes -= totalRowBytes(sent) + totalRowBytes(received)
-    if (reply.kind === 'opened') this.peerOffers = mergeOffers(this.peerOffers, reply.offers)
-    learnFacts(this.side, this.options.peer, this.peerOffers, facts)
-    // A peer that asks for more has what it needs from the next session.
-    for (const request of wanted.slice(0, wantedMax - this.#toSend.length)) {
-      this.#toSend.push(request)
-    }
-    if (reply.kind === 'gone') return null
-    if (!isOfKind(reply, kind)) throw new DecodeError(`${reply.kind}, where ${kind} belongs`)
-    return reply
+  progressOf(partition: number): PartitionProgress {
+    const progress = this.partitions.get(partition)
+    assert(progress !== undefined, 'the partition belongs to the session')
+    return progress
+  }
+
+  partitionOf({ key }: ShippedRow): number {
+    return partitionOf(key.token, this.side.partitionCount)
   }
 
   /**
-   * The peer answered with nothing where rows were asked for, for the `count`th time in a row.
+   * Sends one step about some open partitions. If the peer finds the request stale, this restarts the partitions and
+   * resolves with null.
    *
-   * Errors: throws `overloaded` where that goes on for long.
+   * Errors: DecodeError, and those of `sendWithRetries`.
    */
-  *awaitRows(count: number): Script<void> {
-    if (count > emptyAnswersMax) {
-      throw new AnnealError('overloaded', 'the peer ships no rows now, since its repair pauses')
+  async request<Step extends RequestStep>(
+    step: Step,
+    about: readonly number[] = [],
+    rows: readonly ShippedRow[] = []
+  ): Promise<ResponseTo<Step> | null> {
+    const { worker, facts, counters, spec } = this
+    const partitions = [...new Set(about)]
+    const frame = encodeRequest({
+      session: this.id,
+      number: ++this.#requests,
+      partitions,
+      snapshots: partitions.map((partition) => this.progressOf(partition).snapshot),
+      rows: encodeRows(rows),
+      facts: facts.takeRequested(),
+      wantedFacts: facts.wanted(factAttemptsMax),
+      step
+    })
+    const charged = frame.payload.length > freeBytesMax ? frame.payload.length : 0
+    if (charged > 0 || fetchesRows(step)) await worker.reserve(charged)
+    const isSlow = step.case === 'verify' || fetchesRows(step)
+    const reply = await sendWithRetries(this.#options, worker, { peer: spec.peer, frame, isSlow })
+    if (reply.payload.length > freeBytesMax) worker.charge(reply.payload.length)
+
+    const response = decodeResponse(reply)
+    const dataBytes =
+      dataBytesOf(response) + (step.case === 'transfer' ? sum(rows.map(rowBytes)) : 0)
+    counters.roundTrips++
+    counters.indexBytes += frame.payload.length + reply.payload.length + 2 * frameBytes - dataBytes
+    facts.learn(response.facts)
+    facts.requested(response.wantedFacts)
+    if (response.step.case === 'stale') {
+      this.restart(partitions)
+      return null
     }
-    yield* perform({ kind: 'wait', delayMs: emptyAnswerPauseMs })
+    check(response.step.case === step.case, `expected a response to ${step.case}`)
+    return { ...response.step, rows: response.rows } as ResponseTo<Step>
   }
 
-  /** The partition begins anew from its root, a few times; then it is left for later. */
-  restart(progress: PartitionProgress, reason: string): void {
-    if (progress.phase === 'again' || progress.phase === 'over') return
-    this.counters.restarts++
-    progress.phase = 'again'
-    progress.reason = reason
-  }
-
-  countSent(row: ShippedRow, progress: PartitionProgress, outcome: RowOutcome): void {
-    const bytes = rowBytes(row)
-    this.counters.rowsSent++
-    this.counters.dataBytesSent += bytes
-    progress.rowsSent++
-    progress.bytesSent += bytes
-    this.#judge(progress, outcome)
-  }
-
-  /** `bytes`: `rowBytes` of the row. */
-  countReceived(bytes: number, progress: PartitionProgress, outcome: RowOutcome): void {
-    this.counters.rowsReceived++
-    this.counters.dataBytesReceived += bytes
-    progress.rowsReceived++
-    progress.bytesReceived += bytes
-    this.#judge(progress, outcome)
-  }
-
-  #judge(progress: PartitionProgress, outcome: RowOutcome): void {
-    progress.isToBeLookedAt = true
-    if (outcome.kind === 'quarantined') {
-      this.counters.quarantined += outcome.dots.length
-      progress.noteAside()
+  /** Restarts partitions after a stale request. */
+  restart(partitions: Iterable<number>): void {
+    for (const partition of partitions) {
+      this.progressOf(partition).restart('the peer no longer has the session or its snapshot')
     }
-    if (outcome.kind !== 'refused') return
-    this.counters.refused++
-    progress.obstacle = `a row was refused: ${outcome.reason}`
   }
 
-  #envelope(): Envelope {
-    const { facts, told } = collectFacts(this.side, this.#toSend)
-    this.#toSend.splice(0, told)
-    return { facts, wanted: this.#wanted() }
-  }
-
-  #wanted(): FactRequest[] {
-    const wanted = new Map<string, FactRequest>()
-    for (const offer of this.peerOffers) {
-      const id = idOf(offer)
-      const attempts = this.#asked.get(id) ?? 0
-      if (wanted.has(id) || attempts >= factAttemptsMax || this.side.knows(offer)) continue
-      this.#asked.set(id, attempts + 1)
-      wanted.set(id, { kind: offer.kind, name: offer.name })
-    }
-    return [...wanted.values()]
+  /** Waits after `pauses` empty responses in a row. Errors: `overloaded`, which frees the partitions for other peers. */
+  waitForPausedPeer(pauses: number): Promise<void> {
+    if (pauses <= pausesMax) return this.worker.sleep(pauseMs)
+    throw new AnnealError('overloaded', 'the peer ships no rows because its repair is paused')
   }
 }
 
-function isOfKind<Kind extends ReplyKind>(reply: Reply, kind: Kind): reply is ReplyOf<Kind> {
-  return reply.kind === kind
+/** Processes `laneCount` items at a time. */
+export async function inLanes<T>(items: Generator<T>, work: (item: T) => Promise<void>) {
+  const lane = async () => {
+    for (const item of items) await work(item)
+  }
+  await Promise.all(Array.from({ length: laneCount }, lane))
 }

@@ -1,149 +1,111 @@
 import { noBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
-import { perform, type Script } from './calls.ts'
-import { offersAbout } from './fact-offers.ts'
-import { type OpenAnswer, type OpenPartition, rootBytes } from './messages.ts'
+import { type OpenResponse, RootStatus } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { encodeRanges } from './columns.ts'
+import { check, rootBytes } from './messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
-import type { AgeRule } from './range-side.ts'
+import { encodeOffers, filterOffers } from './peer-facts.ts'
+import type { PartitionSnapshot } from './range-side.ts'
 import type { SessionContext } from './session-context.ts'
+import { descend } from './tree-descent.ts'
+import type { Trees } from './tree-nodes.ts'
 
-/** A partition that differs, and the peer's digests of the nodes below its root. */
-export interface DifferingPartition {
-  readonly progress: PartitionProgress
-  readonly children: Uint8Array
+/** The work of one pass. */
+interface Differences {
+  readonly leaves: readonly number[]
+  /** Partitions of which this node holds no rows. */
+  readonly pulled: readonly PartitionProgress[]
+  /** Partitions of which the peer holds no rows. */
+  readonly pushed: readonly PartitionProgress[]
 }
 
-/** Partitions one of whose sides holds nothing: rows are streamed, there is nothing to compare. */
-export interface Opening {
-  readonly differing: readonly DifferingPartition[]
-  readonly emptyHere: readonly PartitionProgress[]
-  readonly emptyThere: readonly PartitionProgress[]
-}
+const noDifferences: Differences = { leaves: [], pulled: [], pushed: [] }
 
-const nothingOpened: Opening = { differing: [], emptyHere: [], emptyThere: [] }
-
-/** Takes snapshots on both sides and compares the roots. Partitions that end here say so themselves. */
-export function* openPartitions(
+/** Takes tree snapshots on both sides and compares them. */
+export async function openPartitions(
   context: SessionContext,
-  partitions: readonly PartitionProgress[]
-): Script<Opening> {
-  const { side, options } = context
-  const all = partitions.map(({ partition }) => partition)
-  const offers = side.offers(all, options.peer)
-  const nowMs = yield* perform({ kind: 'now' })
-  const opened = yield* beginPartitions(partitions)
-  if (opened.length === 0) return nothingOpened
-  const here = opened.map(({ partition }) => partition)
-  const table = { kind: 'table' as const, name: options.table, partitions: [] }
-  const reply = yield* context.ask(
-    {
-      kind: 'open',
-      nowMs,
-      graceMs: side.graceMs,
-      offers: [table, ...offersAbout(offers, here)],
-      partitions: opened.map((progress) => openPartition(progress, options.dryRun))
-    },
-    'opened'
-  )
-  if (reply === null) {
-    for (const progress of opened) context.restart(progress, 'the peer did not take the session')
-    return nothingOpened
+  partitions: readonly number[]
+): Promise<Differences> {
+  const { side, spec } = context
+  const offers = side.offers(partitions, spec.peer)
+  const nowMs = context.clock.now()
+  const trees = new Map<number, PartitionSnapshot>()
+  for (const tree of await context.worker.snapshots(partitions)) {
+    if (tree !== null) trees.set(tree.partition, tree)
   }
-  if (reply.partitions.length !== opened.length) throw new DecodeError('an opening of other length')
-  context.age = sharedAge({ nowMs, graceMs: side.graceMs }, reply)
-  side.heardClock(options.peer, reply.nowMs)
-  noteWatermarks(context)
-  const opening = sortOut(opened, reply.partitions)
-  for (const { passes, phase, snapshot } of opened) {
-    // Those that the peer compares with somebody else are counted once their turn has come.
-    if (passes === 1 && phase !== 'over') context.counters.keysCompared += snapshot?.keys ?? 0
+  for (const partition of partitions) {
+    const [progress, tree] = [context.progressOf(partition), trees.get(partition)]
+    if (tree === undefined) progress.end('later', 'the tree of this node is not loaded yet')
+    else progress.startPass(tree.keys)
   }
-  return { ...opening, emptyHere: yield* stillEmpty(context, opening.emptyHere) }
+  if (trees.size === 0) return noDifferences
+
+  const mayStream = (partition: number) => !spec.dryRun && context.progressOf(partition).mayStream
+  const table = { kind: 'table', name: spec.table, partitions: [] } as const
+  const value = {
+    nowMs: BigInt(Math.floor(nowMs)),
+    graceMs: BigInt(side.graceMs),
+    offers: encodeOffers([table, ...filterOffers(offers, (partition) => trees.has(partition))]),
+    partitionRanges: encodeRanges([...trees.keys()]),
+    roots: [...trees.values()].map(({ partition, keys, root }) =>
+      keys === 0 && mayStream(partition) ? noBytes : root.subarray(0, rootBytes)
+    ),
+    noStreamRanges: encodeRanges([...trees.keys()].filter((partition) => !mayStream(partition)))
+  }
+  const response = await context.request({ case: 'open', value })
+  if (response === null) {
+    context.restart(trees.keys())
+    return noDifferences
+  }
+  context.facts.opened(response.value, nowMs)
+  const { differing, empty, pushed } = applyStatuses(context, trees, response.value)
+  const pulled = await stillEmpty(context, empty)
+  return { leaves: await descend(context, differing, response.value.childDigests), pulled, pushed }
 }
 
-/**
- * Between the two snapshots users may have written to both sides. A partition that has come by much of what the peer has is
- * compared, which ships what is lacking; streamed, all of it would come a second time.
- */
-function* stillEmpty(
-  context: SessionContext,
-  emptyHere: readonly PartitionProgress[]
-): Script<readonly PartitionProgress[]> {
-  if (emptyHere.length === 0) return emptyHere
-  const partitions = emptyHere.map(({ partition }) => partition)
-  const snapshots = yield* perform({ kind: 'snapshots', partitions })
-  return emptyHere.filter((progress, i) => {
-    const keys = snapshots[i]?.keys ?? 0
-    if (keys < progress.rowsToStream / 2) return true
-    progress.rowsToStream = 0
-    context.restart(progress, 'it was written to on both sides meanwhile')
+function applyStatuses(context: SessionContext, trees: Trees, response: OpenResponse) {
+  check(response.statuses.length === trees.size, 'the response is about other partitions')
+  const differing = new Map<number, PartitionSnapshot>()
+  const empty: PartitionProgress[] = []
+  const pushed: PartitionProgress[] = []
+  for (const [i, tree] of [...trees.values()].entries()) {
+    const progress = context.progressOf(tree.partition)
+    progress.snapshot = response.snapshot
+    progress.expectRows(0)
+    switch (response.statuses[i]) {
+      case RootStatus.EQUAL:
+        progress.phase = 'equal'
+        break
+      case RootStatus.DIFFERENT:
+        differing.set(tree.partition, tree)
+        break
+      case RootStatus.INITIATOR_EMPTY:
+        progress.expectRows(response.rowCounts[empty.length] ?? 0)
+        empty.push(progress)
+        break
+      case RootStatus.RESPONDER_EMPTY:
+        progress.expectRows(tree.keys)
+        pushed.push(progress)
+        break
+      case RootStatus.BUSY:
+        progress.end('busy', 'the peer is comparing the partition with another node')
+        break
+      default:
+        progress.end('later', 'the tree of the peer is not loaded yet')
+    }
+    if (progress.passes === 1 && progress.phase !== 'over')
+      context.counters.keysCompared += tree.keys
+  }
+  return { differing, empty, pushed }
+}
+
+/** Restarts the partitions that clients have filled since the snapshot. A stream would ship their rows a second time. */
+async function stillEmpty(context: SessionContext, empty: readonly PartitionProgress[]) {
+  if (empty.length === 0) return empty
+  const trees = await context.worker.snapshots(empty.map(({ partition }) => partition))
+  return empty.filter((progress, i) => {
+    if ((trees[i]?.keys ?? 0) < progress.rowsToStream / 2) return true
+    progress.expectRows(0)
+    progress.restart('clients wrote to both replicas meanwhile')
     return false
   })
-}
-
-/** What either side may have let go: by the earlier clock, and by the shorter grace period. */
-export function sharedAge(here: AgeRule, there: AgeRule): AgeRule {
-  return {
-    nowMs: Math.min(here.nowMs, there.nowMs),
-    graceMs: Math.min(here.graceMs, there.graceMs)
-  }
-}
-
-function* beginPartitions(partitions: readonly PartitionProgress[]): Script<PartitionProgress[]> {
-  const numbers = partitions.map(({ partition }) => partition)
-  const snapshots = yield* perform({ kind: 'snapshots', partitions: numbers })
-  return partitions.filter((progress, i) => {
-    const snapshot = snapshots[i] ?? null
-    if (snapshot === null) {
-      progress.end('later', 'the tree of this node is not loaded yet')
-      return false
-    }
-    progress.begin(snapshot)
-    return true
-  })
-}
-
-function openPartition(progress: PartitionProgress, dryRun: boolean): OpenPartition {
-  const { partition, snapshot, streamedLess } = progress
-  const root = snapshot?.root.subarray(0, rootBytes) ?? Buffer.alloc(rootBytes)
-  const kind = dryRun || streamedLess ? 'compared' : snapshot?.keys === 0 ? 'nothing' : 'rows'
-  return { partition, snapshot: snapshot?.id ?? 0, kind, root }
-}
-
-function noteWatermarks(context: SessionContext): void {
-  for (const { kind, name, partitions } of context.peerOffers) {
-    if (kind !== 'watermark') continue
-    for (const partition of partitions) {
-      const progress = context.partitions.get(partition)
-      if (progress !== undefined) progress.peerWatermark = name
-    }
-  }
-}
-
-const unanswered: OpenAnswer = {
-  status: 'notReady',
-  snapshot: 0,
-  keys: 0,
-  children: noBytes
-}
-
-function sortOut(opened: readonly PartitionProgress[], answers: readonly OpenAnswer[]): Opening {
-  const differing: DifferingPartition[] = []
-  const emptyHere: PartitionProgress[] = []
-  const emptyThere: PartitionProgress[] = []
-  for (const [i, progress] of opened.entries()) {
-    const { status, snapshot, keys, children } = answers[i] ?? unanswered
-    progress.peerSnapshot = snapshot
-    if (status === 'equal') progress.phase = 'equal'
-    else if (status === 'busy') progress.end('busy', 'the peer compares it with somebody else')
-    else if (status === 'notReady') progress.end('later', 'the tree of the peer is not loaded yet')
-    else if (status === 'empty') {
-      progress.rowsToStream = progress.snapshot?.keys ?? 0
-      emptyThere.push(progress)
-    } else if (status === 'full') {
-      progress.rowsToStream = keys
-      emptyHere.push(progress)
-    } else differing.push({ progress, children })
-  }
-  return { differing, emptyHere, emptyThere }
 }

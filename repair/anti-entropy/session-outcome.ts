@@ -100,3 +100,8 @@ export interface SessionOutcome {
   readonly recomputed: readonly number[]
   readonly counters: SessionCounters
 }
+
+/** Returns the reason why no session runs with a node that speaks an older protocol version. */
+export function awaitsUpgrade(nodeId: string): string {
+  return `${nodeId} runs an older release; upgrade it to resume anti-entropy`
+}

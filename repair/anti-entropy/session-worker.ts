@@ -1,279 +1,192 @@
 import { AnnealError } from '../../core/errors.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import { tickMsMax, type WorkShare } from '../pacing/work-share.ts'
-import type { Call, LeavesOf, Result, Results, RowSetAside } from './calls.ts'
 import { Gate } from './gate.ts'
-import type { LeafListing, RangeSide, RowOutcome, ShippedRow, WantedRow } from './range-side.ts'
-import type { Effect, Outcome } from './script.ts'
+import type { PartitionLocks } from './partition-locks.ts'
+import type { RangeSide, RowOutcome, ShippedRow, SliceRequest, WantedRow } from './range-side.ts'
+import { partitionOfLeaf } from './tree-nodes.ts'
 
-export interface PerformerOptions {
+/** The parts of a node that all its sessions share. */
+export interface SessionPorts {
   readonly side: RangeSide
-  readonly peer: string
+  readonly locks: PartitionLocks
   readonly clock: Clock
   readonly timers: Timers
-  /** That of the node, for all of its exchanges. */
   readonly share: WorkShare
-  /** Resolves once so many bytes may be moved, see the governor, or nobody wants to any more. */
-  readonly budget: (bytes: number, isWanted: () => boolean) => Promise<void>
-  /** How long a script may wait for that; absent: for ever. */
-  readonly budgetWaitMs?: number
-  /** Sends a request of the session and tells its answer; the responding side asks nothing. */
-  readonly ask: (call: Extract<Call, { kind: 'ask' }>) => Promise<Buffer>
+  /** Resolves when `bytes` may move between this node and the peer, or when they are no longer wanted. */
+  readonly budget: (bytes: number, peer: string, isWanted: () => boolean) => Promise<void>
 }
 
-/** A machine that is driven: a session, or what answers one question of it. */
-export interface Driven {
-  start(): readonly Effect[]
-  step(id: number, outcome: Outcome): readonly Effect[]
-  isOver(): boolean
-}
-
-/** Of bytes that count whatever becomes of the exchange. */
-const hasMoved = (): boolean => true
-
-/** Work that begins after it is not counted to the step that asked for it. */
-const endOfStep = Promise.resolve()
-
-/** Rows that are read or taken in, or partitions, between two looks at the clock. */
-const atOnce = 8
+/** The number of rows or partitions that are processed between two looks at the clock. */
+const batchSize = 8
 
 /**
- * Carries out what scripts ask for. Outcomes are queued and worked off for a few milliseconds a turn, and no faster than
- * the share of repair allows, so that an exchange of any size leaves the node to its users. After `stop` nothing more is
- * begun.
+ * Paces and cancels the work of one session. A session awaits only this class, which charges the time between two calls
+ * to the repair budget. After `stop`, every call rejects or never settles, so a cancelled session writes nothing.
  */
-export class CallPerformer {
-  readonly #options: PerformerOptions
-  readonly #queue: (() => void)[] = []
+export class SessionWorker {
+  readonly #ports: SessionPorts
+  readonly #peer: string
   readonly #timers = new Set<TimerHandle>()
-  readonly #intake = new Gate()
+  readonly #ingesting = new Gate()
   readonly #listing = new Gate()
-  /** One after the other, so that rows go over in the order in which they were asked for. */
   readonly #slicing = new Gate()
-  #scheduled = false
+  #busySinceMs = 0
   #stopped = false
 
-  constructor(options: PerformerOptions) {
-    this.#options = options
+  constructor(ports: SessionPorts, peer: string) {
+    this.#ports = ports
+    this.#peer = peer
   }
 
-  /** Runs a machine to its end, of which `onEnd` is told once; a machine that is stopped has none. */
-  drive(machine: Driven, onEnd: () => void): void {
-    let ended = false
-    const carryOut = (effects: readonly Effect[]): void => {
-      for (const { id, call } of effects) {
-        const tell = (outcome: Outcome) => this.#enqueue(() => carryOut(machine.step(id, outcome)))
-        this.#perform(call).then(
-          (result) => tell({ kind: 'done', result }),
-          (error: unknown) => tell({ kind: 'failed', error })
-        )
-      }
-      if (ended || !machine.isOver()) return
-      ended = true
-      onEnd()
-    }
-    this.#enqueue(() => carryOut(machine.start()))
+  get isStopped(): boolean {
+    return this.#stopped
   }
 
   stop(): void {
     this.#stopped = true
-    this.#queue.length = 0
-    for (const timer of this.#timers) this.#options.timers.clear(timer)
-    this.#timers.clear()
+    for (const timer of this.#timers) this.clearTimer(timer)
   }
 
-  #enqueue(work: () => void): void {
-    if (this.#stopped) return
-    this.#queue.push(work)
-    this.#schedule()
+  /** Errors: `not_ready` after `stop`. */
+  checkRunning(): void {
+    if (this.#stopped) throw new AnnealError('not_ready', 'the anti-entropy session has ended')
   }
 
-  #schedule(): void {
-    if (this.#scheduled) return
-    this.#scheduled = true
-    const timer = this.#options.share.next(() => {
-      if (timer !== null) this.#timers.delete(timer)
-      this.#scheduled = false
-      this.#work()
-    })
-    if (timer !== null) this.#timers.add(timer)
+  /** Resolves in a later tick, when repair may use the processor. */
+  async resume(): Promise<void> {
+    this.checkRunning()
+    await new Promise<void>((resolve) => this.#ports.share.next(resolve))
+    this.checkRunning()
+    this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
-  #work(): void {
-    const { clock, share } = this.#options
-    const beganMs = clock.monotonic()
-    for (let work = this.#queue.shift(); work !== undefined; work = this.#queue.shift()) {
-      work()
-      if (clock.monotonic() >= beganMs + tickMsMax) break
-    }
-    share.worked(beganMs)
-    if (this.#queue.length > 0) this.#schedule()
+  /** Charges the time since the session last resumed. */
+  suspend(): void {
+    this.#ports.share.worked(this.#busySinceMs)
+    this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
-  async #perform(call: Call): Promise<Result> {
-    const { side, clock, ask } = this.#options
-    switch (call.kind) {
-      case 'ask':
-        return { kind: 'ask', value: await ask(call) }
-      case 'now':
-        return { kind: 'now', value: clock.now() }
-      case 'turn':
-        return { kind: 'turn', value: null }
-      case 'wait':
-        await this.#wait(call.delayMs)
-        return { kind: 'wait', value: null }
-      case 'budget':
-        return { kind: 'budget', value: await this.#budget(call.bytes) }
-      case 'charge':
-        void this.#options.budget(call.bytes, hasMoved)
-        return { kind: 'charge', value: null }
-      case 'snapshots':
-        return { kind: 'snapshots', value: await this.#snapshots(call.partitions) }
-      case 'verify':
-        await side.verify(call.partitions)
-        return { kind: 'verify', value: null }
-      case 'list':
-        return { kind: 'list', value: await this.#list(call.wanted) }
-      case 'read':
-        return { kind: 'read', value: await this.#read(call.wanted) }
-      case 'slice':
-        return { kind: 'slice', value: await this.#slicing.inside(() => side.slice(call.request)) }
-      case 'receive':
-        return { kind: 'receive', value: await this.#receive(call.rows) }
-      case 'setAside':
-        await this.#setAside(call.rows)
-        return { kind: 'setAside', value: null }
-      case 'sync':
-        await side.sync()
-        return { kind: 'sync', value: null }
-      case 'prepareProof':
-        this.#checkRunning()
-        return { kind: 'prepareProof', value: await side.prepareProof(call.note) }
-      case 'noteProof':
-        this.#checkRunning()
-        await side.noteProof(call.note)
-        return { kind: 'noteProof', value: null }
-    }
+  /** Suspends the session while `operation` runs. */
+  async run<T>(operation: () => Promise<T>): Promise<T> {
+    this.checkRunning()
+    this.suspend()
+    const result = await operation()
+    await this.resume()
+    return result
   }
 
-  #wait(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = this.#options.timers.set(() => {
-        this.#timers.delete(timer)
-        resolve()
-      }, delayMs)
-      this.#timers.add(timer)
-    })
+  /** Yields to the event loop if the session has used up its tick. */
+  async giveWay(): Promise<void> {
+    if (this.#ports.clock.monotonic() < this.#busySinceMs + tickMsMax) return
+    this.suspend()
+    await this.resume()
   }
 
-  async #budget(bytes: number): Promise<boolean> {
-    const { budget, budgetWaitMs, timers } = this.#options
-    let isLate = false
-    const passed = budget(bytes, () => !isLate && !this.#stopped).then(() => true)
-    if (budgetWaitMs === undefined) return passed
-    const { promise, resolve } = Promise.withResolvers<boolean>()
-    const timer = timers.set(() => {
-      isLate = true
-      resolve(false)
-    }, budgetWaitMs)
-    this.#timers.add(timer)
-    try {
-      return await Promise.race([passed, promise])
-    } finally {
-      timers.clear(timer)
+  /** Sets a timer that `stop` clears. */
+  setTimer(callback: () => void, delayMs: number): TimerHandle {
+    const timer = this.#ports.timers.set(() => {
       this.#timers.delete(timer)
+      callback()
+    }, delayMs)
+    this.#timers.add(timer)
+    return timer
+  }
+
+  clearTimer(timer: TimerHandle): void {
+    this.#ports.timers.clear(timer)
+    this.#timers.delete(timer)
+  }
+
+  sleep(delayMs: number): Promise<void> {
+    return this.run(() => new Promise((resolve) => this.setTimer(resolve, delayMs)))
+  }
+
+  /** Takes `bytes` from the repair budget. Resolves with false if that takes longer than `timeoutMs`. */
+  reserve(bytes: number, timeoutMs?: number): Promise<boolean> {
+    return this.run(async () => {
+      const timeout = Promise.withResolvers<boolean>()
+      const timer = timeoutMs ? this.setTimer(() => timeout.resolve(false), timeoutMs) : null
+      let isWaiting = true
+      const granted = this.#ports.budget(bytes, this.#peer, () => isWaiting && !this.#stopped)
+      const isGranted = await Promise.race([granted.then(() => true), timeout.promise])
+      isWaiting = false
+      if (timer !== null) this.clearTimer(timer)
+      return isGranted
+    })
+  }
+
+  /** Charges bytes that have already moved. The next reservation waits for them. */
+  charge(bytes: number): void {
+    void this.#ports.budget(bytes, this.#peer, () => true)
+  }
+
+  /** Copies trees without resting, because every write between the snapshots of the two sides makes a leaf differ. */
+  snapshots(partitions: readonly number[]) {
+    const { side } = this.#ports
+    return this.run(() => this.#paced(batches(partitions), (batch) => side.snapshots(batch), 0))
+  }
+
+  /** Lists ascending leaves for one request at a time, so that each listing is fresh when it is compared. */
+  list(leaves: readonly number[]) {
+    const list = ([partition, group]: [number, number[]]) => {
+      const indexes = group.map((leaf) => leaf % leavesPerPartition)
+      return this.#ports.side.list(partition, indexes)
     }
+    const groups = Map.groupBy(leaves, partitionOfLeaf)
+    return this.run(() => this.#listing.inside(() => this.#paced(groups, list)))
+  }
+
+  async read(wanted: readonly WantedRow[]) {
+    if (wanted.length === 0) return []
+    return this.run(() => this.#paced(batches(wanted), (batch) => this.#ports.side.readRows(batch)))
+  }
+
+  /** Reads one slice at a time, so that rows are shipped in key order. */
+  slice(request: SliceRequest) {
+    return this.run(() => this.#slicing.inside(() => this.#ports.side.slice(request)))
   }
 
   /**
-   * At once, and without the rest that follows other work: what users write between the snapshots of the two sides differs in
-   * them, and each leaf of it would have to be listed.
+   * Ingests one message at a time. Concurrent messages would all finish together and leave the node idle until the next
+   * ones arrive. A message that waits for a peer check lets the others pass.
    */
-  async #snapshots(partitions: readonly number[]): Promise<Results['snapshots']> {
-    const { side } = this.#options
-    await endOfStep
-    return this.#inTurns(partsOf(partitions), (part) => side.snapshots(part), 0)
+  ingest(rows: Iterable<ShippedRow>): Promise<RowOutcome[]> {
+    const ingest = async (batch: readonly ShippedRow[]) => {
+      const outcomes = await this.#ports.side.receive(batch, this.#peer, () => !this.#stopped)
+      return outcomes.every(isDecided) ? outcomes : this.#ingesting.outside(Promise.all(outcomes))
+    }
+    return this.run(() => this.#ingesting.inside(() => this.#paced(batches(rows), ingest)))
   }
 
-  /**
-   * One request after the other: the sooner a listing is compared with the peer's, the fewer of the rows that are being
-   * written differ in it.
-   */
-  #list(wanted: readonly LeavesOf[]): Promise<LeafListing[]> {
-    const { side } = this.#options
-    return this.#listing.inside(() =>
-      this.#inTurns(wanted, ({ partition, leaves }) => side.list(partition, leaves))
-    )
-  }
-
-  #read(wanted: readonly WantedRow[]): Promise<(ShippedRow | null)[]> {
-    const { side } = this.#options
-    return this.#inTurns(partsOf(wanted), (part) => side.readRows(part))
-  }
-
-  /**
-   * One message after the other, so that for each the next is asked for while others are taken in. Side by side all would
-   * be done at once, and then there would be nothing to do until the peer has answered. Rows about which others are asked
-   * hold up no other message.
-   */
-  #receive(rows: Iterable<ShippedRow>): Promise<RowOutcome[]> {
-    return this.#intake.inside(() =>
-      this.#inTurns(partsOf(rows), (part) => this.#receivePart(part))
-    )
-  }
-
-  async #receivePart(rows: readonly ShippedRow[]): Promise<readonly RowOutcome[]> {
-    const { side, peer } = this.#options
-    this.#checkRunning()
-    const outcomes = await side.receive(rows, peer, () => !this.#stopped)
-    return areKnown(outcomes) ? outcomes : this.#intake.outside(Promise.all(outcomes))
-  }
-
-  /**
-   * Does the parts one after the other, leaves the node to others in between, and puts together what comes of them.
-   * `restPerWorkAtMost`: see `WorkShare`.
-   */
-  async #inTurns<T, R>(
-    parts: Iterable<T>,
-    work: (part: T) => Promise<readonly R[]>,
-    restPerWorkAtMost?: number
-  ): Promise<R[]> {
-    const { clock, share } = this.#options
-    const results: R[] = []
-    let beganMs = clock.monotonic()
+  async #paced<Part, Result>(
+    parts: Iterable<Part>,
+    work: (part: Part) => Promise<readonly Result[]>,
+    restPerWorkMax?: number
+  ): Promise<Result[]> {
+    const { clock, share } = this.#ports
+    const results: Result[] = []
+    let sinceMs = clock.monotonic()
     for (const part of parts) {
+      this.checkRunning()
       for (const result of await work(part)) results.push(result)
-      beganMs = await share.giveWay(beganMs, restPerWorkAtMost)
+      sinceMs = await share.giveWay(sinceMs, restPerWorkMax)
     }
     return results
   }
-
-  async #setAside(rows: readonly RowSetAside[]): Promise<void> {
-    for (const { key, dots } of rows) {
-      this.#checkRunning()
-      await this.#options.side.setAside(key, dots)
-    }
-  }
-
-  // Nothing is written any more by a session that was cancelled, not even the rest of what had just arrived.
-  #checkRunning(): void {
-    if (this.#stopped) throw new AnnealError('not_ready', 'the exchange was ended')
-  }
 }
 
-function areKnown(
-  outcomes: readonly (RowOutcome | Promise<RowOutcome>)[]
-): outcomes is readonly RowOutcome[] {
-  return !outcomes.some((outcome) => outcome instanceof Promise)
+function isDecided(outcome: RowOutcome | Promise<RowOutcome>): outcome is RowOutcome {
+  return !(outcome instanceof Promise)
 }
 
-function* partsOf<T>(all: Iterable<T>): Generator<readonly T[]> {
-  let part: T[] = []
-  for (const one of all) {
-    part.push(one)
-    if (part.length < atOnce) continue
-    yield part
-    part = []
+export function* batches<T>(items: Iterable<T>, size = batchSize): Generator<T[]> {
+  let batch: T[] = []
+  for (const item of items) {
+    if (batch.push(item) < size) continue
+    yield batch
+    batch = []
   }
-  if (part.length > 0) yield part
+  if (batch.length > 0) yield batch
 }

@@ -1,36 +1,60 @@
-import { compareBytes } from '../../core/bytes.ts'
-import { nodeBytes } from './messages.ts'
+import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
+import { check } from './messages.ts'
 import type { PartitionSnapshot } from './range-side.ts'
 
-/** The digests of a node's children, cut and side by side. */
-export function childDigests(
-  snapshot: PartitionSnapshot,
-  level: number,
-  index: number,
-  fanout: number
-): Buffer {
-  const digests = Buffer.allocUnsafe(fanout * nodeBytes)
-  for (let child = 0; child < fanout; child++) {
-    const digest = snapshot.node(level + 1, index * fanout + child)
-    digests.set(digest.subarray(0, nodeBytes), child * nodeBytes)
+/** Tree snapshots by partition. */
+export type Trees = ReadonlyMap<number, PartitionSnapshot>
+
+/** Inner nodes of one level, numbered across partitions as anti_entropy.proto describes. Level 0 holds the roots. */
+interface TreeLevel {
+  readonly trees: Trees
+  readonly level: 0 | 1 | 2
+  readonly nodes: readonly number[]
+}
+
+interface Pacing {
+  giveWay(): Promise<void>
+}
+
+const digestBytes = 6
+const fanOuts = [treeFanOut, treeFanOut, leavesPerNode] as const
+
+export function partitionOfLeaf(leaf: number): number {
+  return Math.floor(leaf / leavesPerPartition)
+}
+
+/** Returns the truncated digests of the children of the nodes. Errors: DecodeError for a node outside the trees. */
+export async function childDigests({ trees, level, nodes }: TreeLevel, pacing: Pacing) {
+  const fanOut = fanOuts[level]
+  const nodesPerTree = treeFanOut ** level
+  const digests = Buffer.allocUnsafe(nodes.length * fanOut * digestBytes)
+  for (const [i, node] of nodes.entries()) {
+    const tree = trees.get(Math.floor(node / nodesPerTree))
+    check(tree !== undefined, 'a tree node is in no open partition')
+    for (let child = 0; child < fanOut; child++) {
+      const digest = tree.node(level + 1, (node % nodesPerTree) * fanOut + child)
+      digests.set(digest.subarray(0, digestBytes), (i * fanOut + child) * digestBytes)
+    }
+    await pacing.giveWay()
   }
   return digests
 }
 
-/** A bit for each child that differs. Where cut digests hide the difference, all children are looked at. */
-export function differingChildren(ours: Buffer, theirs: Uint8Array, fanout: number): number {
-  let mask = 0
-  for (let child = 0; child < fanout; child++) {
-    const at = child * nodeBytes
-    const other = theirs.subarray(at, at + nodeBytes)
-    if (compareBytes(ours.subarray(at, at + nodeBytes), other) !== 0) mask |= 1 << child
+/** Returns the differing children of nodes that differ, given the peer's `childDigests`. Errors: DecodeError. */
+export async function differingChildren(parents: TreeLevel, theirs: Uint8Array, pacing: Pacing) {
+  const fanOut = fanOuts[parents.level]
+  const ours = await childDigests(parents, pacing)
+  check(theirs.length === ours.length, 'the number of digests is wrong')
+  const found: number[] = []
+  for (const [i, node] of parents.nodes.entries()) {
+    const children = Array.from({ length: fanOut }, (_, child) => node * fanOut + child)
+    const differing = children.filter((_, child) => {
+      const at = (i * fanOut + child) * digestBytes
+      return ours.compare(theirs, at, at + digestBytes, at, at + digestBytes) !== 0
+    })
+    // If truncation hides the difference, any child may hold it.
+    found.push(...(differing.length > 0 ? differing : children))
+    await pacing.giveWay()
   }
-  return mask === 0 ? 2 ** fanout - 1 : mask
-}
-
-/** The children whose bits are set, in rising order. */
-export function childrenIn(mask: number, fanout: number): number[] {
-  const children: number[] = []
-  for (let child = 0; child < fanout; child++) if ((mask >>> child) & 1) children.push(child)
-  return children
+  return found
 }

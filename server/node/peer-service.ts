@@ -1,5 +1,6 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
+import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { digestsFor, metadataFor } from '../peers/metadata-for-peer.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
@@ -18,7 +19,7 @@ import type { Node } from './node.ts'
 type Respond = (response: Response) => void
 type DataRequest = Exclude<
   Request,
-  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'reconcile' }
+  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'antiEntropy' }
 >
 
 const uint32Max = 2 ** 32 - 1
@@ -92,7 +93,7 @@ export class PeerService implements PeerHandler {
       const message = `node ${origin.nodeId} goes by ring ${origin.epoch}, this node by ${cluster.ring.epoch}`
       return respond({ kind: 'failure', code: 'epoch', message, details: '' })
     }
-    if (request.kind === 'reconcile') {
+    if (request.kind === 'antiEntropy') {
       return this.#node.repair.service.incoming.handle(request, origin, respond)
     }
     const response = this.#answer(request, origin)
@@ -118,6 +119,9 @@ export class PeerService implements PeerHandler {
         throw new AnnealError('not_ready', 'this node is starting or stopping')
       case 'report':
         return repair.reports.answer(request, origin.nodeId)
+      case 'legacyAntiEntropy':
+        // With this code, an older node shows the reason in its repair status and backs off without logging.
+        throw new AnnealError('overloaded', awaitsUpgrade(origin.nodeId))
       case 'inspect':
         return arriving.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':

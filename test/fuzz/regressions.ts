@@ -1,9 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter } from '../../core/bytes.ts'
 import { GossipSchema, LinkMessageSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { Question, Reply } from '../../repair/anti-entropy/messages.ts'
-import { encodeQuestion } from '../../repair/anti-entropy/question-codec.ts'
-import { encodeReply } from '../../repair/anti-entropy/reply-codec.ts'
+import { encodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { partitionsMax } from '../../ring/token.ts'
 import { createGreeting, encodeHandshake } from '../../server/peers/wire/handshake-codec.ts'
 import { makeActor } from '../../storage/versions/version-vector.ts'
@@ -93,36 +91,10 @@ function failureWith(code: string): Buffer {
   return Buffer.from(toBinary(LinkMessageSchema, create(LinkMessageSchema, { frames: [frame] })))
 }
 
-const nothingBeside = { facts: [], wanted: [] }
-
-/** Outcomes of many rows, all of them the usual one, which a few bytes say. */
-const manyTaken: Reply = {
-  kind: 'exchanged',
-  outcomes: Array.from({ length: 16_384 }, () => ({ kind: 'taken' })),
-  answered: 0,
-  stale: false,
-  rows: [],
-  roots: []
+function closeOf(partitions: number): Buffer {
+  const step = { case: 'close' as const, value: { equalRanges: [0, partitions] } }
+  return Buffer.from(encodeRequest({ session: Buffer.alloc(8), step }).payload)
 }
-
-/** An offer for all partitions that a cluster can have, where a run says so in a few bytes. */
-const offerOfAll: Question = {
-  kind: 'open',
-  nowMs: 1,
-  graceMs: 0,
-  offers: [
-    {
-      kind: 'watermark',
-      name: '0102030405060708',
-      partitions: Array.from({ length: partitionsMax }, (_, partition) => partition)
-    }
-  ],
-  partitions: []
-}
-
-// The roots come last, and these say that there are none.
-const withoutRoots = encodeReply({ ...manyTaken, outcomes: [] }, nothingBeside).subarray(0, -1)
-const runOfAll = new ByteWriter().varint(1).varint(0).varint(partitionsMax).finish()
 
 export const regressions: readonly Regression[] = [
   ...objects,
@@ -171,22 +143,16 @@ export const regressions: readonly Regression[] = [
     verdict: 'accepted'
   },
   {
-    name: 'outcomes of many rows in a few bytes',
-    target: 'reconcile-reply',
-    input: encodeReply(manyTaken, nothingBeside),
+    name: 'all partitions in a few bytes',
+    target: 'anti-entropy-request',
+    input: closeOf(partitionsMax),
     verdict: 'accepted'
   },
   {
-    name: 'roots of more partitions than there are bytes for',
-    target: 'reconcile-reply',
-    input: Buffer.concat([withoutRoots, runOfAll]),
+    name: 'more partitions than a cluster can have',
+    target: 'anti-entropy-request',
+    input: closeOf(2 ** 32 - 1),
     verdict: 'refused'
-  },
-  {
-    name: 'an offer for all partitions in a few bytes',
-    target: 'reconcile-question',
-    input: encodeQuestion(offerOfAll, nothingBeside),
-    verdict: 'accepted'
   },
   {
     name: 'a host with a control character',

@@ -1,8 +1,8 @@
+import { antiEntropyRequestTarget, antiEntropyResponseTarget } from './anti-entropy-targets.ts'
 import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
 import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
 import { coldBodyTarget, documentTarget, framesTarget, handshakeTarget } from './proto-targets.ts'
-import { reconcileQuestionTarget, reconcileReplyTarget } from './reconcile-targets.ts'
 import {
   identityTarget,
   objectKeyTarget,
@@ -34,8 +34,8 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   'dialer-handshake': dialerHandshakeTarget,
   'peer-acceptor': peerAcceptorTarget,
   'peer-link': peerLinkTarget,
-  'reconcile-question': reconcileQuestionTarget,
-  'reconcile-reply': reconcileReplyTarget,
+  'anti-entropy-request': antiEntropyRequestTarget,
+  'anti-entropy-response': antiEntropyResponseTarget,
   watermark: watermarkTarget,
   token: tokenTarget,
   'token-content': tokenContentTarget,

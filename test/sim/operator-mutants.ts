@@ -30,8 +30,8 @@ export const operatorMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/anti-entropy/leaf-repair.ts',
-        find: '  if (!context.options.dryRun) yield* exchangeRows(context, work)\n',
-        replace: '  yield* exchangeRows(context, work)\n'
+        find: '  if (!context.spec.dryRun) await transferRows(context, transfers.flat())\n',
+        replace: '  await transferRows(context, transfers.flat())\n'
       }
     ]
   },

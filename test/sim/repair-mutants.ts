@@ -170,13 +170,13 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/anti-entropy/passes.ts',
-        find: "progress.isToBeLookedAt ? 'again' : 'equal'",
-        replace: "progress.passes < 0 ? 'again' : 'equal'"
+        file: 'repair/anti-entropy/partition-progress.ts',
+        find: "this.needsRecheck ? 'again' : 'equal'",
+        replace: "this.passes < 0 ? 'again' : 'equal'"
       },
       {
         file: 'repair/anti-entropy/leaf-repair.ts',
-        find: "    progress.obstacle = 'rows that should be everywhere are being written just now'\n",
+        find: "    progress.obstacle = 'rows that differ are still being written'\n",
         replace: ''
       }
     ]
@@ -187,12 +187,12 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/anti-entropy/session-close.ts',
-        find: "  yield* perform({ kind: 'sync' })\n",
+        find: '  await worker.run(() => side.sync())\n',
         replace: ''
       },
       {
         file: responder,
-        find: "    yield* perform({ kind: 'sync' })\n    if (proven",
+        find: '    await worker.run(() => side.sync())\n    if (proven',
         replace: '    if (proven'
       }
     ]
@@ -204,7 +204,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/anti-entropy/leaf-repair.ts',
-        find: "    progress.obstacle = 'rows that should be everywhere are being written just now'\n",
+        find: "    progress.obstacle = 'rows that differ are still being written'\n",
         replace: ''
       }
     ]
@@ -326,8 +326,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: responder,
-        find: 'const isSame = part?.theirs === snapshot && part.snapshot.id === peerSnapshot',
-        replace: 'const isSame = part !== undefined && snapshot + peerSnapshot >= 0'
+        find: 'open.snapshot !== snapshots[i]',
+        replace: 'snapshots[i] === undefined'
       }
     ]
   },
@@ -350,18 +350,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/anti-entropy/session-worker.ts',
-        find: "    if (this.#stopped) throw new AnnealError('not_ready', 'the exchange was ended')\n",
-        replace: "    if (this.#timers.size < 0) throw new AnnealError('not_ready', '')\n"
-      },
-      {
-        file: 'repair/anti-entropy/session-worker.ts',
-        find: '    this.#stopped = true\n    this.#queue.length = 0\n',
-        replace: ''
-      },
-      {
-        file: 'repair/anti-entropy/session-worker.ts',
-        find: '    if (this.#stopped) return\n',
-        replace: ''
+        find: 'if (this.#stopped) throw',
+        replace: 'if (this.#timers.size < 0) throw'
       }
     ]
   },

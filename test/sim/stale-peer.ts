@@ -1,6 +1,10 @@
-import { type Question, type Reply, rootBytes } from '../../repair/anti-entropy/messages.ts'
-import { encodeQuestion } from '../../repair/anti-entropy/question-codec.ts'
-import { decodeReply } from '../../repair/anti-entropy/reply-codec.ts'
+import { RootStatus } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import {
+  decodeResponse,
+  encodeRequest,
+  type RequestFields,
+  rootBytes
+} from '../../repair/anti-entropy/messages.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { replicasSetting } from '../../server/config/replicas-setting.ts'
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
@@ -12,7 +16,6 @@ import { simulatedKeys } from './sim-node.ts'
 
 const oldEpoch = '0123456789abcdef'
 const answerLimitMs = 20_000
-const ownSnapshot = 7
 const busyTriesMax = 30
 const busyPauseMs = 1000
 
@@ -48,7 +51,7 @@ export async function probeWithOldSnapshots(cluster: SimCluster): Promise<boolea
 }
 
 const refused = 'refused'
-const right = 'answered, stale, stale'
+const right = 'descend, stale'
 
 /** -1: none. */
 function firstPartitionOf(ring: Ring, id: string): number {
@@ -83,33 +86,21 @@ async function compareBySnapshots(
   session: Uint8Array
 ): Promise<string> {
   let number = 0
-  const compare = async (question: Question): Promise<Reply | null> => {
-    const payload = encodeQuestion(question, { facts: [], wanted: [] })
-    const answer = await ask({ kind: 'reconcile', session, number: ++number, payload })
-    return answer.kind === 'reconciled' ? decodeReply(answer.payload).reply : null
+  const send = async (fields: RequestFields) => {
+    const reply = await ask(encodeRequest({ session, number: ++number, ...fields }))
+    return reply.kind === 'antiEntropyReply' ? decodeResponse(reply).step : null
   }
-  const root = Buffer.alloc(rootBytes, 1)
-  const opened = await compare({
-    kind: 'open',
-    nowMs: 0,
-    graceMs: 0,
-    offers: [],
-    partitions: [{ partition, snapshot: ownSnapshot, root, kind: 'rows' }]
-  })
-  const there = opened?.kind === 'opened' ? opened.partitions[0] : undefined
-  if (there === undefined || there.status === 'busy' || there.status === 'notReady') return 'busy'
-  const outcomes: string[] = []
-  for (const [snapshot, peerSnapshot] of [
-    [ownSnapshot, there.snapshot],
-    [ownSnapshot + 1, there.snapshot],
-    [ownSnapshot, there.snapshot + 1]
-  ] as const) {
-    const part = { partition, snapshot, peerSnapshot, nodes: [] }
-    const reply = await compare({ kind: 'descend', parts: [part] })
-    if (reply?.kind !== 'descended') return 'not descended'
-    outcomes.push(reply.parts[0] === null ? 'stale' : 'answered')
+  const value = { partitionRanges: [partition, 1], roots: [Buffer.alloc(rootBytes, 1)] }
+  const opened = await send({ step: { case: 'open', value } })
+  if (opened?.case !== 'open') return 'busy'
+  const [status] = opened.value.statuses
+  if (status === RootStatus.BUSY || status === RootStatus.NOT_LOADED) return 'busy'
+  const outcomes: (string | undefined)[] = []
+  for (const snapshot of [opened.value.snapshot, opened.value.snapshot + 1]) {
+    const step = { case: 'descend', value: {} } as const
+    outcomes.push((await send({ partitions: [partition], snapshots: [snapshot], step }))?.case)
   }
-  await compare({ kind: 'bye' })
+  await send({ step: { case: 'end', value: true } })
   return outcomes.join(', ')
 }
 

@@ -15,7 +15,7 @@ import { clockFrom } from './handshake-codec.ts'
 type HotKind = 'read' | 'readReply' | 'replicate' | 'acknowledged' | 'coordinate' | 'coordinated'
 
 /** A body that is off the hot path of puts and gets. The generated code encodes it. */
-type ColdBody = Exclude<Request | Response, { kind: HotKind }>
+type ColdBody = Exclude<Request | Response, { kind: HotKind | 'antiEntropy' | 'antiEntropyReply' }>
 type ColdKind = ColdBody['kind']
 
 /** A cold body as the generated code decodes it. */

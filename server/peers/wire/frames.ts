@@ -1,6 +1,7 @@
 import type { ErrorCode } from '../../../core/errors.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/messages.ts'
 import type { BucketTable } from '../../../ring/bucket-table.ts'
 import type { ClusterMetadata } from '../../../ring/cluster-metadata.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
@@ -16,7 +17,8 @@ export type Request =
   | Ping
   | ReadRequest
   | ReplicateRequest
-  | ReconcileRequest
+  | RequestFrame
+  | Body<'legacyAntiEntropy'>
   | StoreHintRequest
   | CoordinateRequest
   | InspectRequest
@@ -35,7 +37,7 @@ export type Response =
   | Inspected
   | KeysListed
   | Gossiped
-  | Reconciled
+  | ResponseFrame
   | Consulted
   | Reported
   | Surveyed
@@ -73,8 +75,6 @@ export type Consulted = Body<'consulted'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type Surveyed = Body<'surveyed'>
-export type ReconcileRequest = Body<'reconcile'>
-export type Reconciled = Body<'reconciled'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 
 export type HintCount = Plain<schema.HintCount>

@@ -40,6 +40,9 @@ export function encodeBody(body: Request | Response): Uint8Array {
       return encodeCoordinate(body)
     case 'coordinated':
       return encodeCoordinated(body)
+    case 'antiEntropy':
+    case 'antiEntropyReply':
+      return body.payload
     default:
       return encodeColdBody(body)
   }
@@ -60,6 +63,9 @@ export function decodeBody(kind: BodyKind, frame: FieldReader): Request | Respon
       return decodeCoordinate(frame.message())
     case 'coordinated':
       return decodeCoordinated(frame.message())
+    case 'antiEntropy':
+    case 'antiEntropyReply':
+      return { kind, payload: frame.bytes() }
     default:
       return decodeColdBody(kind, frame.bytes())
   }

@@ -1,4 +1,5 @@
 import { hash128 } from '../../../core/hash.ts'
+import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
 import type {
   LeafListing,
   PartitionSnapshot,
@@ -10,7 +11,6 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/range-side.ts'
-import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
 import { leafOf, partitionOf, tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'

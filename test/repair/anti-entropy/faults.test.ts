@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
-import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
-import { encodeReply } from '../../../repair/anti-entropy/reply-codec.ts'
-import { ResponderSession } from '../../../repair/anti-entropy/responder-session.ts'
-import type { ReconcileRequest } from '../../../server/peers/wire/frames.ts'
+import {
+  decodeRequest,
+  encodeRequest,
+  encodeResponse,
+  type RequestFrame
+} from '../../../repair/anti-entropy/messages.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
-import { type Fate, Pair } from './pair.ts'
+import { type Fate, Pair, stepOf } from './pair.ts'
 import { keyOf, MemorySide, tableName, version } from './side.ts'
 
 const partitionCount = 16
@@ -61,8 +62,8 @@ describe('messages that are lost, repeated and late', () => {
     test(`a session that proved nothing is over with its bye (whose answer is lost: ${lost})`, async () => {
       const { pair } = diverged(10)
       let byes = 0
-      pair.onRequest = ({ number, payload }) => {
-        if (number > 0 && decodeQuestion(payload).question.kind === 'bye') byes++
+      pair.onRequest = (frame) => {
+        if (stepOf(frame) === 'end') byes++
       }
       pair.fate = (direction) => (lost && byes === 1 && direction === 'answer' ? 'lost' : 'arrives')
       const { end } = await pair.run({ partitions, dryRun: true })
@@ -87,7 +88,7 @@ describe('messages that are lost, repeated and late', () => {
 describe('messages of another session or snapshot', () => {
   test('change nothing, whoever sends them again and whenever', async () => {
     const { ours, theirs, pair } = diverged(200)
-    const sent: ReconcileRequest[] = []
+    const sent: RequestFrame[] = []
     pair.onRequest = (body) => sent.push({ ...body, payload: Buffer.from(body.payload) })
     await pair.run({ partitions })
     const key = keyOf('b', 'key 0')
@@ -96,8 +97,10 @@ describe('messages of another session or snapshot', () => {
     const before = theirs.roots()
     const second = pair.start({ partitions })
     for (const body of sent) pair.deliver(body, () => {})
-    for (const body of sent.toReversed())
-      pair.deliver({ ...body, session: Buffer.alloc(8) }, () => {})
+    for (const body of sent.toReversed()) {
+      const { $typeName: _, ...request } = decodeRequest(body)
+      pair.deliver(encodeRequest({ ...request, session: Buffer.alloc(8) }), () => {})
+    }
     await pair.time.until(second.ended)
     assert.deepEqual(theirs.roots(), before)
     assert.equal(theirs.received, received)
@@ -127,7 +130,7 @@ describe('messages of another session or snapshot', () => {
     theirs.onCall = (name) => {
       if (name === 'list') asked++
     }
-    const captured: ReconcileRequest[] = []
+    const captured: RequestFrame[] = []
     pair.onRequest = (body) => captured.push(body)
     await pair.run({ partitions, dryRun: true })
     const open = captured[0]
@@ -167,35 +170,21 @@ describe('messages of another session or snapshot', () => {
   })
 })
 
-test('a partition that does not exist is not counted anew for a peer that asks for it', () => {
-  const session = new ResponderSession({
-    id: Buffer.alloc(8),
-    peer: 'n1',
-    side: new MemorySide(partitionCount),
-    locks: new PartitionLocks(),
-    youngMs: 0
-  })
-  const question = { kind: 'verify', partitions: [3, partitionCount] } as const
-  const { value } = session.answer(question, { facts: [], wanted: [] }).next()
-  assert.deepEqual(value, { kind: 'verify', partitions: [3] })
-})
-
 describe('an answer that leads nowhere', () => {
   test('ends a stream that would go on at the same place for ever', async () => {
     const theirs = new MemorySide(1)
     theirs.set(keyOf('b', 'key'), [version('n2')])
     const pair = new Pair(new MemorySide(1), theirs)
     const next = Buffer.from('o')
-    const pulled = { kind: 'pulled', stale: false, wait: false, rows: [], next } as const
     let pulls = 0
-    pair.answerInstead = ({ number, payload }) => {
-      const isPull = number > 0 && decodeQuestion(payload).question.kind === 'pull'
+    pair.answerInstead = (frame) => {
+      const isPull = stepOf(frame) === 'pull'
       if (!isPull || ++pulls > 100) return null
-      return { kind: 'reconciled', payload: encodeReply(pulled, { facts: [], wanted: [] }) }
+      return encodeResponse({ step: { case: 'pull', value: { next } } })
     }
     const { end, reason } = await pair.run({ partitions: [0] })
     assert.equal(end, 'failed')
-    assert.match(reason, /where they have been/)
+    assert.match(reason, /does not advance/)
     await pair.time.pass(20)
     assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
   })

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { bringsRows } from '../../../repair/anti-entropy/messages.ts'
-import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
-import { RequestMemory } from '../../../repair/anti-entropy/response-cache.ts'
-import { Pair } from './pair.ts'
+import { decodeRequest, fetchesRows } from '../../../repair/anti-entropy/messages.ts'
+import { ResponseCache, staleResponse } from '../../../repair/anti-entropy/response-cache.ts'
+import { Pair, StillTime } from './pair.ts'
 import { keyOf, MemorySide, version } from './side.ts'
 
 const mebibyte = 1024 * 1024
@@ -33,7 +32,7 @@ function slowDown(pair: Pair): number[] {
   const deliver = pair.deliver.bind(pair)
   pair.deliver = (body, respond) =>
     deliver(body, (answer) => {
-      const bytes = answer.kind === 'reconciled' ? answer.payload.length : 0
+      const bytes = answer.kind === 'antiEntropyReply' ? answer.payload.length : 0
       sizes.push(bytes)
       pair.time.set(() => respond(answer), (1000 * bytes) / mebibyte)
     })
@@ -57,7 +56,7 @@ function narrow(pair: Pair, bytesPerSecond: number): { bytes: number } {
     if (channel === 'small') return deliver(body, respond)
     there(body.payload.length, () =>
       deliver(body, (answer) => {
-        const bytes = answer.kind === 'reconciled' ? answer.payload.length : 0
+        const bytes = answer.kind === 'antiEntropyReply' ? answer.payload.length : 0
         back(bytes, () => respond(answer))
       })
     )
@@ -125,9 +124,7 @@ describe('large rows that are fetched', () => {
     const { pair } = largeRows(1, 100)
     const deliver = pair.deliver.bind(pair)
     pair.deliver = (body, respond) => {
-      const { question } = decodeQuestion(Buffer.from(body.payload))
-      if (bringsRows(question)) deliver({ ...body, number: 0 }, () => {})
-      else deliver(body, respond)
+      if (!fetchesRows(decodeRequest(body).step)) deliver(body, respond)
     }
     const beganMs = pair.time.monotonic()
     const { end } = await pair.run({ partitions: [0] })
@@ -163,36 +160,42 @@ describe('large rows that are fetched', () => {
   })
 })
 
-describe('requests of a session', () => {
-  const ignore = { respond: () => {}, connection: {} }
-  const answered = (memory: RequestMemory, number: number, bytes = 1) => {
-    memory.begin(number, ignore)
-    memory.answer(number, Buffer.alloc(bytes), 0)
+describe('the response cache', () => {
+  /** Delivers a request and returns how it was answered. */
+  async function deliver(cache: ResponseCache, number: number, bytes: number | 'fails' = 1) {
+    let result = 'cached'
+    const respond = (frame: object) => {
+      if (frame === staleResponse) result = 'stale'
+    }
+    await cache.handle({ number, fetchesRows: false, connection: {}, respond }, async () => {
+      result = 'executed'
+      if (bytes === 'fails') throw new Error('the disk failed')
+      return { kind: 'antiEntropyReply', payload: Buffer.alloc(bytes) }
+    })
+    return result
   }
 
-  test('are answered once more from memory, however large the newest answers are', () => {
-    const memory = new RequestMemory()
-    for (const number of [1, 2, 3, 4, 5]) answered(memory, number, 9 * mebibyte)
-    assert.equal(memory.recall(1).kind, 'forgotten')
-    for (const number of [2, 3, 4, 5]) assert.equal(memory.recall(number).kind, 'answered')
+  test('keeps the latest response of each lane, whatever its size', async () => {
+    const cache = new ResponseCache(new StillTime())
+    for (const number of [1, 2, 3, 4, 5]) await deliver(cache, number, 9 * mebibyte)
+    assert.equal(await deliver(cache, 1), 'stale')
+    for (const number of [2, 3, 4, 5]) assert.equal(await deliver(cache, number), 'cached')
   })
 
-  test('are carried out where they are overtaken by many others', () => {
-    const memory = new RequestMemory()
-    answered(memory, 1)
-    for (let number = 3; number < 40; number++) answered(memory, number)
-    assert.equal(memory.recall(1).kind, 'forgotten')
-    assert.equal(memory.recall(2).kind, 'new')
-    answered(memory, 2)
-    for (let number = 40; number < 80; number++) answered(memory, number)
-    assert.equal(memory.recall(2).kind, 'forgotten', 'and only once')
+  test('executes an overtaken request exactly once', async () => {
+    const cache = new ResponseCache(new StillTime())
+    await deliver(cache, 1)
+    for (let number = 3; number < 40; number++) await deliver(cache, number)
+    assert.equal(await deliver(cache, 1), 'stale')
+    assert.equal(await deliver(cache, 2), 'executed')
+    for (let number = 40; number < 80; number++) await deliver(cache, number)
+    assert.equal(await deliver(cache, 2), 'stale')
   })
 
-  test('are carried out anew where they failed, also after many others', () => {
-    const memory = new RequestMemory()
-    memory.begin(1, ignore)
-    memory.fail(1)
-    for (let number = 2; number < 40; number++) answered(memory, number)
-    assert.equal(memory.recall(1).kind, 'new')
+  test('executes a failed request again, even after many others', async () => {
+    const cache = new ResponseCache(new StillTime())
+    await deliver(cache, 1, 'fails')
+    for (let number = 2; number < 40; number++) await deliver(cache, number)
+    assert.equal(await deliver(cache, 1), 'executed')
   })
 })

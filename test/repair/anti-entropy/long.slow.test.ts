@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
-import { Pair } from './pair.ts'
+import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemorySide, version } from './side.ts'
 
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => i)
@@ -19,8 +18,7 @@ describe('an exchange with much to ship', () => {
     const deliver = pair.deliver.bind(pair)
     let isLost = false
     pair.deliver = (body, respond) => {
-      const isFirst =
-        !isLost && decodeQuestion(Buffer.from(body.payload)).question.kind === 'exchange'
+      const isFirst = !isLost && stepOf(body) === 'transfer'
       isLost ||= isFirst
       deliver(body, isFirst ? () => {} : respond)
     }

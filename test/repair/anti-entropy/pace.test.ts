@@ -34,7 +34,7 @@ describe('the bytes that an exchange moves', () => {
       if (pauseMs > 60_000) {
         assert.deepEqual(
           [end, reason],
-          ['busy', 'the peer ships no rows now, since its repair pauses']
+          ['busy', 'the peer ships no rows because its repair is paused']
         )
         assert.ok(tookMs < 40_000, `${tookMs} ms`)
       } else {

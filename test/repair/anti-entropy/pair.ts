@@ -1,14 +1,19 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
+import { Initiator, type RunningSession } from '../../../repair/anti-entropy/initiator.ts'
 import {
-  Initiator,
-  type InitiatorOptions,
-  type ReconcileOrder,
-  type RequestOutcome,
-  type RunningSession
-} from '../../../repair/anti-entropy/initiator.ts'
+  decodeRequest,
+  type FailureFrame,
+  type RequestFrame,
+  type ResponseFrame
+} from '../../../repair/anti-entropy/messages.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
 import type { RangeSide } from '../../../repair/anti-entropy/range-side.ts'
+import type {
+  InitiatorOptions,
+  RequestOutcome
+} from '../../../repair/anti-entropy/request-retry.ts'
 import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
+import type { SessionSpec } from '../../../repair/anti-entropy/session-context.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import { WorkShare } from '../../../repair/pacing/work-share.ts'
 import {
@@ -16,7 +21,6 @@ import {
   encodeFrame,
   encodeLinkMessage
 } from '../../../server/peers/wire/frame-codec.ts'
-import type { Failure, Reconciled, ReconcileRequest } from '../../../server/peers/wire/frames.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { tableName } from './side.ts'
 
@@ -113,7 +117,7 @@ export class StillTime implements Clock, Timers {
 /** What becomes of a message. */
 export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
 
-type Body = ReconcileRequest | Reconciled | Failure
+type Body = RequestFrame | ResponseFrame | FailureFrame
 
 type Budget = InitiatorOptions['budget']
 
@@ -130,8 +134,8 @@ export class Pair {
   requests = 0
   fate: (direction: 'request' | 'answer', count: number) => Fate = () => 'arrives'
   /** Whatever is sent passes by here first. */
-  onRequest: (body: ReconcileRequest) => void = () => {}
-  answerInstead: ((body: ReconcileRequest) => RequestOutcome | null) | null = null
+  onRequest: (body: RequestFrame) => void = () => {}
+  answerInstead: ((body: RequestFrame) => RequestOutcome | null) | null = null
   readonly budgets: number[] = []
   /** How much users ask of both sides. */
   requestsPerSecond = 0
@@ -173,14 +177,19 @@ export class Pair {
     })
   }
 
-  start(
-    order: Partial<ReconcileOrder> & { readonly partitions: readonly number[] }
-  ): RunningSession {
-    return this.runner.start({ peer: 'n2', table: tableName, ...order })
+  start(order: Partial<SessionSpec> & { readonly partitions: readonly number[] }): RunningSession {
+    return this.runner.start({
+      peer: 'n2',
+      table: tableName,
+      connectedSinceMs: 0,
+      dryRun: false,
+      recompute: [],
+      ...order
+    })
   }
 
   run(
-    order: Partial<ReconcileOrder> & { readonly partitions: readonly number[] }
+    order: Partial<SessionSpec> & { readonly partitions: readonly number[] }
   ): Promise<SessionOutcome> {
     return this.time.until(this.start(order).ended)
   }
@@ -193,8 +202,8 @@ export class Pair {
 
   /** Hands a request to the other side, as often as a faulty network likes. */
   deliver(
-    body: ReconcileRequest,
-    respond: (body: Reconciled | Failure) => void,
+    body: RequestFrame,
+    respond: (body: ResponseFrame | FailureFrame) => void,
     _channel: Channel = 'bulk'
   ): void {
     try {
@@ -206,7 +215,7 @@ export class Pair {
 
   #request(
     channel: Channel,
-    body: ReconcileRequest,
+    body: RequestFrame,
     timeoutMs: number,
     callback: (outcome: RequestOutcome) => void
   ): void {
@@ -228,12 +237,12 @@ export class Pair {
     this.#inFlight.add(settle)
     const timer = this.time.set(() => settle({ kind: 'noResponse', reason: 'timeout' }), timeoutMs)
     // What merely keeps a session alive has nothing to do with the exchange, and depends on the clock.
-    const counted = body.number > 0
+    const counted = decodeRequest(body).number > 0
     this.#carry('request', body, counted, (request) => {
-      if (request.kind !== 'reconcile') return
-      const respond = (answer: Reconciled | Failure) => {
+      if (request.kind !== 'antiEntropy') return
+      const respond = (answer: ResponseFrame | FailureFrame) => {
         this.#carry('answer', answer, counted, (arrived) => {
-          if (arrived.kind !== 'reconcile') settle(arrived)
+          if (arrived.kind !== 'antiEntropy') settle(arrived)
         })
       }
       this.deliver(request, respond, channel)
@@ -254,8 +263,8 @@ export class Pair {
       const [decoded] = decodeLinkMessage(message)
       const found = decoded?.body
       if (
-        found?.kind === 'reconcile' ||
-        found?.kind === 'reconciled' ||
+        found?.kind === 'antiEntropy' ||
+        found?.kind === 'antiEntropyReply' ||
         found?.kind === 'failure'
       ) {
         arrive(found)
@@ -268,3 +277,5 @@ export class Pair {
     if (fate === 'twice') this.time.set(deliver, 20)
   }
 }
+
+export const stepOf = (frame: RequestFrame) => decodeRequest(frame).step.case

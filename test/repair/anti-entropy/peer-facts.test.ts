@@ -1,12 +1,22 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { PeerFacts } from '../../../repair/anti-entropy/peer-facts.ts'
+import { create } from '@bufbuild/protobuf'
+import {
+  FactKind,
+  FactSchema,
+  OpenRequestSchema
+} from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { encodeOffers, PeerFacts } from '../../../repair/anti-entropy/peer-facts.ts'
 import type { FactOffer } from '../../../repair/anti-entropy/range-side.ts'
 import { Pair } from './pair.ts'
 import { MemorySide } from './side.ts'
 
 const name = (n: number) => n.toString(16).padStart(16, '0')
 const content = Buffer.from('w')
+const openWith = (offers: readonly FactOffer[]) =>
+  create(OpenRequestSchema, { offers: encodeOffers(offers) })
+const fact = (n: number, kind: FactKind = FactKind.WATERMARK) =>
+  create(FactSchema, { kind, name: Buffer.from(name(n), 'hex'), content })
 
 describe('what a peer knows', () => {
   test('is learned once, for all partitions that it was offered for', () => {
@@ -17,42 +27,32 @@ describe('what a peer knows', () => {
       name: name(n),
       partitions
     })
-    facts.offered([offer(1, [0, 1]), offer(2, [2]), offer(1, [5]), offer(1, [])])
-    const told = { kind: 'watermark', name: name(1), content } as const
-    facts.learn([told, told, { ...told, name: name(3) }, { ...told, kind: 'table' }])
+    facts.opened(openWith([offer(1, [0, 1]), offer(2, [2]), offer(1, [5]), offer(1, [])]), 0)
+    facts.learn([fact(1), fact(1), fact(3), fact(1, FactKind.TABLE)])
     assert.deepEqual(side.learned, [offer(1, [0, 1, 5])])
     assert.deepEqual(
-      [0, 2, 3, 5].map((partition) => facts.watermarkOf(partition)),
+      [0, 2, 3, 5].map((partition) => facts.absenceIn(partition).watermark),
       [name(1), name(2), null, name(1)]
     )
   })
 
   test('stands for the partitions that the peer did not speak of again', () => {
     const facts = new PeerFacts(new MemorySide(), 'n2')
-    facts.offered([{ kind: 'watermark', name: name(1), partitions: [0, 1, 2] }])
-    facts.offered([{ kind: 'watermark', name: name(2), partitions: [1] }])
+    facts.opened(openWith([{ kind: 'watermark', name: name(1), partitions: [0, 1, 2] }]), 0)
+    facts.opened(openWith([{ kind: 'watermark', name: name(2), partitions: [1] }]), 0)
     assert.deepEqual(
-      [0, 1, 2].map((partition) => facts.watermarkOf(partition)),
+      [0, 1, 2].map((partition) => facts.absenceIn(partition).watermark),
       [name(1), name(2), name(1)]
     )
   })
 
-  test('is found by its name, however much there is', () => {
-    let looks = 0
-    const offers = Array.from({ length: 1000 }, (_, n) => ({
-      kind: 'watermark' as const,
-      partitions: [n],
-      get name() {
-        looks++
-        return name(n)
-      }
-    }))
-    const side = new MemorySide()
-    const facts = new PeerFacts(side, 'n2')
-    facts.offered(offers)
-    facts.learn(offers.map((_, n) => ({ kind: 'watermark', name: name(n), content })))
-    assert.equal(side.learned.length, 1000)
-    assert.ok(looks <= 10_000, `${looks} looks at names`)
+  test('is rejected if the offers name more partitions than any cluster has', () => {
+    const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
+    const facts = new PeerFacts(new MemorySide(), 'n2')
+    assert.throws(
+      () => facts.opened(create(OpenRequestSchema, { offers }), 0),
+      /too many partitions/
+    )
   })
 
   test('is learned once by the side that began, too', async () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Versions } from '../../../storage/versions/version.ts'
-import { Pair } from './pair.ts'
+import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemorySide, version } from './side.ts'
 
 const all = (count: number) => Array.from({ length: count }, (_, p) => p)
@@ -353,13 +353,13 @@ describe('an exchange that recomputes trees first', () => {
     const { pair, verifying } = slowVerify()
     verifying.ms = 1e9
     const { end, reason } = await pair.run({ partitions: all(3), recompute: all(2) })
-    assert.deepEqual([end, reason], ['failed', 'no answer of n2: timeout'])
+    assert.deepEqual([end, reason], ['failed', 'no response from n2: timeout'])
   })
 
   test('does not wait for a peer that went away', async () => {
     const { pair } = slowVerify()
     pair.onRequest = (body) => {
-      if (body.number === 0) return
+      if (stepOf(body) === 'keepAlive') return
       pair.answerInstead = () => ({ kind: 'noResponse', reason: 'unreachable' })
     }
     const { end } = await pair.run({ partitions: all(3), recompute: all(2) })

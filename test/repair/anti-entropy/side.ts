@@ -1,5 +1,6 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
+import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
 import type {
   AbsenceRule,
   FactKind,
@@ -17,7 +18,6 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/range-side.ts'
-import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
 import { tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'

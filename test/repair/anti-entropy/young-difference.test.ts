@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { workOf } from '../../../repair/anti-entropy/transfer-plan.ts'
 import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
-import { decodeQuestion } from '../../../repair/anti-entropy/question-codec.ts'
+import { planTransfers } from '../../../repair/anti-entropy/transfer-plan.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { emptyVector, makeActor } from '../../../storage/versions/version-vector.ts'
-import { Pair } from './pair.ts'
+import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemorySide, version } from './side.ts'
 
 const nowMs = 1_000_000
@@ -28,8 +27,7 @@ function writtenAt(timeMs: number): Version {
 const youngFor = (...agesMs: number[]) =>
   youngMsOf(
     agesMs.map((ageMs) => writtenAt(nowMs - ageMs)),
-    nowMs,
-    youngMs
+    nowMs
   )
 
 describe('a difference is young', () => {
@@ -57,11 +55,9 @@ describe('a difference is young', () => {
       youngMs: theirsMs,
       versions: [{ dot, causalContext, timeMs: null }]
     }
-    const reply = { lacking: [], rows: [header] }
-    const absence = { watermark: null, nowMs, graceMs: 0 }
     const side = new MemorySide(1)
-    const rules = { side, session: Buffer.alloc(8), absence, nowMs, youngMs, connectedSinceMs }
-    const [found] = workOf({ leaf: 0, rows: [], hidden: new Map() }, reply, rules)
+    const rules = { side, session: Buffer.alloc(8), nowMs, connectedSinceMs }
+    const [found] = planTransfers({ leaf: 0, ours: [], theirs: [header], collectable: [] }, rules)
     return found?.youngMs
   }
 
@@ -91,8 +87,8 @@ describe('a version that came in after the leaf was listed', () => {
     const newer = [version('n2', ours.get(key))]
     theirs.set(key, newer)
     const pair = new Pair(ours, theirs)
-    pair.onRequest = ({ payload }) => {
-      if (comes && decodeQuestion(payload).question.kind === 'leaves') ours.set(key, newer)
+    pair.onRequest = (frame) => {
+      if (comes && stepOf(frame) === 'compare') ours.set(key, newer)
     }
     const { end, reason, counters } = await pair.run({ partitions })
     assert.equal(end, 'done', reason)
@@ -121,7 +117,7 @@ describe('a difference that is young whenever it is looked at', () => {
     ours.onCall = (name) => {
       if (name === 'list') write()
     }
-    const { end, reason, counters, partitions } = await pair.run({ partitions: [0], youngMs })
+    const { end, reason, counters, partitions } = await pair.run({ partitions: [0] })
     assert.equal(end, 'done', reason)
     assert.equal(counters.rowsSent, 0)
     return {

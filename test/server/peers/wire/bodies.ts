@@ -54,8 +54,6 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('acknowledged'), quarantined: bytes }, plain),
-  fc.record({ kind: kind('reconcile'), session: bytes, number: uint32, payload: bytes }, plain),
-  fc.record({ kind: kind('reconciled'), payload: bytes }, plain),
   fc.record(
     {
       kind: kind('coordinate'),
@@ -209,10 +207,6 @@ function bodyToGenerated(
       return { case: 'replicate', value: body }
     case 'storeHint':
       return { case: 'storeHint', value: body }
-    case 'reconcile':
-      return { case: 'reconcile', value: body }
-    case 'reconciled':
-      return { case: 'reconciled', value: body }
     case 'acknowledged':
       return { case: 'acknowledged', value: body }
     case 'coordinate': {

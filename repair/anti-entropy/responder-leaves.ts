@@ -1,0 +1,184 @@
+import { asBuffer } from '../../core/bytes.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import type {
+  CompareRequest,
+  TransferRequest
+} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
+import type { Version } from '../../storage/versions/version.ts'
+import type { Dot } from '../../storage/versions/version-vector.ts'
+import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas, sum } from './columns.ts'
+import {
+  contentOf,
+  entryBytes,
+  estimateBytes,
+  keyDigestOf,
+  keyPrefixBytes,
+  prefixOf,
+  youngMsOf
+} from './leaf-content.ts'
+import { check } from './messages.ts'
+import type { PeerFacts } from './peer-facts.ts'
+import type { LeafListing, ListedRow, ShippedRow, WantedRow } from './range-side.ts'
+import { includesDot, superseding } from './row-difference.ts'
+import { encodeHeaders, type RowHeader } from './row-headers.ts'
+import type { SessionPorts, SessionWorker } from './session-worker.ts'
+import { partitionOfLeaf, type Trees } from './tree-nodes.ts'
+
+interface Session extends SessionPorts {
+  readonly id: Uint8Array
+  readonly worker: SessionWorker
+  readonly facts: PeerFacts
+}
+
+/** One wanted row of a TransferRequest. */
+export interface Fetch {
+  readonly leaf: number
+  readonly prefix: number
+  readonly dots: readonly Dot[]
+}
+
+interface DescribedRow extends RowHeader {
+  readonly key: ObjectKey
+  readonly versions: readonly (RowHeader['versions'][number] & Pick<Version, 'size'>)[]
+}
+
+/** Compares leaves for the responder, and remembers the rows that the following transfers refer to. */
+export class ResponderLeaves {
+  readonly #session: Session
+  /** By leaf. An evicted leaf is listed again. */
+  readonly #described = new RecentRows<number, DescribedRow>()
+  /** By key, rows with collectable versions. The next pass finds an evicted row again. */
+  readonly #collectable = new RecentRows<string, ListedRow>()
+
+  constructor(session: Session) {
+    this.#session = session
+  }
+
+  /** Returns the fields of the CompareResponse. Errors: DecodeError. */
+  async compare({ leafDeltas, rowCounts, entryDigests, wide }: CompareRequest, trees: Trees) {
+    const { worker } = this.#session
+    const width = entryBytes(wide)
+    check(!leafDeltas.includes(0, 1), 'a leaf is repeated')
+    check(rowCounts.length === leafDeltas.length, 'the number of row counts is wrong')
+    check(sum(rowCounts) * width === entryDigests.length, 'the number of digests is wrong')
+    const nameOf = (digests: Uint8Array, position = 0) =>
+      asBuffer(digests).toString('latin1', position * width, (position + 1) * width)
+    const unmatched: number[] = []
+    const headers: DescribedRow[][] = []
+    let position = 0
+    for (const [i, listing] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
+      const { rows, collectable } = this.#contentOf(listing)
+      const ours = new Map(rows.map((row) => [nameOf(row.entryDigest), row]))
+      // A row also matches as it is stored, because the two clocks may disagree about what has expired.
+      const stored = new Set(listing.entries.map((row) => nameOf(row.entryDigest)))
+      const unmatchedBefore = unmatched.length
+      for (const end = position + (rowCounts[i] ?? 0); position < end; position++) {
+        const name = nameOf(entryDigests, position)
+        if (!ours.delete(name) && !stored.has(name)) unmatched.push(position)
+      }
+      if (unmatched.length > unmatchedBefore) {
+        for (const row of collectable) this.#collectable.set(row.key.id, [row])
+      }
+      headers.push(this.#describe(listing, [...ours.values()]))
+      await worker.giveWay()
+    }
+    return { unmatchedDeltas: encodeDeltas(unmatched), ...encodeHeaders(headers) }
+  }
+
+  /** Returns the rows for each of the first fetches that fit `room` bytes, and for at least one. */
+  async find(fetches: readonly Fetch[], room: number): Promise<WantedRow[][]> {
+    const found: WantedRow[][] = []
+    let bytes = 0
+    for (const { leaf, prefix, dots } of fetches) {
+      const described = this.#described.get(leaf) ?? (await this.#listAgain(leaf))
+      const matches = described.filter(({ keyDigest }) => prefixOf(keyDigest) === prefix)
+      const rows = matches.map(({ key, versions }) => {
+        const wanted = dots.length > 0 ? dots : versions.map(({ dot }) => dot)
+        const shipped = versions.filter(({ dot }) => includesDot(wanted, dot))
+        bytes += estimateBytes(key, shipped)
+        return { key, dots: wanted }
+      })
+      if (bytes > room && found.length > 0) break
+      found.push(rows)
+    }
+    return found
+  }
+
+  /** Returns the versions that supersede shipped rows, which the initiator could not see in the comparison. */
+  superseding(shipped: readonly ShippedRow[]): WantedRow[] {
+    return shipped.flatMap(({ key, object }) => {
+      const stored = this.#collectable.get(key.id)?.[0]
+      if (stored === undefined) return []
+      const mode = this.#session.side.modeOf(key)
+      const dots = superseding(stored.versions, decodeForeignObject(object), mode)
+      return dots.length > 0 ? { key, dots } : []
+    })
+  }
+
+  async #listAgain(leaf: number): Promise<DescribedRow[]> {
+    const listings = await this.#session.worker.list([leaf])
+    return listings.flatMap((listing) => this.#describe(listing, this.#contentOf(listing).rows))
+  }
+
+  #contentOf(listing: LeafListing) {
+    return contentOf(this.#session.side, listing, this.#session.facts.absenceIn(listing.partition))
+  }
+
+  #describe({ partition, leaf }: LeafListing, rows: readonly ListedRow[]): DescribedRow[] {
+    const { id, side, clock } = this.#session
+    const described = rows.map(({ key, versions }) => ({
+      key,
+      keyDigest: keyDigestOf(id, key),
+      youngMs: Math.ceil(youngMsOf(versions, clock.now())),
+      versions: versions.map(({ dot, causalContext, size, timeMs }) => {
+        return { dot, causalContext, size, timeMs: side.modeOf(key) === 'lww' ? timeMs : null }
+      })
+    }))
+    this.#described.set(partition * leavesPerPartition + leaf, described)
+    return described
+  }
+}
+
+/** Errors: DecodeError. */
+export function decodeFetches(request: TransferRequest, trees: Trees): Fetch[] {
+  const leaves = decodeLeaves(request.leafDeltas, trees)
+  const prefixes = decodeDigests(request.keyDigests, keyPrefixBytes, leaves.length)
+  const dots = decodeDotLists(request.dots)
+  return leaves.map((leaf, i) => ({ leaf, prefix: prefixes[i] ?? 0, dots: dots[i] ?? [] }))
+}
+
+function decodeLeaves(deltas: readonly number[], trees: Trees): number[] {
+  const leaves = decodeDeltas(deltas)
+  for (const leaf of leaves) check(trees.has(partitionOfLeaf(leaf)), 'a leaf is out of range')
+  return leaves
+}
+
+const recentRowsMax = 8192
+
+/** A map of row lists that evicts the oldest lists beyond `recentRowsMax` rows. */
+class RecentRows<Key, Row> {
+  readonly #lists = new Map<Key, readonly Row[]>()
+  #rows = 0
+
+  get(key: Key): readonly Row[] | undefined {
+    return this.#lists.get(key)
+  }
+
+  set(key: Key, rows: readonly Row[]): void {
+    this.#delete(key)
+    if (rows.length === 0) return
+    this.#rows += rows.length
+    for (const oldest of this.#lists.keys()) {
+      if (this.#rows <= recentRowsMax) break
+      this.#delete(oldest)
+    }
+    this.#lists.set(key, rows)
+  }
+
+  #delete(key: Key): void {
+    this.#rows -= this.#lists.get(key)?.length ?? 0
+    this.#lists.delete(key)
+  }
+}

@@ -1,0 +1,67 @@
+import type { CompareResponse } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { type Dot, emptyVector, type VersionVector } from '../../storage/versions/version-vector.ts'
+import {
+  decodeDigests,
+  decodeDotLists,
+  encodeDigests,
+  encodeDotLists,
+  split,
+  trimEnd
+} from './columns.ts'
+import { keyDigestBytes } from './leaf-content.ts'
+import { check } from './messages.ts'
+
+/** A version without its value. */
+export interface VersionHeader {
+  readonly dot: Dot
+  readonly causalContext: VersionVector
+  /** Null unless the bucket is last-write-wins. */
+  readonly timeMs: number | null
+}
+
+/** One row of a CompareResponse. */
+export interface RowHeader {
+  readonly keyDigest: number
+  readonly youngMs: number
+  readonly versions: readonly VersionHeader[]
+}
+
+const noTime = -1
+
+/** Converts the rows of each leaf to the columns of a CompareResponse. */
+export function encodeHeaders(leaves: readonly (readonly RowHeader[])[]) {
+  const rows = leaves.flat()
+  const versions = rows.flatMap((row) => row.versions)
+  const keyDigests = rows.map((row) => row.keyDigest)
+  const youngMs = rows.map((row) => row.youngMs)
+  const timesMs = versions.map((version) => version.timeMs ?? noTime)
+  const dots = versions.map(({ dot, causalContext }) => [
+    dot,
+    ...Array.from(causalContext, ([actor, counter]) => ({ actor, counter }))
+  ])
+  return {
+    rowCounts: leaves.map(({ length }) => length),
+    keyDigests: encodeDigests(keyDigests, keyDigestBytes),
+    versionCounts: rows.map((row) => row.versions.length),
+    youngMs: trimEnd(youngMs, 0),
+    versions: encodeDotLists(dots),
+    timesMs: trimEnd(timesMs, noTime).map(BigInt)
+  }
+}
+
+/** Returns the rows of each leaf. Errors: DecodeError. */
+export function decodeHeaders(response: CompareResponse): RowHeader[][] {
+  const { keyDigests, versionCounts, youngMs, timesMs } = response
+  const versions = decodeDotLists(response.versions).map(([dot, ...seen], i): VersionHeader => {
+    check(dot !== undefined, 'a version has no dot')
+    const entries = seen.map(({ actor, counter }) => [actor, counter] as const)
+    const causalContext = seen.length === 0 ? emptyVector : new Map(entries)
+    const timeMs = Number(timesMs[i] ?? noTime)
+    return { dot, causalContext, timeMs: timeMs < 0 ? null : timeMs }
+  })
+  const byRow = split(versions, versionCounts)
+  const rows = decodeDigests(keyDigests, keyDigestBytes, byRow.length).map((keyDigest, i) => {
+    return { keyDigest, youngMs: youngMs[i] ?? 0, versions: byRow[i] ?? [] }
+  })
+  return split(rows, response.rowCounts)
+}
