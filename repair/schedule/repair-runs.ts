@@ -1,6 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
+import { awaitsUpgrade } from '../anti-entropy/session-outcome.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
 import { type PeerFacts, waitingForSession } from './scheduler.ts'
@@ -95,8 +96,10 @@ export class RepairRuns {
       for (const work of run.unfinished) {
         const live = inFlight.find(({ peer }) => peer === work.peer)
         if (work.session !== null && live !== undefined) work.session.counters = live.counters
-        work.observe(peers.some(({ id, up }) => id === work.peer && up))
-        if (work.isDue) void this.#trySession(run, work)
+        const peer = peers.find(({ id }) => id === work.peer)
+        work.observe(peer?.up === true)
+        if (peer?.needsUpgrade) work.giveUp(awaitsUpgrade(peer.id))
+        else if (work.isDue) void this.#trySession(run, work)
       }
       run.update()
     }

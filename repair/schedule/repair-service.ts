@@ -21,6 +21,7 @@ interface RepairServiceOptions
   readonly log: Log
   readonly ring: () => Ring
   readonly isUp: (peer: string) => boolean
+  readonly needsUpgrade: (peer: string) => boolean
   readonly isFar: (peer: string) => boolean
   /** See `PeerFacts.hints`. */
   readonly hintsBetween: (peer: string) => number
@@ -101,6 +102,7 @@ export class RepairService {
       partitions,
       up: isUp(id),
       isFar: isFar(id),
+      needsUpgrade: this.#options.needsUpgrade(id),
       priority: this.ledger.priorityAmong(partitions, id),
       divergence: this.totals.divergenceFrom(id),
       isRunning: this.outgoing.isRunningWith(id),

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { RandomSource } from '../../core/ports.ts'
-import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import { awaitsUpgrade, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 
 export interface SchedulerOptions {
   readonly selfId: string
@@ -13,6 +13,8 @@ export interface PeerFacts {
   readonly up: boolean
   /** The peer is in another region. */
   readonly isFar: boolean
+  /** The peer speaks a protocol version whose sessions this node does not support. */
+  readonly needsUpgrade: boolean
   /** The partitions that both nodes replicate. */
   readonly partitions: readonly number[]
   /** The shared partitions that have a priority mark. */
@@ -152,6 +154,7 @@ class PeerSchedule {
       const down = `${id} is down (for ${Math.round((nowMs - this.#lastUpMs) / 1000)} s)`
       return hints === 0 ? down : `${down}; ${hints} hints wait for it`
     }
+    if (this.#peer.needsUpgrade) return `waiting: ${awaitsUpgrade(id)}`
     if (isRunning) return 'running'
     if (pauseReason !== '') return pauseReason
     if (isBlocked) return waitingForSession

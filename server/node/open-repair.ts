@@ -12,6 +12,7 @@ import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
+import { protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { NodeRangeSide } from '../replica/node-range-side.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
@@ -116,6 +117,10 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     ...config.repair,
     ...scheduleRows(core),
     isUp: (peer) => peers.isUp(peer),
+    needsUpgrade: (peer) => {
+      const version = core.peers.versionOf(peer)
+      return version > 0 && version < protobufRepairVersion
+    },
     isFar: (peer) => core.cluster.isFar(peer),
     keysIn: (partition) => core.trees.keysIn(partition),
     pace: () => governor.pace,

@@ -54,6 +54,7 @@ export class SimCluster {
   readonly place: number
   /** Called whenever a node has started. */
   onNodeUp: (node: SimNode) => void = () => {}
+  #isUpgraded = false
 
   constructor(options: SimClusterOptions) {
     this.random = new SeededRandom(options.seed)
@@ -96,7 +97,8 @@ export class SimCluster {
       const onUp = (node: SimNode) => this.onNodeUp(node)
       const ports = { time, network, disk, random, driftPpm, offsetMs, log }
       const releases = random.fork(`release/${i}`)
-      const isOfPreviousRelease = () => releases.chance(options.previousReleases ?? 0)
+      const isOfPreviousRelease = () =>
+        !this.#isUpgraded && releases.chance(options.previousReleases ?? 0)
       return new SimNode({
         ...{ config, host, configWith, contextEntriesMax, onUp, isOfPreviousRelease },
         ...ports
@@ -108,6 +110,16 @@ export class SimCluster {
   async start(limitMs = 60_000): Promise<boolean> {
     for (const node of this.nodes) void node.start()
     return this.untilReady(limitMs)
+  }
+
+  /** Restarts the nodes of the previous release as the present one, one by one. Returns whether all became ready. */
+  async finishUpgrade(limitMs: number): Promise<boolean> {
+    this.#isUpgraded = true
+    for (const node of this.nodes.filter((each) => each.isOfPreviousRelease)) {
+      await this.settle(node.stop())
+      if (!(await this.start(limitMs))) return false
+    }
+    return true
   }
 
   untilReady(limitMs: number): Promise<boolean> {

@@ -135,6 +135,10 @@ export class SimNode {
     this.disk.crash()
   }
 
+  get isOfPreviousRelease(): boolean {
+    return this.#isOfPreviousRelease
+  }
+
   get isPaused(): boolean {
     return this.#state !== 'down' && this.#options.network.isPaused(this.host)
   }

@@ -52,6 +52,7 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
     ring,
     isUp: (peer) => !down.has(peer),
     isFar: () => false,
+    needsUpgrade: () => false,
     hintsBetween: () => 0,
     pace: () => world.pace,
     storage: {
