@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { AnnealClient } from '../client/client.ts'
+import type { AnnealClient } from '../client/index.ts'
 import type { Cluster } from './cluster/cluster.ts'
 import type { RepairScenario } from './repair-scenario.ts'
 

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { RepairRunStatus } from '../client/admin-types.ts'
-import type { AnnealClient } from '../client/client.ts'
+import type { AnnealClient, RepairRunStatus } from '../client/index.ts'
 import { readCpuMicros } from './cluster/process-cpu.ts'
 import { type Foreground, reportOf, watchForeground } from './foreground.ts'
 import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'

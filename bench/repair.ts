@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { AnnealClient } from '../client/client.ts'
+import { AnnealClient } from '../client/index.ts'
 import { prepareBucket } from './bucket.ts'
 import type { Cluster } from './cluster/cluster.ts'
 import { proveEqual, rowsIn, type SampledKey } from './cluster/compare-replicas.ts'

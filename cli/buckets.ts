@@ -1,6 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { AnnealClient } from '../client/client.ts'
-import type { BucketProperties, NamedBucket, Quorum } from '../client/types.ts'
+import type { AnnealClient, BucketProperties, NamedBucket, Quorum } from '../client/index.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import {
   addClusterOptions,

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { GetResult, Quorum, Sibling, ValueInfo } from '../client/types.ts'
+import type { GetResult, Quorum, Sibling, ValueInfo } from '../client/index.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable, table } from './common/format.ts'
 import {

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { KeyStatus, ReplicaVersion } from '../client/types.ts'
+import type { KeyStatus, ReplicaVersion } from '../client/index.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable, table } from './common/format.ts'
 import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'

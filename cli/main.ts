@@ -1,5 +1,5 @@
 import { CommanderError } from 'commander'
-import { AnnealClientError } from '../client/client-error.ts'
+import { AnnealClientError } from '../client/index.ts'
 import { CliExit, type ExitCode, exitCodes, exitFor } from './common/exit.ts'
 import { json, processTerminal, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'

@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
-import type { AnnealClient } from '../client/client.ts'
-import type { Quorum, WriteResult } from '../client/types.ts'
+import type { AnnealClient, Quorum, WriteResult } from '../client/index.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable } from './common/format.ts'
 import {

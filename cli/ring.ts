@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { RingStatus } from '../client/types.ts'
+import type { RingStatus } from '../client/index.ts'
 import { printable, table } from './common/format.ts'
 import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'
 import { json, type Terminal } from './common/terminal.ts'

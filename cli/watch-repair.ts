@@ -1,6 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import type { RepairRunStatus } from '../client/admin-types.ts'
-import type { AnnealClient } from '../client/client.ts'
+import type { AnnealClient, RepairRunStatus } from '../client/index.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import type { Terminal } from './common/terminal.ts'

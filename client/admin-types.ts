@@ -1,3 +1,84 @@
+export interface MemberStatus {
+  readonly id: string
+  readonly http: string
+  readonly peer: string
+  readonly zone: string
+  readonly region: string
+  readonly state: string
+  /** The opinion of the node that was asked. */
+  readonly up: boolean
+}
+
+export interface ClusterStatus {
+  readonly node: {
+    readonly id: string
+    readonly version: string
+    readonly state: string
+    /** What it lacks to be ready; null where that is nothing. */
+    readonly reason?: string | null
+    readonly uptimeSeconds: number
+    /** Partitions of which it answers no reads before it has fetched what its disk lacks. */
+    readonly behind?: number
+    /** Why its disk has no room for writes; null where it has. */
+    readonly diskFull?: string | null
+  }
+  readonly cluster: {
+    readonly name: string
+    /** Drawn when the cluster was founded; null while some members run release 0.1. */
+    readonly id?: string | null
+    readonly epoch: string
+    readonly members: readonly MemberStatus[]
+    /** Nodes that the one that was asked looks for and whose settings do not go with its own, by their peer addresses. */
+    readonly refused?: readonly { readonly address: string; readonly detail: string }[]
+    /** Nodes of other clusters that the one that was asked has met, and what to do. */
+    readonly strangers?: readonly string[]
+    /** Why reads and writes are refused where there are fewer members than a quorum; null where there are enough. */
+    readonly shortage?: string | null
+  }
+  readonly hints?: Readonly<Record<string, unknown>>
+  readonly repair?: Readonly<Record<string, unknown>>
+}
+
+export interface RingStatus {
+  readonly epoch: string
+  readonly partitions: readonly {
+    readonly id: number
+    /** Node ids, the owner first. */
+    readonly replicas: readonly string[]
+    readonly pending: readonly string[]
+  }[]
+}
+
+export interface ReplicaVersion {
+  readonly etag: string
+  readonly tombstone: boolean
+  readonly lastModified: string
+  readonly expires?: string | null
+  readonly bytes: number
+}
+
+export interface KeyStatus {
+  readonly partition: number
+  readonly leaf: number
+  readonly replicas: readonly {
+    readonly node: string
+    readonly state: string
+    readonly digest?: string | null
+    readonly versions?: readonly ReplicaVersion[]
+  }[]
+}
+
+/** The Merkle tree of one partition on one node. */
+export interface TreeStatus {
+  readonly partition: number
+  readonly keys: number
+  readonly root: string
+  /** Whether the tree matches the rows. Present only if verification was requested. */
+  readonly verified?: boolean
+  /** The leaves that did not match their rows. */
+  readonly leaves?: readonly number[]
+}
+
 /** What a repair is to do; everything unless said otherwise. */
 export interface RepairOptions {
   /** `full`: the trees are recomputed from the rows on both sides first. */

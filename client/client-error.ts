@@ -52,20 +52,20 @@ export class AnnealClientError extends Error {
 
   /** An error without a body, as HEAD gets it. */
   static unexplained(node: string, status: number): AnnealClientError {
-    const detail = `${node} answered ${status} without saying why`
+    const detail = `${node} answered ${status} with an empty body`
     const problem = { code: 'unexplained', title: 'Unexplained error', detail, status }
     return new AnnealClientError(node, problem, true)
   }
 
   static unexpected(node: string, status: number, what: string): AnnealClientError {
-    const detail = `${node} answered ${status} with something an Anneal node would not say: ${what}`
+    const detail = `${node} answered ${status} with a body that is not an Anneal response: ${what}`
     const problem = { code: 'unexpected_answer', title: 'Unexpected answer', detail, status }
     return new AnnealClientError(node, problem, true)
   }
 
   /** For a name that a URL cannot have; nothing was sent. */
   static unaddressable(what: 'bucket' | 'key', name: string): AnnealClientError {
-    const detail = `the ${what} "${name}" cannot be part of a URL here: use another name, or a batch, whose names are not in the URL`
+    const detail = `the ${what} "${name}" cannot be part of a URL; use another name or a batch request`
     return AnnealClientError.misused(detail, { code: 'bad_key', title: 'Bad key' })
   }
 
@@ -79,8 +79,8 @@ export class AnnealClientError extends Error {
 
   /** For a call that its caller has given up, for this reason. */
   static aborted(node: string, sent: boolean, reason: unknown): AnnealClientError {
-    const when = sent ? 'its answer came' : 'it was sent'
-    const detail = `the call to ${node} was given up before ${when}`
+    const when = sent ? 'the response arrived' : 'it was sent'
+    const detail = `the call to ${node} was aborted before ${when}`
     const problem = { code: 'aborted', title: 'Aborted', detail, status: 0 }
     return new AnnealClientError(node, problem, sent, reason)
   }
@@ -90,7 +90,7 @@ export class AnnealClientError extends Error {
     const reason = reasonOf(thrown)
     const detail = `${node} cannot be reached: ${reason}`
     const problem = { code: 'unreachable', title: 'Unreachable', detail, status: 0 }
-    const sent = !neverSent.has(reason) && !isUnconnected(thrown)
+    const sent = !neverSent.has(reason) && !failedToConnect(thrown)
     return new AnnealClientError(node, problem, sent, thrown)
   }
 }
@@ -108,11 +108,11 @@ const neverSent = new Set([
 ])
 
 /** Whether no connection came about, whatever the reason: each of several addresses of a node may have one of its own. */
-function isUnconnected(thrown: unknown): boolean {
+function failedToConnect(thrown: unknown): boolean {
   const errors = causesOf(thrown)
-  const isOfConnecting = (error: unknown) =>
+  const isConnectError = (error: unknown) =>
     error instanceof Error && 'syscall' in error && error.syscall === 'connect'
-  return errors.length > 0 && errors.every(isOfConnecting)
+  return errors.length > 0 && errors.every(isConnectError)
 }
 
 /** `fetch` only says "fetch failed"; the reason is a code of its cause, or of the causes below that. */

@@ -1,10 +1,14 @@
 import type {
   BackgroundRepair,
+  ClusterStatus,
   HintBacklog,
+  KeyStatus,
   QuarantineEntry,
   RepairOptions,
   RepairRunStatus,
-  RepairStatus
+  RepairStatus,
+  RingStatus,
+  TreeStatus
 } from './admin-types.ts'
 import { AnnealClientError } from './client-error.ts'
 import { type Answer, type Call, HttpCaller } from './http-caller.ts'
@@ -13,19 +17,16 @@ import type {
   BatchResult,
   BucketProperties,
   CallOptions,
-  ClusterStatus,
   Conditions,
   DeleteOptions,
   GetResult,
   HeadResult,
-  KeyStatus,
   ListOptions,
   ListResult,
   MissingResult,
   NamedBucket,
   PutOptions,
   ReadOptions,
-  RingStatus,
   WriteResult
 } from './types.ts'
 import {
@@ -98,7 +99,7 @@ export class AnnealClient {
     })
     const body = bytesOf(value)
     return written(
-      await this.#caller.call({ method: 'PUT', path, headers, body, ...patienceOf(options) })
+      await this.#caller.call({ method: 'PUT', path, headers, body, ...callLimits(options) })
     )
   }
 
@@ -107,7 +108,7 @@ export class AnnealClient {
     const headers = dataHeaders(options)
     const path = dataPath(bucket, key, { ...callQuery(options), w: options.w })
     return written(
-      await this.#caller.call({ method: 'DELETE', path, headers, ...patienceOf(options) })
+      await this.#caller.call({ method: 'DELETE', path, headers, ...callLimits(options) })
     )
   }
 
@@ -122,10 +123,14 @@ export class AnnealClient {
         : operation
     )
     const isRead = operations.every((operation) => operation.op === 'get')
-    const headers = new Headers({ 'content-type': 'application/json' })
     const path = withQuery('/kv/batch', callQuery(options))
-    const body = new TextEncoder().encode(JSON.stringify({ ops }))
-    const call = { method: 'POST', path, headers, body, isRead, ...patienceOf(options) } as const
+    const call = {
+      method: 'POST',
+      path,
+      ...jsonBody({ ops }),
+      isRead,
+      ...callLimits(options)
+    } as const
     const answer = await this.#caller.call(call)
     const { results } = answer.json<{ readonly results: readonly BatchResultJson[] }>('results')
     return results.map(batchResultOf)
@@ -155,10 +160,8 @@ export class AnnealClient {
     bucket: string,
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
-    const headers = new Headers({ 'content-type': 'application/json' })
-    const body = new TextEncoder().encode(JSON.stringify(properties))
     const path = `/buckets/${segment('bucket', bucket)}`
-    return this.#bucket({ method: 'PUT', path, headers, body })
+    return this.#bucket({ method: 'PUT', path, ...jsonBody(properties) })
   }
 
   async status(): Promise<ClusterStatus> {
@@ -173,9 +176,11 @@ export class AnnealClient {
 
   /** Begins a repair on the node asked; answers its id. */
   async startRepair(options: RepairOptions = {}): Promise<string> {
-    const headers = new Headers({ 'content-type': 'application/json' })
-    const body = new TextEncoder().encode(JSON.stringify(options))
-    const answer = await this.#caller.call({ method: 'POST', path: '/admin/repair', headers, body })
+    const answer = await this.#caller.call({
+      method: 'POST',
+      path: '/admin/repair',
+      ...jsonBody(options)
+    })
     return answer.json<{ readonly id: string }>('id').id
   }
 
@@ -239,10 +244,17 @@ export class AnnealClient {
   async key(bucket: string, key: string, options: { local?: boolean } = {}): Promise<KeyStatus> {
     const segments = `/admin/keys/${segment('bucket', bucket)}/${segment('key', key)}`
     const path = withQuery(segments, { local: options.local })
-    return (await this.#caller.call({ method: 'GET', path })).json<KeyStatus>(
-      'partition',
-      'replicas'
-    )
+    const answer = await this.#caller.call({ method: 'GET', path })
+    return answer.json<KeyStatus>('partition', 'replicas')
+  }
+
+  /** Returns the node's Merkle trees. `verify` recomputes them from all rows first, so pass a long `timeoutMs` with it. */
+  async trees(
+    options: Omit<CallOptions, 'sloppy'> & { verify?: boolean } = {}
+  ): Promise<readonly TreeStatus[]> {
+    const path = withQuery('/admin/trees', { verify: options.verify })
+    const answer = await this.#caller.call({ method: 'GET', path, ...callLimits(options) })
+    return answer.json<readonly TreeStatus[]>('length')
   }
 
   async #bucket(call: Call): Promise<BucketProperties> {
@@ -261,7 +273,7 @@ export class AnnealClient {
     const path = dataPath(bucket, key, { ...callQuery(options), r: options.r })
     const isAccepted = (answer: Answer): boolean =>
       answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
-    return this.#caller.call({ method, path, headers, isAccepted, ...patienceOf(options) })
+    return this.#caller.call({ method, path, headers, isAccepted, ...callLimits(options) })
   }
 }
 
@@ -274,8 +286,13 @@ function callQuery(options: CallOptions): Query {
   return { sloppy: options.sloppy, timeout: options.timeoutMs }
 }
 
-function patienceOf({ timeoutMs, signal }: CallOptions): Pick<Call, 'serverTimeoutMs' | 'signal'> {
+function callLimits({ timeoutMs, signal }: CallOptions): Pick<Call, 'serverTimeoutMs' | 'signal'> {
   return { serverTimeoutMs: timeoutMs, signal }
+}
+
+function jsonBody(document: object): Pick<Call, 'headers' | 'body'> {
+  const headers = new Headers({ 'content-type': 'application/json' })
+  return { headers, body: bytesOf(JSON.stringify(document)) }
 }
 
 function withQuery(path: string, query: Query): string {

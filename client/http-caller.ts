@@ -17,7 +17,7 @@ export interface Call {
 
 /** For what a call takes beside the time that its server has. */
 const graceMs = 5000
-const wayMs = 1000
+const transitMs = 1000
 /** What a server takes that was told nothing: the default of `http.defaultTimeoutMs`. */
 const serverDefaultMs = 5000
 const clientCodes = new Set(['unexplained', 'unexpected_answer'])
@@ -69,28 +69,28 @@ export class HttpCaller {
   #preferred = 0
 
   constructor(nodes: readonly string[], timeoutMs: number) {
-    if (nodes.length === 0) throw new TypeError('no node is given: name at least one')
+    if (nodes.length === 0) throw new TypeError('nodes is empty; pass at least one URL')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#nodes = nodes.map(baseUrl)
     this.#timeoutMs = timeoutMs
   }
 
   async call(call: Call): Promise<Answer> {
-    const deadlineMs = performance.now() + this.#patienceMs(call)
+    const deadlineMs = performance.now() + this.#totalTimeoutMs(call)
     let asked = this.#preferred
     let refusal: AnnealClientError | null = null
     for (let others = this.#nodes.length - 1; ; others--) {
       const leftMs = deadlineMs - performance.now()
       try {
-        const timeoutMs = others > 0 && isRead(call) ? timeOfFirst(leftMs, call) : leftMs
+        const timeoutMs = others > 0 && isRead(call) ? attemptTimeoutMs(leftMs, call) : leftMs
         return await this.#callNode(this.#nodes[asked] ?? '', call, timeoutMs)
       } catch (thrown) {
         const next = (asked + 1) % this.#nodes.length
         // Also where this call fails for good: the ones after it are not to meet the broken node again.
-        const isSilent = doesNotServe(thrown) || wasGivenUp(thrown)
+        const isSilent = isUnavailable(thrown) || wasAborted(thrown)
         if (isSilent && this.#preferred === asked) this.#preferred = next
-        if (!doesNotServe(thrown)) throw thrown
-        if (!mayTryElsewhere(call, thrown)) throw thrown
+        if (!isUnavailable(thrown)) throw thrown
+        if (!mayRetry(call, thrown)) throw thrown
         if (thrown.code !== 'unreachable') refusal = thrown
         // That a node was there and refused says more than that another was not.
         if (others === 0 || performance.now() >= deadlineMs) throw refusal ?? thrown
@@ -100,29 +100,31 @@ export class HttpCaller {
   }
 
   async #callNode(node: string, call: Call, timeoutMs: number): Promise<Answer> {
-    const answer = await this.#exchange(node, call, timeoutMs)
+    const answer = await this.#fetch(node, call, timeoutMs)
     const isSuccess = answer.status >= 200 && answer.status < 300
     if (isSuccess || call.isAccepted?.(answer) === true) return answer
     throw AnnealClientError.fromAnswer(node, answer.status, answer.text())
   }
 
   /** To give up before the server does would be to lose its answer. */
-  #patienceMs({ serverTimeoutMs }: Call): number {
+  #totalTimeoutMs({ serverTimeoutMs }: Call): number {
     if (serverTimeoutMs === undefined) return this.#timeoutMs
     return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
   }
 
-  async #exchange(node: string, call: Call, timeoutMs: number): Promise<Answer> {
+  async #fetch(node: string, call: Call, timeoutMs: number): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
-    const tooLate = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
+    const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
     try {
       const response = await fetch(`${node}${call.path}`, {
         method: call.method,
         headers: call.headers ?? new Headers(),
         body: call.body === undefined ? null : Uint8Array.from(call.body),
         redirect: 'manual',
-        signal: signal === undefined ? tooLate : AbortSignal.any([signal, tooLate])
+        // A browser must never answer a read from its cache.
+        cache: 'no-store',
+        signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
       const body = new Uint8Array(await response.arrayBuffer())
       return new Answer(node, response.status, response.headers, body)
@@ -134,8 +136,8 @@ export class HttpCaller {
 }
 
 /** Leaves time to ask another node, but not less than the server was given, and a little for the way. */
-function timeOfFirst(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
-  const answeredMs = serverTimeoutMs + wayMs
+function attemptTimeoutMs(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
+  const answeredMs = serverTimeoutMs + transitMs
   return answeredMs < leftMs ? Math.max(leftMs / 2, answeredMs) : leftMs / 2
 }
 
@@ -143,7 +145,7 @@ function isRead({ method, isRead }: Call): boolean {
   return isRead ?? (method === 'GET' || method === 'HEAD')
 }
 
-function doesNotServe(thrown: unknown): thrown is AnnealClientError {
+function isUnavailable(thrown: unknown): thrown is AnnealClientError {
   if (!(thrown instanceof AnnealClientError)) return false
   const { code, status } = thrown
   const codes = ['unreachable', 'not_ready', 'overloaded']
@@ -151,24 +153,25 @@ function doesNotServe(thrown: unknown): thrown is AnnealClientError {
 }
 
 /** By its caller, before the node had answered: many give calls less time than the client does. */
-function wasGivenUp(thrown: unknown): boolean {
+function wasAborted(thrown: unknown): boolean {
   return thrown instanceof AnnealClientError && thrown.code === 'aborted' && thrown.sent
 }
 
 /** What says nothing may stand between the client and a node that has the write already. */
-function mayTryElsewhere(call: Call, { code, sent, problem }: AnnealClientError): boolean {
-  const isUndone = code === 'not_ready' || problem['stored'] === false || !sent
-  return isRead(call) || isUndone
+function mayRetry(call: Call, { code, sent, problem }: AnnealClientError): boolean {
+  const wasNotApplied = code === 'not_ready' || problem['stored'] === false || !sent
+  return isRead(call) || wasNotApplied
 }
 
 /** Adds the scheme where only `host:port` is given, and drops a trailing slash. Errors: TypeError for no URL of HTTP. */
 function baseUrl(node: string): string {
-  const url = URL.parse(node.includes('://') ? node : `http://${node}`)
+  const text = node.includes('://') ? node : `http://${node}`
+  const url = URL.canParse(text) ? new URL(text) : null
   // A port alone would be taken for an address: 8802 is 0.0.34.98.
   const isNumber = /^[0-9]+$/.test(node)
   if (url === null || isNumber || !/^https?:$/.test(url.protocol)) {
     throw new TypeError(
-      `${JSON.stringify(node)} is no URL of a node, such as http://127.0.0.1:8801`
+      `${JSON.stringify(node)} is not the URL of a node, such as http://127.0.0.1:8801`
     )
   }
   return `${url.origin}${url.pathname}`.replace(/\/$/, '')

@@ -8,7 +8,7 @@ export function bytesOf(value: Uint8Array | string): Uint8Array {
   if (value instanceof Uint8Array) return value
   // Whoever calls from JavaScript has no compiler to say so.
   const kind = value === null ? 'null' : typeof value
-  throw AnnealClientError.misused(`a value is a string or a Uint8Array, and this is ${kind}`)
+  throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kind}`)
 }
 
 export function toBase64(bytes: Uint8Array): string {
@@ -23,7 +23,7 @@ export function setHeader(headers: Headers, name: string, text: string): void {
     headers.set(name, text)
   } catch {
     const shown = `${JSON.stringify(name)} with ${JSON.stringify(text.slice(0, 64))}`
-    throw AnnealClientError.misused(`there can be no header ${shown}: a character is not allowed`)
+    throw AnnealClientError.misused(`invalid character in header ${shown}`)
   }
 }
 

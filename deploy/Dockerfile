@@ -10,13 +10,15 @@ ARG BASE=node:24-bookworm-slim
 FROM ${BASE} AS dependencies
 WORKDIR /app
 COPY .npmrc package.json package-lock.json ./
-RUN npm ci --omit=dev --ignore-scripts
+COPY client/package.json client/
+RUN npm ci --omit=dev --workspaces=false --ignore-scripts
 
 # Node.js can run the sources as they are, but the program as it is published starts in less than half of the time, and each
 # process is 50 MB smaller.
 FROM ${BASE} AS build
 WORKDIR /app
 COPY .npmrc package.json package-lock.json ./
+COPY client/package.json client/
 RUN npm ci --ignore-scripts
 COPY . .
 RUN npm run build && install -d -o 1000 -g 1000 -m 0700 /data

@@ -1,4 +1,4 @@
-import { AnnealClient } from '../../client/client.ts'
+import { AnnealClient } from '../../client/index.ts'
 import { differingPartitions, readTrees, type Tree } from './read-trees.ts'
 
 /** What was compared to say that all replicas hold the same. */

@@ -1,5 +1,5 @@
 import { CommanderError } from 'commander'
-import { AnnealClientError } from '../../client/client-error.ts'
+import { AnnealClientError } from '../../client/index.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { ConfigError } from '../../server/config/config-error.ts'
 

@@ -1,6 +1,5 @@
-import { AnnealClient } from '../../client/client.ts'
-import { AnnealClientError } from '../../client/client-error.ts'
-import type { ClusterStatus, MemberStatus, RingStatus } from '../../client/types.ts'
+import type { ClusterStatus, MemberStatus, RingStatus } from '../../client/index.ts'
+import { AnnealClient, AnnealClientError } from '../../client/index.ts'
 import type { MemberAnswer } from '../status/report.ts'
 
 const memberTimeoutMs = 2000

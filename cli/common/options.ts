@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { AnnealClient } from '../../client/client.ts'
-import type { Quorum } from '../../client/types.ts'
+import type { Quorum } from '../../client/index.ts'
+import { AnnealClient } from '../../client/index.ts'
 import { quorumNames, ttlSecondsMax } from '../../ring/bucket-record.ts'
 import { CliExit, exitCodes } from './exit.ts'
 import type { Terminal } from './terminal.ts'

@@ -1,4 +1,4 @@
-import type { RepairRunStatus } from '../../client/admin-types.ts'
+import type { RepairRunStatus } from '../../client/index.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import type { DemoCluster } from './cluster.ts'
 import { diverge } from './diverge.ts'

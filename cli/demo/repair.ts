@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { differingPartitions, readTrees } from '../../bench/cluster/read-trees.ts'
-import type { RepairRunStatus } from '../../client/admin-types.ts'
+import type { RepairRunStatus } from '../../client/index.ts'
 import { count } from '../common/format.ts'
 import { progressLine, RepairProgress, runSummary } from '../repair/progress.ts'
 import type { DemoCluster } from './cluster.ts'

@@ -1,6 +1,5 @@
-import type { AnnealClient } from '../../client/client.ts'
-import { AnnealClientError } from '../../client/client-error.ts'
-import type { ClusterStatus } from '../../client/types.ts'
+import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
+import { AnnealClientError } from '../../client/index.ts'
 import { askRing, surveyMembers } from '../common/members.ts'
 import { type MemberAnswer, statusReport, strangers, versionNotes } from '../status/report.ts'
 import { type Check, clusterCheck, gradeAbove } from './check.ts'

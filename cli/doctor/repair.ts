@@ -1,6 +1,5 @@
-import type { HintBacklog, RepairStatus } from '../../client/admin-types.ts'
-import { AnnealClient } from '../../client/client.ts'
-import { AnnealClientError } from '../../client/client-error.ts'
+import type { HintBacklog, RepairStatus } from '../../client/index.ts'
+import { AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { showDuration } from '../common/format.ts'
 import { type Check, clusterCheck } from './check.ts'
 

@@ -1,4 +1,4 @@
-import type { RepairRunStatus } from '../../client/admin-types.ts'
+import type { RepairRunStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { count, printable, showDuration } from '../common/format.ts'
 

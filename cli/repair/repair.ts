@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
-import type { RepairRunStatus, RepairStatus } from '../../client/admin-types.ts'
-import type { AnnealClient } from '../../client/client.ts'
+import type { AnnealClient, RepairRunStatus, RepairStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { CliExit, type ExitCode, exitCodes } from '../common/exit.ts'
 import { printable, showDuration, table } from '../common/format.ts'

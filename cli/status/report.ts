@@ -1,4 +1,4 @@
-import type { ClusterStatus, MemberStatus, RingStatus } from '../../client/types.ts'
+import type { ClusterStatus, MemberStatus, RingStatus } from '../../client/index.ts'
 
 /** One member and what it said itself, or why it said nothing. */
 export interface MemberAnswer {

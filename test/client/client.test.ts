@@ -135,7 +135,10 @@ test('what no request can carry is refused before anything is sent', async (t) =
     { context: 'c\n1' }
   ]
   for (const options of misfits) {
-    assert.match((await failureOf(client.put('b', 'k', 'v', options))).message, /no header/)
+    assert.match(
+      (await failureOf(client.put('b', 'k', 'v', options))).message,
+      /invalid character in header/
+    )
   }
   assert.equal(node.requests.length, 0)
 })

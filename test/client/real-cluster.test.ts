@@ -117,7 +117,7 @@ test('the application in the guide does what it says', async (t) => {
   // Imports of the package by its own name need it to be built.
   const program = block?.lines
     .join('\n')
-    .replace("'anneal'", `'${join(root, 'client/index.ts')}'`)
+    .replace("'anneal-client'", `'${join(root, 'client/index.ts')}'`)
     .replace(/nodes: \[.*\]/, `nodes: ${JSON.stringify(cluster.urls)}`)
   const directory = mkdtempSync(join(tmpdir(), 'anneal-shop-'))
   t.after(() => rmSync(directory, { recursive: true }))

@@ -12,7 +12,10 @@ const ignoreLines = readFileSync(join(root, '.dockerignore'), 'utf8')
 const included = ignoreLines.filter((line) => line.startsWith('!')).map((line) => line.slice(1))
 
 test('everything that is compiled gets into the image, and what is not named stays outside', () => {
-  const compiled = readOnlyYaml('tsconfig.build.json').at('include').texts
+  const compiled = readOnlyYaml('tsconfig.json')
+    .at('include')
+    .texts.map((pattern) => pattern.replace(/\/.*/, ''))
+    .filter((folder) => folder !== 'test' && folder !== 'deploy')
   assert.equal(ignoreLines[0], '*')
   assert.deepEqual(
     compiled.filter((folder) => !included.includes(folder)),

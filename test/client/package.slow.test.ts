@@ -1,0 +1,106 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { basename, join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { promisify } from 'node:util'
+import { noBrowser, openBrowser } from '../dashboard/browser.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+
+const root = join(import.meta.dirname, '../..')
+const application = await mkdtemp(join(tmpdir(), 'anneal-application-'))
+const installed = join(application, 'node_modules/anneal-client')
+let cluster: ClusterProcess
+
+/** An application that is valid both as JavaScript and as strict TypeScript. */
+const source = `
+import { AnnealClient, AnnealClientError } from 'anneal-client'
+
+export async function tour(url = '', bucket = '') {
+  const client = new AnnealClient({ nodes: [url] })
+  const { signal } = new AbortController()
+  await client.put(bucket, 'k', 'one', { signal })
+  const first = await client.get(bucket, 'k')
+  await client.put(bucket, 'k', new Uint8Array([255]))
+  const both = await client.get(bucket, 'k')
+  await client.put(bucket, 'k', 'merged', { context: both.context, meta: { place: 'Zürich' } })
+  const head = await client.head(bucket, 'k')
+  const [batched] = await client.batch([{ op: 'get', bucket, key: 'k' }])
+  const refused = await client.put(bucket, 'k', 'x', { ifNoneMatch: '*' }).catch((error) => error)
+  await client.delete(bucket, 'k')
+  return [
+    first.kind,
+    both.kind === 'siblings' && both.siblings.length,
+    head.kind === 'value' && head.meta.get('place'),
+    new TextDecoder().decode(batched.value),
+    refused instanceof AnnealClientError && refused.code,
+    (await client.get(bucket, 'k')).kind
+  ].join()
+}
+`
+const expected = 'value,2,Zürich,merged,precondition_failed,missing'
+
+async function run(file: string, args: readonly string[], cwd = application): Promise<string> {
+  return (await promisify(execFile)(file, args, { cwd })).stdout.trim()
+}
+
+before(async () => {
+  await run('npm', ['pack', '--workspace', 'client', '--pack-destination', application], root)
+  const [tarball] = await readdir(application)
+  await writeFile(join(application, 'package.json'), '{"type":"module"}')
+  await run('npm', ['install', '--offline', '--prefix', application, `./${tarball}`])
+  await writeFile(join(application, 'tour.js'), source)
+  cluster = await ClusterProcess.start()
+})
+
+after(async () => {
+  await cluster?.stop()
+  await rm(application, { recursive: true })
+})
+
+test('installing the client installs one package, with the version of the server', async () => {
+  const packages = await readdir(join(application, 'node_modules'))
+  assert.deepEqual(packages.sort(), ['.package-lock.json', 'anneal-client'])
+  assert.deepEqual((await readdir(installed)).sort(), [
+    'LICENSE',
+    'README.md',
+    'dist',
+    'package.json'
+  ])
+  const versionOf = async (folder: string) =>
+    JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')).version
+  assert.equal(await versionOf(installed), await versionOf(root))
+})
+
+test('its types need no Node.js types, and reject a wrong call', async () => {
+  const wrongCall = "// @ts-expect-error\nnew AnnealClient({ nodes: [] }).put('b', 'k', 7)\n"
+  await writeFile(join(application, 'typed.ts'), source + wrongCall)
+  const flags = '--strict --noEmit --module nodenext --lib es2022,dom typed.ts'
+  await run(join(root, 'node_modules/.bin/tsc'), flags.split(' '))
+})
+
+// The system's Node.js is usually older than the pinned one.
+for (const [name, node] of Object.entries({ pinned: process.execPath, system: '/usr/bin/node' })) {
+  test(`it works on the ${name} Node.js`, { skip: !existsSync(node) }, async (t) => {
+    const version = await run(node, ['-p', 'process.versions.node'])
+    if (Number.parseInt(version, 10) < 20) return t.skip(`${version} is not supported`)
+    const script = `import('./tour.js').then((m) => m.tour('${cluster.urls[0]}', '${name}')).then(console.log)`
+    assert.equal(await run(node, ['-e', script]), expected)
+  })
+}
+
+test('it works in a browser without a bundler', { skip: noBrowser }, async (t) => {
+  const browser = await openBrowser()
+  t.after(() => browser.close())
+  const page = await browser.newPage({ bypassCSP: true })
+  const body = source.replace('anneal-client', '/client/index.js')
+  await page.route('**/tour.js', (route) => route.fulfill({ body, contentType: 'text/javascript' }))
+  await page.route('**/client/*', (route) =>
+    route.fulfill({ path: join(installed, 'dist', basename(route.request().url())) })
+  )
+  await page.goto(`${cluster.urls[0]}/livez`)
+  const script = "import('/tour.js').then((m) => m.tour(location.origin, 'browser'))"
+  assert.equal(await page.evaluate(script), expected)
+})
