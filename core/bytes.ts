@@ -180,6 +180,12 @@ export class ByteReader {
     return this.#buffer[at] as number
   }
 
+  /** Reads the format byte that stored records begin with. */
+  expectFormat(record: string, format: number): void {
+    const found = this.uint8()
+    if (found !== format) throw new DecodeError(`${record} format ${found}, expected ${format}`)
+  }
+
   uint32(): number {
     return this.#buffer.readUInt32BE(this.#take(4))
   }

@@ -101,7 +101,7 @@ export async function openNodeStorage(
   const keeper = await TreeKeeper.open({
     store,
     trees,
-    hasher: keys.tree,
+
     clock: ports.clock,
     timers,
     log,

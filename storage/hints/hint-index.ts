@@ -1,5 +1,6 @@
 import type { Versions } from '../versions/version.ts'
-import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
+import type { Incarnation } from '../versions/version-vector.ts'
+import { incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
 import { MinimumTracker } from './minimum-tracker.ts'
 
@@ -21,12 +22,12 @@ export interface IndexedHint {
   readonly versions: Versions
 }
 
-interface Totals {
-  count: number
-  bytes: number
-  readonly stored: MinimumTracker
-  /** By group of partitions; see `HintPlaces`. */
-  readonly groups: Map<number, number>
+class Totals {
+  count = 0
+  bytes = 0
+  readonly stored = new MinimumTracker()
+  /** The number of hints in each group of partitions. */
+  readonly groups = new Map<number, number>()
 }
 
 type DotsOfPartition = Map<Incarnation, MinimumTracker>
@@ -40,20 +41,19 @@ export class HintIndex {
   readonly #dots = new Map<number, DotsOfPartition>()
 
   add(hint: IndexedHint): void {
-    const totals = this.#targets.get(hint.target) ?? this.#newTarget(hint.target)
+    const totals = this.#targets.get(hint.target) ?? new Totals()
+    this.#targets.set(hint.target, totals)
     totals.count++
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
     const group = groupOf(hint.partition)
     totals.groups.set(group, (totals.groups.get(group) ?? 0) + 1)
-    const dots = this.#dots.get(hint.partition) ?? this.#newPartition(hint.partition)
+    const dots: DotsOfPartition = this.#dots.get(hint.partition) ?? new Map()
+    this.#dots.set(hint.partition, dots)
     for (const { dot } of hint.versions) {
       const incarnation = incarnationOf(dot.actor)
-      let counters = dots.get(incarnation)
-      if (counters === undefined) {
-        counters = new MinimumTracker()
-        dots.set(incarnation, counters)
-      }
+      const counters = dots.get(incarnation) ?? new MinimumTracker()
+      dots.set(incarnation, counters)
       counters.add(dot.counter)
     }
   }
@@ -85,10 +85,6 @@ export class HintIndex {
   clear(): void {
     this.#targets.clear()
     this.#dots.clear()
-  }
-
-  get targets(): readonly string[] {
-    return [...this.#targets.keys()]
   }
 
   bytesOf(target: string): number {
@@ -131,17 +127,5 @@ export class HintIndex {
       if (least.size > 0) partitions.set(partition, least)
     }
     return partitions
-  }
-
-  #newTarget(target: string): Totals {
-    const totals = { count: 0, bytes: 0, stored: new MinimumTracker(), groups: new Map() }
-    this.#targets.set(target, totals)
-    return totals
-  }
-
-  #newPartition(partition: number): DotsOfPartition {
-    const dots: DotsOfPartition = new Map()
-    this.#dots.set(partition, dots)
-    return dots
   }
 }

@@ -1,8 +1,10 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { hintPrefix, makeObjectKey, type ObjectKey, type RowRange } from '../rows/keys.ts'
+import type { ObjectKey, RowRange } from '../rows/keys.ts'
+import { hintPrefix, makeObjectKey } from '../rows/keys.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
+import { lacksValue } from '../versions/version.ts'
 
 /**
  * What is kept for a node that could not be reached, in the order of its targets and tokens:
@@ -54,8 +56,7 @@ export const allHints: RowRange = {
 }
 
 export function hintsOf(target: string): RowRange {
-  const from = targetPrefix(target)
-  return { from, to: afterTarget(target) }
+  return { from: targetPrefix(target), to: afterTarget(target) }
 }
 
 /** The hints for the target of which the keys have their rows in this range of objects. */
@@ -68,15 +69,10 @@ export function hintsWithin(target: string, { from, to }: RowRange): RowRange {
 
 /** Where the hints of the next target begin. */
 export function afterTarget(target: string): Buffer {
-  const to = Buffer.from(targetPrefix(target))
-  for (let at = to.length - 1; at >= 0; at--) {
-    const byte = to[at] ?? 0
-    if (byte < 0xff) {
-      to[at] = byte + 1
-      return to.subarray(0, at + 1)
-    }
-  }
-  return allHints.to
+  const to = targetPrefix(target)
+  // UTF-8 has no byte 0xff, so this cannot overflow.
+  to[to.length - 1] = (to.at(-1) ?? 0) + 1
+  return to
 }
 
 export function encodeHint({ storedMs, versions }: HintContent): Buffer {
@@ -93,12 +89,11 @@ export function toStoredMs(nowMs: number): number {
 /** Errors: DecodeError for anything that `encodeHint` does not write. */
 export function decodeHint(bytes: Uint8Array): HintContent {
   const reader = new ByteReader(bytes)
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`hint format ${found}, where ${format} is known`)
+  reader.expectFormat('hint', format)
   const storedMs = reader.uint48()
   const versions = decodeObject(reader.bytes(reader.remaining))
   if (versions.length === 0) throw new DecodeError('a hint without versions')
-  if (versions.some(({ tombstone, value }) => !tombstone && value === null)) {
+  if (versions.some(lacksValue)) {
     throw new DecodeError('a hint that lacks a value')
   }
   return { storedMs, versions }
@@ -107,7 +102,7 @@ export function decodeHint(bytes: Uint8Array): HintContent {
 function targetPrefix(target: string): Buffer {
   const id = Buffer.from(target)
   if (id.length === 0 || id.length > 255) {
-    throw new DecodeError(`a target of ${id.length} bytes, where 1 to 255 are possible`)
+    throw new DecodeError(`a target of ${id.length} bytes, expected 1 to 255`)
   }
   return Buffer.concat([Buffer.of(hintPrefix, id.length), id])
 }

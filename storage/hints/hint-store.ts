@@ -4,19 +4,21 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
 import type { ObjectKey, RowRange } from '../rows/keys.ts'
-import type { Store, SystemRowSlice } from '../rows/store.ts'
+import type { Slice } from '../rows/staged-rows.ts'
+import type { Store } from '../rows/store.ts'
 import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
-import { type ConflictMode, hashObject, merge, type Versions } from '../versions/version.ts'
+import type { ConflictMode, Versions } from '../versions/version.ts'
+import { hashObject, merge } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
-import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
+import type { HintBacklog, IndexedHint } from './hint-index.ts'
+import { HintIndex } from './hint-index.ts'
 import { groupOf, HintPlaces } from './hint-places.ts'
+import type { HintContent, HintKey } from './hint-row.ts'
 import {
   afterTarget,
   allHints,
   decodeHint,
   encodeHint,
-  type HintContent,
-  type HintKey,
   hintRowKey,
   hintsOf,
   hintsWithin,
@@ -53,13 +55,6 @@ export type HintPut =
   | { readonly kind: 'stored'; readonly durable: Promise<void> }
   | { readonly kind: 'overflow' }
 
-/** Counted since the node started. */
-export interface HintStoreCounters {
-  stored: number
-  overflowed: number
-  damaged: number
-}
-
 /**
  * Writes that other nodes missed, by target and key: later writes of a key are merged into what waits for the target
  * already. A hint is whatever a replica would hold, so it only leaves when the very object that it holds is held
@@ -73,12 +68,13 @@ export class HintStore {
   readonly #index = new HintIndex()
   /** Where there may be hints: exact once the index is. */
   readonly #places = new HintPlaces()
-  readonly counters: HintStoreCounters = { stored: 0, overflowed: 0, damaged: 0 }
+  /** Since the node started. */
+  readonly counters = { stored: 0, overflowed: 0, damaged: 0 }
   /** Rows before this one are in the index; null once all are. */
   #cursor: Buffer | null = null
   /** Rows at or after the cursor that changed while the walk was reading. */
   readonly #touched = new Map<string, Buffer>()
-  #walks = 0
+  #generation = 0
   #ready: Promise<void> = Promise.resolve()
   /** The last walk ended early: somebody has to begin another, or there are no sums for ever. */
   #hasFailed = false
@@ -91,9 +87,12 @@ export class HintStore {
   static async open(options: HintStoreOptions): Promise<HintStore> {
     const hints = new HintStore(options)
     // Before the first look, since nobody is told of damage twice.
-    options.followDamage((row, reason) => hints.#noteDamage(row, reason))
+    options.followDamage((row, reason) => isHintRowKey(row) && hints.#drop(row, reason))
     for (let from: Buffer | null = allHints.from; from !== null; ) {
-      const slice: SystemRowSlice = await options.store.scanSystemRows({ from, to: allHints.to }, 1)
+      const slice: Slice<SystemRow> = await options.store.scanSystemRows(
+        { from, to: allHints.to },
+        1
+      )
       from = slice.next
       const [first] = slice.rows
       if (first === undefined) continue
@@ -174,8 +173,7 @@ export class HintStore {
 
   /** Exact once `isReady`; before, what was counted so far. A clock that went back makes no hint younger than new. */
   backlog(): HintBacklog[] {
-    const nowMs = this.#options.clock.now()
-    return this.#index.backlog(nowMs)
+    return this.#index.backlog(this.#options.clock.now())
   }
 
   /** As `backlog`, for one target. */
@@ -197,12 +195,7 @@ export class HintStore {
     const range = hintsOf(target)
     const slice = { from: from ?? range.from, to: range.to }
     const { rows, next } = await this.#slice(slice, limit)
-    const hints: Hint[] = []
-    for (const row of rows) {
-      const hint = this.#read(row)
-      if (hint !== null) hints.push(hint)
-    }
-    return { hints, next }
+    return { hints: rows.flatMap((row) => this.#read(row) ?? []), next }
   }
 
   /** One slice of the keys that wait for a target, of those with rows in the range; `next` is the row where it goes on. */
@@ -216,8 +209,8 @@ export class HintStore {
       content === null ? [] : [parseHintRowKey(key).key]
     )
     const head = hintsOf(target).from.length
-    const goOn = next && Buffer.concat([range.from.subarray(0, 1), next.subarray(head)])
-    return { keys, next: goOn }
+    const nextRow = next && Buffer.concat([range.from.subarray(0, 1), next.subarray(head)])
+    return { keys, next: nextRow }
   }
 
   /** Deletes the hint if it still holds exactly this object: what was merged in meanwhile nobody has acknowledged. */
@@ -289,10 +282,6 @@ export class HintStore {
     }
   }
 
-  #noteDamage(row: Buffer, reason: string): void {
-    if (isHintRowKey(row)) this.#drop(row, reason)
-  }
-
   // What the row had added to the sums cannot be read any more, so that they have to be gathered anew.
   #drop(row: Buffer, reason: string): void {
     const { log, store, partitionOf, onRangeMissed } = this.#options
@@ -312,30 +301,30 @@ export class HintStore {
     this.#touched.clear()
     this.#cursor = allHints.from
     this.#hasFailed = false
-    const walk = ++this.#walks
-    const counted = this.#countFrom(walk)
+    const generation = ++this.#generation
+    const counted = this.#countFrom(generation)
     this.#ready = counted
     // Whoever waits sees the failure, and whoever wants the sums begins anew: it may have passed.
     counted.catch(() => {
-      if (walk === this.#walks) this.#hasFailed = true
+      if (generation === this.#generation) this.#hasFailed = true
     })
   }
 
-  async #countFrom(walk: number): Promise<void> {
+  async #countFrom(generation: number): Promise<void> {
     for (let from: Buffer | null = allHints.from; from !== null; from = this.#cursor) {
       this.#touched.clear()
       const range = { from, to: allHints.to }
       const { rows, next } = await this.#slice(range, sliceRowsMax)
-      if (walk !== this.#walks) return this.#ready
+      if (generation !== this.#generation) return this.#ready
       this.#addSlice(rows, next ?? allHints.to)
       // Reading a row may have found damage behind the cursor, and then another walk has begun.
-      if (walk !== this.#walks) return this.#ready
+      if (generation !== this.#generation) return this.#ready
       this.#cursor = next
     }
     for (const target of this.targets) this.#forgetPlaces(target, this.#places.groupsOf(target))
   }
 
-  async #slice(range: RowRange, limit: number): Promise<SystemRowSlice> {
+  async #slice(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
     try {
       return await this.#options.store.scanSystemRows(range, limit)
     } catch (thrown) {

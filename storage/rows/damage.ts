@@ -1,6 +1,6 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Dot } from '../versions/version-vector.ts'
-import { compareDots } from '../versions/version-vector.ts'
+import { sameDot } from '../versions/version-vector.ts'
 
 /** Everything of a key's row, or only these values that are kept apart. */
 export type Damage = 'row' | readonly Dot[]
@@ -8,6 +8,16 @@ export type Damage = 'row' | readonly Dot[]
 /** A row that cannot be trusted. */
 export class DamagedRowError extends Error {
   override readonly name = 'DamagedRowError'
+}
+
+/** Returns null instead of throwing a DamagedRowError. The store has reported the damage already. */
+export function unlessDamaged<T>(read: () => T): T | null {
+  try {
+    return read()
+  } catch (thrown) {
+    if (thrown instanceof DamagedRowError) return null
+    throw thrown
+  }
 }
 
 /** The innermost cause of an error. LevelDB tells its failures apart only by the message of that cause. */
@@ -63,10 +73,6 @@ export class DamageList {
     return this.#keys.get(id)
   }
 
-  has(id: string): boolean {
-    return this.#keys.has(id)
-  }
-
   /** Whether there is any of ids from `from` up to and without `to`. */
   hasIn(from: string, to: string): boolean {
     for (const id of this.#keys.keys()) if (id >= from && id < to) return true
@@ -84,7 +90,7 @@ export class DamageList {
     const known = this.#keys.get(id)
     // A row whose values are read is one that can be read.
     const dots = known === undefined || known === 'row' ? [] : known
-    if (dots.some((other) => compareDots(other, dot) === 0)) return false
+    if (dots.some((other) => sameDot(other, dot))) return false
     this.#set(id, [...dots, dot])
     return true
   }

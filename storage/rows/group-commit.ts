@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk, isPassing } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
@@ -21,22 +21,11 @@ export interface GroupCommitOptions {
   readonly onFailure: (error: AnnealError) => void
 }
 
-class Batch {
-  readonly operations: DatabaseOperation[] = []
-  bytes = 0
-  sync = false
-  readonly durable: Promise<void>
-  resolve: () => void = () => {}
-  reject: (error: Error) => void = () => {}
-
-  constructor() {
-    this.durable = new Promise((resolve, reject) => {
-      this.resolve = resolve
-      this.reject = reject
-    })
-    // Whoever waits sees the rejection; a batch that nobody waits for must not end the process.
-    this.durable.catch(() => {})
-  }
+interface Batch {
+  readonly operations: DatabaseOperation[]
+  readonly durable: PromiseWithResolvers<void>
+  bytes: number
+  sync: boolean
 }
 
 /**
@@ -67,10 +56,7 @@ export class GroupCommit {
   checkRoom(): void {
     if (this.#failure !== null) throw this.#failure
     if (this.#pendingBytes >= this.#options.pendingBytesMax) {
-      throw new AnnealError(
-        'overloaded',
-        'the disk is slower than the writes that arrive; try again'
-      )
+      throw new AnnealError('overloaded', 'the disk cannot keep up with the writes; try again')
     }
   }
 
@@ -83,31 +69,34 @@ export class GroupCommit {
     const batch = this.#open ?? this.#openBatch()
     if (sync) batch.sync = true
     for (const operation of operations) {
-      const bytes = sizeOf(operation)
+      const bytes = operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
       batch.operations.push(operation)
       batch.bytes += bytes
       this.#pendingBytes += bytes
     }
-    return batch.durable
+    return batch.durable.promise
   }
 
   /** Resolves when everything added before the call is written; rejects when it failed. */
   written(): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure)
     // Batches are written in order.
-    return (this.#open ?? this.#writing)?.durable ?? Promise.resolve()
+    return (this.#open ?? this.#writing)?.durable.promise ?? Promise.resolve()
   }
 
   /** Resolves when nothing waits any more, what was added meanwhile included; rejects when it failed. */
   async drained(): Promise<void> {
     while (this.#open !== null || this.#writing !== null) {
-      await (this.#open ?? this.#writing)?.durable
+      await (this.#open ?? this.#writing)?.durable.promise
     }
     if (this.#failure !== null) throw this.#failure
   }
 
   #openBatch(): Batch {
-    const batch = new Batch()
+    const durable = Promise.withResolvers<void>()
+    // A failed batch without a waiter must not be an unhandled rejection.
+    durable.promise.catch(() => {})
+    const batch: Batch = { operations: [], durable, bytes: 0, sync: false }
     this.#open = batch
     if (this.#writing === null) this.#options.timers.atEndOfTick(() => this.#writeNext())
     return batch
@@ -128,21 +117,16 @@ export class GroupCommit {
     this.#writing = null
     this.#pendingBytes -= batch.bytes
     this.#options.onBatch({ operations: batch.operations.length, bytes: batch.bytes })
-    batch.resolve()
+    batch.durable.resolve()
     this.#writeNext()
   }
 
   #fail(batch: Batch, error: unknown): void {
-    const reason = AnnealError.from(error).message
-    const failure = new AnnealError(
-      'internal',
-      `a write to the database failed: ${reason}. The node stops serving, since nothing that was not confirmed may be called durable. ${whatToDo(error)}`,
-      {},
-      error
-    )
+    const message = `a write to the database failed: ${messageOf(error)}. The node stops serving. ${whatToDo(error)}`
+    const failure = new AnnealError('internal', message, {}, error)
     this.#failure = failure
-    batch.reject(failure)
-    this.#open?.reject(failure)
+    batch.durable.reject(failure)
+    this.#open?.durable.reject(failure)
     this.#writing = null
     this.#open = null
     this.#options.onFailure(failure)
@@ -151,16 +135,12 @@ export class GroupCommit {
 
 function whatToDo(error: unknown): string {
   if (areFilesDamaged(error)) {
-    return 'The files are damaged: the node salvages what can be read of them. If it does not come back, move the data directory away and start it again: it comes back empty and takes its data from the other replicas.'
+    return 'The files are damaged: the node salvages the readable rows. If it does not come back, move the data directory away and start it again: it fetches its data from the other replicas.'
   }
   if (hasMetFullDisk(error)) {
-    return 'The disk was full: the node opens its database anew. If it does not come back, free some space and start it again.'
+    return 'The disk was full: the node reopens its database. If it does not come back, free some space and start it again.'
   }
   return isPassing(error)
-    ? 'Other files and connections have taken all that the process may open: raise that limit (`ulimit -n`, LimitNOFILE=), then start the node again.'
+    ? 'The process ran out of file descriptors: raise the limit (`ulimit -n`, LimitNOFILE=), then start the node again.'
     : 'Check the disk (space, permissions, kernel log), then start the node again.'
-}
-
-function sizeOf(operation: DatabaseOperation): number {
-  return operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
 }

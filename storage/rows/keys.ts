@@ -117,15 +117,12 @@ export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
 /** The object whose value a row is, or was. Errors: DecodeError where it is none's. */
 export function parseValueRowKey(rowKey: Uint8Array): ObjectKey {
   if (rowKey[0] !== valuePrefix) throw new DecodeError('not the key of a value')
-  const row = Buffer.from(rowKey.subarray(0, Math.max(0, rowKey.length - dotLength)))
-  if (row.length > 0) row[0] = objectPrefix
-  return parseObjectKey(row)
+  return parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(0, -dotLength)))
 }
 
 /** The values of one object; those of keys that begin with its own may be among them. */
 export function valuesOfKey(key: ObjectKey): RowRange {
-  const from = Buffer.from(key.row)
-  from[0] = valuePrefix
+  const from = withPrefix(valuePrefix, key.row)
   return { from, to: Buffer.concat([from, Buffer.alloc(dotLength, 0xff)]) }
 }
 
@@ -138,17 +135,13 @@ export function valuesOfRange({ from, to }: RowRange): RowRange {
 
 /** Of the row that stands in the tombstone index for the object's. */
 export function tombstoneRowKey(key: ObjectKey): Buffer {
-  const row = Buffer.from(key.row)
-  row[0] = tombstonePrefix
-  return row
+  return withPrefix(tombstonePrefix, key.row)
 }
 
 /** The object that a row of the tombstone index stands for. Errors: DecodeError where it is none. */
 export function parseTombstoneRowKey(rowKey: Uint8Array): ObjectKey {
   if (rowKey[0] !== tombstonePrefix) throw new DecodeError('not a key of the tombstone index')
-  const row = Buffer.from(rowKey)
-  row[0] = objectPrefix
-  return parseObjectKey(row)
+  return parseObjectKey(withPrefix(objectPrefix, rowKey))
 }
 
 export function checkpointRowKey(partition: number): Buffer {
@@ -230,6 +223,12 @@ export function pieceOf(objectRow: Buffer, bits: number): number {
 function tokenRange(prefix: number, first: number, end: number, count: number): RowRange {
   const width = 0x1_0000_0000 / count
   return { from: boundary(prefix, first * width), to: boundary(prefix, end * width) }
+}
+
+function withPrefix(prefix: number, rowKey: Uint8Array): Buffer {
+  const copy = Buffer.from(rowKey)
+  copy[0] = prefix
+  return copy
 }
 
 function kindRange(prefix: number): RowRange {

@@ -3,9 +3,11 @@ import { DecodeError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
-import { type Dot, encodeDot } from '../versions/version-vector.ts'
-import { type ObjectKey, parseObjectKey, rowAfter } from './keys.ts'
-import type { Store, SystemRowSlice } from './store.ts'
+import type { Dot } from '../versions/version-vector.ts'
+import { encodeDot } from '../versions/version-vector.ts'
+import type { ObjectKey } from './keys.ts'
+import { parseObjectKey, rowAfter } from './keys.ts'
+import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
 /**
@@ -16,7 +18,6 @@ import type { SystemRowChange } from './system-rows.ts'
  */
 const prefix = 0x71
 const format = 1
-const walkLimit = 64
 
 export interface Quarantined {
   /** 32 hexadecimal digits, the same on every node that has the version in quarantine. */
@@ -62,15 +63,10 @@ export class QuarantineStore {
 
   /** Finds out what there is; before it has ended nothing fits. */
   async load(): Promise<void> {
-    let from: Buffer | null = Buffer.of(prefix)
-    while (from !== null) {
-      const slice: SystemRowSlice = await this.#store.scanSystemRows({ from, to: end }, walkLimit)
-      for (const { key, content } of slice.rows) {
-        const id = toHex(key.subarray(1))
-        this.#count(id, content?.length ?? 0)
-        if (content === null) this.#dropDamaged(id)
-      }
-      from = slice.next
+    for await (const { key, content } of this.#store.systemRowsIn({ from: start, to: end })) {
+      const id = toHex(key.subarray(1))
+      this.#count(id, content?.length ?? 0)
+      if (content === null) this.#dropDamaged(id)
     }
     this.#loaded = true
   }
@@ -111,22 +107,13 @@ export class QuarantineStore {
    */
   async list(limit: number, after = ''): Promise<readonly Quarantined[]> {
     const listed: Quarantined[] = []
-    let from: Buffer | null = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : Buffer.of(prefix)
-    while (from !== null && listed.length < limit) {
-      const slice: SystemRowSlice = await this.#store.scanSystemRows(
-        { from, to: end },
-        limit - listed.length
-      )
-      for (const { key, content } of slice.rows) {
-        const id = toHex(key.subarray(1))
-        if (content === null) {
-          this.#dropDamaged(id)
-          continue
-        }
-        const entry = decodeEntry(id, content)
-        listed.push({ ...entry, version: { ...entry.version, value: null } })
-      }
-      from = slice.next
+    const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : start
+    for await (const { key, content } of this.#store.systemRowsIn({ from, to: end }, limit)) {
+      const id = toHex(key.subarray(1))
+      const entry = content && decodeEntry(id, content)
+      if (entry === null) this.#dropDamaged(id)
+      else listed.push({ ...entry, version: { ...entry.version, value: null } })
+      if (listed.length >= limit) break
     }
     return listed
   }
@@ -152,6 +139,7 @@ export class QuarantineStore {
   }
 }
 
+const start = Buffer.of(prefix)
 const end = Buffer.of(prefix + 1)
 const idPattern = /^[0-9a-f]{32}$/
 
@@ -172,8 +160,7 @@ function encodeEntry({ key, version, reason, from, sinceMs }: ToQuarantine): Buf
 
 function decodeEntry(id: string, content: Buffer): Quarantined {
   const reader = new ByteReader(content)
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`quarantine format ${found}, not ${format}`)
+  reader.expectFormat('quarantine', format)
   const sinceMs = reader.uint48()
   const key = parseObjectKey(Buffer.from(reader.lengthPrefixed()))
   const reason = reader.string()

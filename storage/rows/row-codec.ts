@@ -37,17 +37,17 @@ export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
 
 /** Errors: DecodeError where the bytes are not what was written under this key. */
 export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
-  return new KeptRow(open(rowKey, bytes)).decoded()
+  return new LazyRow(open(rowKey, bytes)).decoded()
 }
 
 /** As `decodeRow`, for many rows of which most are passed on as they are: those are decoded when somebody looks into them. */
 export function decodePassedRow(rowKey: Uint8Array, bytes: Buffer): Row {
-  const row = new KeptRow(open(rowKey, bytes))
+  const row = new LazyRow(open(rowKey, bytes))
   return isPlainObject(row.objectBytes) ? row : row.decoded()
 }
 
 /** Most rows are read to be replaced: what nobody asks for is not even made a view of. */
-class KeptRow implements Row {
+class LazyRow implements Row {
   readonly localActor: Actor | null
   readonly objectHash: Buffer
   /** At the object. */
@@ -56,9 +56,11 @@ class KeptRow implements Row {
   #versions: Versions | null = null
 
   constructor(reader: ByteReader) {
-    const { localActor, objectHash } = decodeHead(reader)
-    this.localActor = localActor
-    this.objectHash = objectHash
+    reader.expectFormat('row', format)
+    const flags = reader.uint8()
+    if (flags > localActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
+    this.localActor = flags & localActorFlag ? decodeActor(reader) : null
+    this.objectHash = reader.bytes(digestBytes)
     this.#reader = reader
   }
 
@@ -78,20 +80,6 @@ class KeptRow implements Row {
     this.#versions ??= this.versions
     return this
   }
-}
-
-/** The row's `objectHash` alone, at a fraction of the cost. Errors: as `decodeRow`, but the object is not looked at. */
-export function decodeObjectHash(rowKey: Uint8Array, bytes: Buffer): Buffer {
-  return decodeHead(open(rowKey, bytes)).objectHash
-}
-
-function decodeHead(reader: ByteReader): { localActor: Actor | null; objectHash: Buffer } {
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`row format ${found}, where ${format} is known`)
-  const flags = reader.uint8()
-  if (flags > localActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
-  const localActor = flags & localActorFlag ? decodeActor(reader) : null
-  return { localActor, objectHash: reader.bytes(digestBytes) }
 }
 
 /** For rows that are bytes to everybody but their owner: values kept apart, what a node knows of itself. */

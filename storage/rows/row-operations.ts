@@ -1,12 +1,16 @@
 import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { encodeObject, isKeptApart } from '../versions/object-codec.ts'
-import { hashObject, merge, type Version, type Versions } from '../versions/version.ts'
-import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
+import type { Version, Versions } from '../versions/version.ts'
+import { hasDot, hashObject, merge } from '../versions/version.ts'
+import type { Actor } from '../versions/version-vector.ts'
+import { compareDots, covers } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
-import { type ObjectKey, tombstoneRowKey, valueRowKey } from './keys.ts'
-import { encodeRow, encodeSealed, type Row } from './row-codec.ts'
+import type { ObjectKey } from './keys.ts'
+import { tombstoneRowKey, valueRowKey } from './keys.ts'
+import type { Row } from './row-codec.ts'
+import { encodeRow, encodeSealed } from './row-codec.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
 /** What a mutation makes of a row. Empty versions remove it. */
@@ -60,22 +64,20 @@ export function rowOperations(
     row === null
       ? [{ type: 'del', key: key.row }]
       : [{ type: 'put', key: key.row, value: encodeRow(key.row, row) }]
-  for (const version of keptApartOnlyIn(row, current)) {
+  for (const version of largeOnlyIn(row, current)) {
     const rowKey = valueRowKey(key, version.dot)
-    if (version.value === null) throw new DecodeError('a value that is kept apart came without it')
+    if (version.value === null) throw new DecodeError('a new version lacks its large value')
     operations.push({ type: 'put', key: rowKey, value: encodeSealed(rowKey, version.value) })
   }
-  for (const version of keptApartOnlyIn(current, row)) {
+  for (const version of largeOnlyIn(current, row)) {
     operations.push({ type: 'del', key: valueRowKey(key, version.dot) })
   }
   return operations
 }
 
-function keptApartOnlyIn(row: Row | null, other: Row | null): Versions {
-  const there = other?.versions ?? []
-  return (row?.versions ?? []).filter(
-    (version) => isKeptApart(version) && !there.some((v) => compareDots(v.dot, version.dot) === 0)
-  )
+function largeOnlyIn(row: Row | null, other: Row | null): Versions {
+  const others = other?.versions ?? []
+  return (row?.versions ?? []).filter((one) => isKeptApart(one) && !hasDot(others, one.dot))
 }
 
 /** Of the values that are known to be damaged, which the row may hold no more. */

@@ -1,9 +1,12 @@
 import { AnnealError } from '../../core/errors.ts'
+import { sliceRowsMax } from '../../core/limits.ts'
 import type { Identity } from '../versions/dot-generator.ts'
 import { DotGenerator, encodeIdentity } from '../versions/dot-generator.ts'
 import { encodeObject, isKeptApart, isPlainObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
+import { lacksValue } from '../versions/version.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
+import { respondToDamage } from './damage-response.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import { GroupCommit } from './group-commit.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
@@ -19,12 +22,13 @@ import {
   rowOperations,
   withIntact
 } from './row-operations.ts'
-import type { HashedRow, ScannedRow, StagedRow } from './row-reader.ts'
-import { lacksValue, RowReader } from './row-reader.ts'
+import type { ScannedRow } from './row-reader.ts'
+import { RowReader } from './row-reader.ts'
+import type { FoundRow, Slice } from './staged-rows.ts'
 import { StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreOptions } from './store-options.ts'
 import type { SystemRow, SystemRowChange } from './system-rows.ts'
-import { SystemRows, systemRowOperations } from './system-rows.ts'
+import { deletionsOf, SystemRows, systemRowOperation } from './system-rows.ts'
 import { keepsLargeValue, needsBarrier } from './write-order.ts'
 
 export { DamagedRowError } from './damage.ts'
@@ -32,15 +36,7 @@ export type { NewRow } from './row-operations.ts'
 export type { ScannedRow } from './row-reader.ts'
 export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './store-options.ts'
 
-export interface SystemRowSlice {
-  readonly rows: readonly SystemRow[]
-  readonly next: Buffer | null
-}
-
 const written = Promise.resolve()
-const unreadablePlacesMax = 4096
-const keysLoggedMax = 16
-const nothingAlongside = (): readonly SystemRowChange[] => []
 
 /**
  * The one place through which rows are read and changed. A mutation reads the current row, merges and stages without
@@ -52,13 +48,12 @@ export class Store {
   readonly #options: StoreOptions
   readonly #database: Database
   readonly #commit: GroupCommit
-  readonly #staged: StagedRows<StagedRow>
+  readonly #staged: StagedRows
   readonly #damage = new DamageList()
   readonly #reader: RowReader
-  readonly #asides: SystemRows
+  readonly #systemRows: SystemRows
   readonly dotGenerator: DotGenerator
-  /** Where slices began in which files could not be read. */
-  readonly #unreadable = new Set<string>()
+  readonly #onUnreadable: (range: RowRange, reason: string) => void
   #writtenIncarnation = ''
   /** Whether there were no rows at all when the database was opened, so that none can have been lost. */
   readonly isNew: boolean
@@ -67,7 +62,7 @@ export class Store {
   #sweeping: Promise<void> = written
 
   private constructor(options: StoreOptions, last: Identity | null, isNew: boolean) {
-    const { database, timers, log, events } = options
+    const { database, timers, events } = options
     this.#options = options
     this.isNew = isNew
     this.#database = database
@@ -83,25 +78,12 @@ export class Store {
       },
       onFailure: events.onFailure
     })
-    this.#staged = new StagedRows(database, (keys, range) => this.#dropMalformed(keys, range))
-    this.#reader = new RowReader({
-      database,
-      staged: this.#staged,
-      damage: this.#damage,
-      checkOpen: () => this.#checkOpen(),
-      onDamage: (key, reason) => this.#noteDamage(key, reason),
-      onReadable: (key) => this.#noteReadable(key),
-      onUnreadable: (range, reason) => this.#noteUnreadable(range, reason)
-    })
-    this.#asides = new SystemRows({
-      database,
-      staged: this.#staged,
-      log,
-      onDamage: (rowKey, reason) => {
-        events.onSystemRowDamage?.(rowKey, reason)
-        this.noteLoss(`damaged row: ${reason}`)
-      }
-    })
+    const damage = this.#damage
+    const response = respondToDamage(this, damage, options)
+    this.#staged = new StagedRows(database, response.onMalformed)
+    this.#reader = new RowReader({ database, staged: this.#staged, damage, ...response })
+    this.#systemRows = new SystemRows(database, this.#staged, response.onSystemRowDamage)
+    this.#onUnreadable = response.onUnreadable
   }
 
   /** Begins a new incarnation and writes it down, synced, before anything is served. */
@@ -114,7 +96,7 @@ export class Store {
     const kept = last?.clean === true
     options.log.info(
       { incarnation: Buffer.from(incarnation, 'latin1').toString('hex'), afterCleanStop: kept },
-      kept ? 'storage opened after a stop in order' : 'storage opened'
+      kept ? 'storage opened after a clean stop' : 'storage opened'
     )
     return store
   }
@@ -127,22 +109,19 @@ export class Store {
 
   /** Keys whose rows are known to be damaged, the next ones in turn. */
   damagedKeys(countMax: number): ObjectKey[] {
-    if (this.#damage.isEmpty) return []
     return this.#damage.take(countMax).map((id) => parseObjectKey(Buffer.from(id, 'latin1')))
   }
 
   /** Whether rows of the range are known to be damaged. */
   hasDamage({ from, to }: RowRange): boolean {
-    if (this.#damage.isEmpty) return false
     return this.#damage.hasIn(from.toString('latin1'), to.toString('latin1'))
   }
 
   /** Fills in the values that are kept apart. Errors: DamagedRowError where one is missing or damaged. */
   withValues(key: ObjectKey, versions: Versions): Versions {
     if (!versions.some(lacksValue)) return versions
-    return versions.map((version) =>
-      lacksValue(version) ? { ...version, value: this.#reader.readValue(key, version) } : version
-    )
+    this.#checkOpen()
+    return this.#reader.withValues(key, versions)
   }
 
   /** The row's object with all values, as it goes to other nodes. */
@@ -161,24 +140,20 @@ export class Store {
   mutate<T>(
     key: ObjectKey,
     change: (current: Row | null) => Change<T>,
-    alongside: (outcome: {
-      readonly row: Row | null
-      readonly result: T
-    }) => readonly SystemRowChange[] = nothingAlongside
+    alongside?: (outcome: Omit<Mutation<T>, 'durable'>) => readonly SystemRowChange[]
   ): Mutation<T> {
     this.#checkOpen()
     this.#commit.checkRoom()
     const { stored, current, intact } = this.#reader.readForChange(key)
     const { next, result } = change(current)
     if (next === null) {
-      const changes = alongside({ row: current, result })
-      if (changes.length > 0)
-        return { result, row: current, durable: this.changeSystemRows(changes) }
-      const durable = this.#staged.durable(key.id) ?? written
-      return { result, row: current, durable }
+      const changes = alongside?.({ row: current, result }) ?? []
+      const durable =
+        changes.length > 0 ? this.changeSystemRows(changes) : this.#staged.durable(key.id)
+      return { result, row: current, durable: durable ?? written }
     }
     const row = makeRow(intact === null ? next : withIntact(next, intact))
-    const changes = alongside({ row, result })
+    const changes = alongside?.({ row, result }) ?? []
     // First of all, as the row's own operations may put the same values anew.
     const removals = removalsOfDamage(key, this.#damage.get(key.id))
     const operations = [...removals, ...rowOperations(key, current, row)]
@@ -201,7 +176,7 @@ export class Store {
    */
   aside(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
-    return this.#asides.read(rowKey)
+    return this.#systemRows.read(rowKey)
   }
 
   /**
@@ -213,75 +188,41 @@ export class Store {
    */
   changeSystemRows(changes: readonly SystemRowChange[], isBarrier = false): Promise<void> {
     this.#checkOpen()
-    const durable = this.#addToBatch(systemRowOperations(changes), isBarrier)
-    this.#asides.stage(changes, durable)
-    return durable
+    return this.#addToBatch([], changes, isBarrier)
   }
 
-  /**
-   * One bounded slice of rows that are no objects, in order and as they are now; `next` as in `walk`.
-   *
-   * Errors: what the database throws where files cannot be read.
-   */
-  scanSystemRows(range: RowRange, limit: number): Promise<SystemRowSlice> {
-    return this.#scanSystemRows(range, limit)
+  /** Reads one slice of system rows. Rejects if files are unreadable. */
+  scanSystemRows(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
+    return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found), false)
   }
 
-  /** As `scanSystemRows`, past what cannot be read: for rows that do no harm where they are missed, and are put back. */
-  scanReadableSystemRows(range: RowRange, limit: number): Promise<SystemRowSlice> {
-    return this.#scanSystemRows(range, limit, (thrown) =>
-      this.#noteUnreadable(range, thrown instanceof Error ? thrown.message : String(thrown))
-    )
+  /** Yields all system rows in a range, reading `limit` at a time. */
+  async *systemRowsIn(range: RowRange, limit = sliceRowsMax): AsyncGenerator<SystemRow> {
+    for (let from: Buffer | null = range.from; from !== null; ) {
+      const slice = await this.scanSystemRows({ from, to: range.to }, limit)
+      yield* slice.rows
+      from = slice.next
+    }
   }
 
-  async #scanSystemRows(
+  /** Like `scanSystemRows`, but skips unreadable blocks. For rows that can be rebuilt. */
+  scanReadableSystemRows(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
+    return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found))
+  }
+
+  /** Reads one slice of objects in key order, staged changes included. */
+  walk(range: RowRange, limit: number): Promise<Slice<ScannedRow>> {
+    return this.#slice(range, limit, (found) => this.#reader.decodeSlice(found))
+  }
+
+  /** Passes one slice of objects to `visit` before any other mutation can run. Decodes only the wanted rows. */
+  visitSlice<T>(
     range: RowRange,
-    limit: number,
-    onUnreadable?: (thrown: unknown) => void
-  ): Promise<SystemRowSlice> {
-    this.#checkOpen()
-    const slice = await this.#asides.walk(
-      range,
-      limit,
-      (rows, next) => ({ rows, next }),
-      onUnreadable
-    )
-    this.#checkOpen()
-    return slice
-  }
-
-  /**
-   * One bounded slice of a walk in row order, staged changes included. `next` is where the following slice begins,
-   * null at the end.
-   */
-  walk(
-    range: RowRange,
-    limit: number
-  ): Promise<{ rows: readonly ScannedRow[]; next: Buffer | null }> {
-    return this.#reader.walk(range, limit, (rows, next) => ({ rows, next }))
-  }
-
-  /**
-   * As `walk`, for who needs the very moment: `visit` is called while what it is shown is what every read would answer,
-   * so it must not wait. Whatever changes in the slice later is changed by a mutation after `visit`. Rows that are not
-   * wanted cost little.
-   */
-  walkExactly<T>(
-    range: RowRange,
-    limit: number,
-    visit: (rows: readonly ScannedRow[], next: Buffer | null) => T,
+    visit: (slice: Slice<ScannedRow>) => T,
     isWanted?: (rowKey: Buffer) => boolean
   ): Promise<T> {
-    return this.#reader.walk(range, limit, visit, isWanted)
-  }
-
-  /** As `walkExactly`, but fast: only object hashes, and without the damaged rows. */
-  walkHashes<T>(
-    range: RowRange,
-    limit: number,
-    visit: (rows: readonly HashedRow[], next: Buffer | null) => T
-  ): Promise<T> {
-    return this.#reader.walkHashes(range, limit, visit)
+    const decode = (found: Slice<FoundRow>) => visit(this.#reader.decodeSlice(found, isWanted))
+    return this.#slice(range, sliceRowsMax, decode)
   }
 
   /**
@@ -289,7 +230,15 @@ export class Store {
    * range after the other, as thousands of rows may rot at once.
    */
   deleteStrayValues(range: RowRange): void {
-    const sweep = () => this.#reader.findStrayValues(range, (rowKeys) => this.#deleteRows(rowKeys))
+    const deleteIn = ({ rows, next }: Slice<FoundRow>) => {
+      const stray = rows.map(([key]) => key).filter((key) => this.#reader.isStrayValue(key))
+      if (stray.length > 0) void this.changeSystemRows(deletionsOf(stray))
+      return next
+    }
+    const sweep = async () => {
+      let from: Buffer | null = range.from
+      while (from !== null) from = await this.#slice({ from, to: range.to }, sliceRowsMax, deleteIn)
+    }
     this.#sweeping = this.#sweeping.then(sweep).catch(() => {})
   }
 
@@ -332,7 +281,7 @@ export class Store {
   sync(): Promise<void> {
     this.#checkOpen()
     if (this.#options.durability === 'fsync') return this.#commit.written()
-    return this.#addToBatch([this.#identityOperation(false)], true)
+    return this.#addToBatch([this.#identityOperation(false)], [], true)
   }
 
   get pendingBytes(): number {
@@ -358,6 +307,22 @@ export class Store {
     if (this.#closing) throw new AnnealError('not_ready', 'this node is stopping; try another one')
   }
 
+  async #slice<T>(
+    range: RowRange,
+    limit: number,
+    visit: (found: Slice<FoundRow>) => T,
+    skipsUnreadable = true
+  ): Promise<T> {
+    this.#checkOpen()
+    // The errors of a database that closed meanwhile must not count as damage.
+    const visitIfOpen = (found: Slice<FoundRow>) => {
+      this.#checkOpen()
+      return visit(found)
+    }
+    const onUnreadable = skipsUnreadable ? this.#onUnreadable : undefined
+    return this.#staged.slice(range, limit, visitIfOpen, onUnreadable)
+  }
+
   #stage(
     key: ObjectKey,
     stored: StoredRow,
@@ -366,22 +331,25 @@ export class Store {
     alongside: readonly SystemRowChange[]
   ): Promise<void> {
     // A row whose values are damaged counts as none, like one that is damaged itself.
-    const known = this.#damage.has(key.id) ? 'damaged' : stored
+    const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...indexChanges(key, known, row), ...alongside]
     const before = known === 'damaged' ? null : known
     const { trees } = this.#options
     if (trees !== undefined) {
       changes.push(...trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null))
     }
-    if (changes.length > 0) operations.push(...systemRowOperations(changes))
-    const durable = this.#addToBatch(operations, keepsLargeValue(before, row))
-    this.#staged.add(durable, key.id, { rowKey: key.row, row, content: null })
-    if (changes.length > 0) this.#asides.stage(changes, durable)
+    const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
+    this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
     return durable
   }
 
-  #addToBatch(operations: DatabaseOperation[], isBarrier = false): Promise<void> {
+  #addToBatch(
+    operations: DatabaseOperation[],
+    changes: readonly SystemRowChange[],
+    isBarrier: boolean
+  ): Promise<void> {
+    for (const change of changes) operations.push(systemRowOperation(change))
     if (this.dotGenerator.incarnation !== this.#writtenIncarnation) {
       operations.push(this.#identityOperation(false))
     }
@@ -389,6 +357,7 @@ export class Store {
     const durable = this.#commit.add(operations, sync)
     if (sync) this.#options.trees?.noteBarrier()
     this.#staged.begin(durable)
+    for (const change of changes) this.#systemRows.stage(change)
     return durable
   }
 
@@ -396,66 +365,6 @@ export class Store {
     this.#writtenIncarnation = this.dotGenerator.incarnation
     const value = encodeSealed(identityKey, encodeIdentity(this.dotGenerator.identity(clean)))
     return { type: 'put', key: identityKey, value }
-  }
-
-  // After any read error the node may have lost what it minted on this row, hence the new incarnation.
-  #noteDamage(damaged: ObjectKey, reason: string): void {
-    const key = this.#options.keyOf?.(damaged.bucket, damaged.key) ?? damaged
-    // Bits of the key have flipped. Asked by its names, others would give what belongs elsewhere.
-    if (key.id !== damaged.id) this.#dropMisplaced(damaged)
-    this.#options.events.onDamage(key, reason)
-    this.noteLoss(`damaged row: ${reason}`)
-    this.#distrust(key)
-  }
-
-  #dropMisplaced({ id, row }: ObjectKey): void {
-    this.#damage.healed(id)
-    this.#deleteRows([row])
-  }
-
-  // Its leaf may have been counted without the row.
-  #noteReadable(key: ObjectKey): void {
-    this.#options.log.warn(
-      { bucket: String(key.bucket), key: String(key.key) },
-      'a row that could not be read can be read again'
-    )
-    this.#distrust(key)
-  }
-
-  #distrust(key: ObjectKey): void {
-    const changes = this.#options.trees?.distrust(key) ?? []
-    if (changes.length > 0) void this.changeSystemRows(changes)
-  }
-
-  /** Rows that count as none, or are none; their owner has been told why. */
-  #deleteRows(keys: readonly Buffer[]): void {
-    void this.changeSystemRows(keys.map((key) => ({ type: 'del', key }))).catch(() => {})
-  }
-
-  // What the keys were nobody knows; under the right ones their rows are missing now.
-  #dropMalformed(keys: readonly Buffer[], range: RowRange): void {
-    const rows = keys.slice(0, keysLoggedMax).map((key) => key.toString('hex'))
-    this.#options.log.error(
-      { rows, count: keys.length },
-      'keys in the database are damaged; their rows are deleted, and what was there is taken from the other replicas'
-    )
-    this.#deleteRows(keys)
-    this.#options.events.onUnreadable?.(range)
-    this.noteLoss('damaged keys')
-  }
-
-  // The rows that nobody sees there any more may be what this node had minted. Known places are met again and again.
-  #noteUnreadable(range: RowRange, reason: string): void {
-    const { from, to } = range
-    const place = from.toString('hex')
-    if (this.#unreadable.has(place) || this.#unreadable.size >= unreadablePlacesMax) return
-    this.#unreadable.add(place)
-    this.#options.log.error(
-      { from: place, to: to.toString('hex'), reason },
-      'part of the database cannot be read; what was there is taken from the other replicas'
-    )
-    this.#options.events.onUnreadable?.(range)
-    this.noteLoss(`rows that cannot be read: ${reason}`)
   }
 }
 

@@ -1,10 +1,8 @@
-import type { Log } from '../../core/ports.ts'
+import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import type { Database, DatabaseOperation } from './database.ts'
-import type { RowRange } from './keys.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
-import type { StagedRow } from './row-reader.ts'
-import type { FoundRow, StagedRows } from './staged-rows.ts'
+import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
 /**
  * A change of a row that is no object: hints, indexes, marks, proofs. Its owner chooses the key (first byte: the kind,
@@ -20,80 +18,59 @@ export interface SystemRow {
   readonly content: Buffer | null
 }
 
-export interface SystemRowsOptions {
-  readonly database: Database
-  readonly staged: StagedRows<StagedRow>
-  readonly log: Log
-  /** Called once for each damaged row. */
-  readonly onDamage: (key: Buffer, reason: string) => void
-}
-
-/** Reads the rows that are no objects; staged ones shadow the database here as well. */
+/** Reads system rows, staged changes included. Reports each damaged row once. */
 export class SystemRows {
-  readonly #options: SystemRowsOptions
+  readonly #database: Database
+  readonly #staged: StagedRows
+  readonly #onDamage: (key: Buffer, reason: string) => void
   readonly #damage = new DamageList()
 
-  constructor(options: SystemRowsOptions) {
-    this.#options = options
+  constructor(
+    database: Database,
+    staged: StagedRows,
+    onDamage: (key: Buffer, reason: string) => void
+  ) {
+    this.#database = database
+    this.#staged = staged
+    this.#onDamage = onDamage
   }
 
-  read(key: Buffer): Buffer | null {
-    const staged = this.#options.staged.get(key.toString('latin1'))
+  /** Returns null if the row is missing or damaged. `scanned` is the row's bytes, if a scan has read them. */
+  read(key: Buffer, scanned: Buffer | null = null): Buffer | null {
+    const id = key.toString('latin1')
+    const staged = this.#staged.get(id)
     if (staged !== undefined) return staged.content
-    return this.#unseal(key, () => this.#options.database.getSync(key))
-  }
-
-  /** Errors: what the database throws; without what cannot be read, and told so, for who gives `onUnreadable`. */
-  walk<T>(
-    range: RowRange,
-    limit: number,
-    visit: (rows: readonly SystemRow[], next: Buffer | null) => T,
-    onUnreadable?: (thrown: unknown) => void
-  ): Promise<T> {
-    const unseal = (found: readonly FoundRow[], next: Buffer | null): T => {
-      const rows: SystemRow[] = []
-      for (const { key, bytes } of found) {
-        if (bytes !== null) rows.push({ key, content: this.#unseal(key, () => bytes) })
-        else {
-          const content = this.read(key)
-          if (content !== null) rows.push({ key, content })
-        }
-      }
-      return visit(rows, next)
-    }
-    return this.#options.staged.slice(range, limit, unseal, onUnreadable)
-  }
-
-  /** The operations of `changes`, and what shadows the database until they are written. */
-  stage(changes: readonly SystemRowChange[], durable: Promise<void>): void {
-    for (const change of changes) {
-      const id = change.key.toString('latin1')
-      const content = change.type === 'put' ? Buffer.from(change.content) : null
-      this.#options.staged.add(durable, id, { rowKey: change.key, row: null, content })
-      this.#damage.healed(id)
-    }
-  }
-
-  #unseal(key: Buffer, read: () => Buffer | undefined): Buffer | null {
     try {
-      const bytes = read()
+      const bytes = scanned ?? this.#database.getSync(key)
       return bytes === undefined ? null : decodeSealed(key, bytes)
     } catch (error) {
       throwIfTransient(error)
-      if (this.#damage.addRow(key.toString('latin1'))) {
-        const fields = { kind: String.fromCharCode(key[0] ?? 0), row: key.toString('hex'), error }
-        this.#options.log.error(fields, 'a row of the node itself is damaged; it counts as none')
-        this.#options.onDamage(key, error instanceof Error ? error.message : String(error))
-      }
+      if (this.#damage.addRow(id)) this.#onDamage(key, messageOf(error))
       return null
     }
   }
+
+  decodeSlice({ rows, next }: Slice<FoundRow>): Slice<SystemRow> {
+    const decoded = rows.flatMap(([key, bytes]) => {
+      const content = this.read(key, bytes)
+      return content === null && bytes === null ? [] : [{ key, content }]
+    })
+    return { rows: decoded, next }
+  }
+
+  stage(change: SystemRowChange): void {
+    const id = change.key.toString('latin1')
+    const content = change.type === 'put' ? Buffer.from(change.content) : null
+    this.#staged.add(id, { rowKey: change.key, row: null, content })
+    this.#damage.healed(id)
+  }
 }
 
-export function systemRowOperations(changes: readonly SystemRowChange[]): DatabaseOperation[] {
-  return changes.map((change) =>
-    change.type === 'del'
-      ? { type: 'del', key: change.key }
-      : { type: 'put', key: change.key, value: encodeSealed(change.key, change.content) }
-  )
+export function systemRowOperation(change: SystemRowChange): DatabaseOperation {
+  if (change.type === 'del') return change
+  return { type: 'put', key: change.key, value: encodeSealed(change.key, change.content) }
+}
+
+export function deletionsOf(keys: readonly Buffer[]): SystemRowChange[] {
+  return keys.map((key) => ({ type: 'del', key }))
 }

@@ -1,71 +1,84 @@
 import { compareBytes } from '../../core/bytes.ts'
-import type { ObjectKey } from '../rows/keys.ts'
+import type { ScannedRow } from '../rows/row-reader.ts'
+import type { Slice } from '../rows/staged-rows.ts'
+import type { Store } from '../rows/store.ts'
+import type { SystemRowChange } from '../rows/system-rows.ts'
+import type { HashTrees, LeafObserver, LeafRange } from './hash-trees.ts'
 import { LeafSums } from './leaf-sums.ts'
-
-/** Some leaves in a row of one partition's tree: from `first` up to and without `end`. */
-export interface LeafRun {
-  readonly partition: number
-  readonly first: number
-  readonly end: number
+import type { RowScrub } from './row-scrub.ts'
+export interface RecountContext {
+  readonly store: Store
+  readonly trees: HashTrees
+  /** Trusted leaves do not match their rows: rows have vanished or reverted on disk. */
+  readonly onDiffering: (partition: number, leaves: readonly number[]) => void
 }
 
-/** Is told of changes in a run of leaves, each in the turn in which it is staged. */
-export interface LeafFollower {
-  readonly run: LeafRun
-  /** `removed`, `added`: the digests of the row before and after, null where there is none. */
-  changed(key: ObjectKey, leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void
-  /** The leaf cannot be trusted any more; null: not because of one row. */
-  distrusted(key: ObjectKey | null, leaf: number): void
+export interface RecountResult {
+  rows: number
+  /** The leaves before this one were counted. */
+  end: number
+  /** Leaves that did not match their rows or held a damaged row. */
+  readonly faulty: Set<number>
 }
 
 /**
- * The sums of a run of leaves counted anew from the rows, while writes go on. Rows are met in order: a change behind
- * the place that the count has come to is added to it, one ahead is met there later. So at any moment the count is exact
- * for the rows behind that place, and in the end for all.
+ * Recounts leaves from their rows and corrects the tree, while writes continue. A write behind the cursor is added to the
+ * count, and the scan meets a write ahead of it. Stops after about `rowsMax` rows, but not before one leaf is complete.
  */
-export class LeafRecount implements LeafFollower {
-  readonly run: LeafRun
-  readonly sums: LeafSums
-  readonly #spoiled = new Set<number>()
-  /** Row keys below this one are counted. */
-  #place: Buffer
-
-  constructor(run: LeafRun, place: Buffer) {
-    this.run = run
-    this.sums = new LeafSums(run.end - run.first)
-    this.#place = place
+export async function recountLeaves(
+  { store, trees, onDiffering }: RecountContext,
+  range: LeafRange,
+  rowsMax = Number.POSITIVE_INFINITY,
+  scrub?: RowScrub
+): Promise<RecountResult> {
+  const { partition, first } = range
+  const tree = trees.of(partition)
+  const { from, to } = trees.rangeOf(partition, first, range.end)
+  const sums = new LeafSums(range.end - first)
+  const result: RecountResult = { rows: 0, end: first, faulty: new Set() }
+  let cursor = from
+  const observer: LeafObserver = {
+    ...range,
+    changed(key, leaf, removed, added) {
+      if (compareBytes(key.row, cursor) < 0) sums.change(leaf - first, removed, added)
+    },
+    // The damaged row may have been counted already, so the leaf stays distrusted.
+    distrusted: (_key, leaf) => result.faulty.add(leaf)
   }
-
-  /** The rows up to `place` follow, by `count`, in the same turn. */
-  advance(place: Buffer): void {
-    this.#place = place
+  const correctUpTo = (end: number): void => {
+    const differing: number[] = []
+    const marks: SystemRowChange[] = []
+    for (let leaf = result.end; leaf < end; leaf++) {
+      if (result.faulty.has(leaf)) continue
+      if (tree.replace(leaf, sums, leaf - first)) {
+        if (!tree.distrusted.has(leaf)) differing.push(leaf)
+        marks.push(...trees.markDirty(partition, leaf))
+      }
+      tree.distrusted.set(leaf, false)
+    }
+    result.end = end
+    for (const leaf of differing) result.faulty.add(leaf)
+    if (differing.length > 0) onDiffering(partition, differing)
+    if (marks.length > 0) void store.changeSystemRows(marks)
   }
-
-  count(leaf: number, digest: Uint8Array): void {
-    this.sums.add(leaf - this.run.first, digest)
+  const visit = ({ rows, next }: Slice<ScannedRow>): void => {
+    scrub?.visit(rows)
+    cursor = next ?? to
+    for (const { key, row } of rows) {
+      if (row === null) continue
+      sums.change(trees.leafOf(key).leaf - first, null, trees.entryDigest(key.row, row.objectHash))
+      result.rows++
+    }
+    correctUpTo(next === null ? range.end : trees.leafOf({ row: next }).leaf)
   }
-
-  changed(
-    key: ObjectKey,
-    leaf: number,
-    removed: Uint8Array | null,
-    added: Uint8Array | null
-  ): void {
-    if (compareBytes(key.row, this.#place) >= 0) return
-    if (removed !== null) this.sums.subtract(leaf - this.run.first, removed)
-    if (added !== null) this.sums.add(leaf - this.run.first, added)
+  trees.observers.add(observer)
+  try {
+    while (result.end < range.end && (result.rows < rowsMax || result.end === first)) {
+      await store.visitSlice({ from: cursor, to }, visit)
+      await scrub?.afterSlice()
+    }
+  } finally {
+    trees.observers.delete(observer)
   }
-
-  // A row that was counted may be none any more, and nobody can say what it had added.
-  distrusted(_key: ObjectKey | null, leaf: number): void {
-    this.#spoiled.add(leaf)
-  }
-
-  get spoiled(): number[] {
-    return [...this.#spoiled]
-  }
-
-  isSpoiled(leaf: number): boolean {
-    return this.#spoiled.has(leaf)
-  }
+  return result
 }

@@ -19,25 +19,18 @@ export class LeafSums {
     this.#lanes = new Uint32Array(leafCount * lanes)
   }
 
-  /** Errors: RangeError where the bytes are fewer than the leaves. */
-  static fromBytes(bytes: Buffer, leafCount: number): LeafSums {
-    const sums = new LeafSums(leafCount)
-    const length = leafCount * leafBytes
-    if (bytes.length < length) throw new RangeError(`${bytes.length} bytes of ${leafCount} leaves`)
+  static fromBytes(bytes: Buffer): LeafSums {
+    const sums = new LeafSums(bytes.length / leafBytes)
     const own = Buffer.from(sums.#lanes.buffer)
-    bytes.copy(own, 0, 0, length)
+    bytes.copy(own)
     if (isLittleEndian) own.swap32()
     return sums
   }
 
-  /** `digest`: 16 bytes. */
-  add(leaf: number, digest: Uint8Array): void {
-    this.#change(leaf, digest, 1)
-  }
-
-  /** Exactly what was added before. */
-  subtract(leaf: number, digest: Uint8Array): void {
-    this.#change(leaf, digest, -1)
+  /** Replaces a row's 16-byte digest. Null means that the row is absent. */
+  change(leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void {
+    if (removed !== null) this.#add(leaf, removed, -1)
+    if (added !== null) this.#add(leaf, added, 1)
   }
 
   /** Below zero where rows were taken away before the leaf was counted. */
@@ -50,11 +43,6 @@ export class LeafSums {
       if (this.#lanes[leaf * lanes + i] !== other.#lanes[otherLeaf * lanes + i]) return false
     }
     return true
-  }
-
-  /** Whether so many leaves from `first` on are what those of `other` are from `otherFirst` on. */
-  areEqual(first: number, count: number, other: LeafSums, otherFirst: number): boolean {
-    return this.#view(first, count).equals(other.#view(otherFirst, count))
   }
 
   /** The sums of each `width` leaves in a row. */
@@ -79,17 +67,12 @@ export class LeafSums {
   }
 
   /** The bytes of the leaves from `first` up to and without `end`: each the count and the lanes, big-endian. */
-  toBytes(first: number, end: number): Buffer {
+  toBytes(first = 0, end = this.#lanes.length / lanes): Buffer {
     const bytes = Buffer.from(this.#lanes.slice(first * lanes, end * lanes).buffer)
     return isLittleEndian ? bytes.swap32() : bytes
   }
 
-  #view(first: number, count: number): Buffer {
-    const { buffer } = this.#lanes
-    return Buffer.from(buffer, first * leafBytes, count * leafBytes)
-  }
-
-  #change(leaf: number, digest: Uint8Array, sign: 1 | -1): void {
+  #add(leaf: number, digest: Uint8Array, sign: 1 | -1): void {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign
     for (let i = 0; i < 4; i++) {

@@ -1,13 +1,15 @@
 import { noBytes } from '../../core/bytes.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { DamagedRowError } from '../rows/damage.ts'
-import { type ObjectKey, tombstoneRowKey } from '../rows/keys.ts'
+import { unlessDamaged } from '../rows/damage.ts'
+import type { ObjectKey } from '../rows/keys.ts'
+import { tombstoneRowKey } from '../rows/keys.ts'
 import { isIndexed } from '../rows/row-operations.ts'
-import { lacksValue, type ScannedRow } from '../rows/row-reader.ts'
+import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
-import { compareDots, type Dot } from '../versions/version-vector.ts'
-import type { RowInspection } from './leaf-recounting.ts'
+import { lacksValue } from '../versions/version.ts'
+import type { Dot } from '../versions/version-vector.ts'
+import { sameDot } from '../versions/version-vector.ts'
 
 /** Reading of one turn of the event loop, after which everybody else has one. */
 const tickMsMax = 2
@@ -16,7 +18,7 @@ const tickMsMax = 2
  * Looks at what a count of the rows does not: reads the values that are kept apart, whose checksums are verified by the
  * reading, and puts back what is missing in the tombstone index.
  */
-export class RowScrub implements RowInspection {
+export class RowScrub {
   readonly #store: Store
   readonly #clock: Clock
   readonly #timers: Timers
@@ -49,24 +51,14 @@ export class RowScrub implements RowInspection {
     this.#values = []
     let beganMs = this.#clock.monotonic()
     for (const { key, dot } of values) {
-      this.#readValue(key, dot)
+      unlessDamaged(() => {
+        // The version may have been superseded since the slice.
+        const version = this.#store.read(key)?.versions.find((held) => sameDot(held.dot, dot))
+        if (version !== undefined) this.#store.withValues(key, [version])
+      })
       if (this.#clock.monotonic() < beganMs + tickMsMax) continue
       await new Promise<void>((resolve) => this.#timers.set(resolve, 0))
       beganMs = this.#clock.monotonic()
-    }
-  }
-
-  #readValue(key: ObjectKey, dot: Dot): void {
-    try {
-      const versions = this.#store.read(key)?.versions ?? []
-      // It may have been overwritten since the slice.
-      this.#store.withValues(
-        key,
-        versions.filter((version) => compareDots(version.dot, dot) === 0)
-      )
-    } catch (thrown) {
-      // The store has told its owner, and does not trust the leaf any more.
-      if (!(thrown instanceof DamagedRowError)) throw thrown
     }
   }
 }

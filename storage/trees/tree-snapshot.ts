@@ -1,52 +1,42 @@
 import { assert } from '../../core/assert.ts'
-import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
-import { leafLevel, nodesOnLevel, type TreeCopy } from './tree-copy.ts'
+import { noBytes } from '../../core/bytes.ts'
+import { digestBytes } from '../../core/hash.ts'
+import { leavesPerNode, treeFanOut } from '../../core/limits.ts'
+import { type LeafSums, leafBytes } from './leaf-sums.ts'
+/** The nodes of a tree, from the root to the leaves. An inner node is the sum of its children. */
+export type TreeLevels = readonly Buffer[]
 
-/** A partition's hash tree as it was at one moment. It does not change any more. */
+export function levelsOf(leaves: LeafSums): TreeLevels {
+  const lower = leaves.addedUp(leavesPerNode)
+  const upper = lower.addedUp(treeFanOut)
+  return [upper.addedUp(treeFanOut), upper, lower, leaves].map((sums) => sums.toBytes())
+}
+
+/** An immutable copy of a partition's hash tree. */
 export class TreeSnapshot {
-  /** No other snapshot of this process has it. */
+  /** Unique in this process. */
   readonly id: number
   readonly partition: number
-  readonly leafCount = leavesPerPartition
-  readonly #copy: TreeCopy
+  /** The number of rows. */
+  readonly keys: number
+  readonly #levels: TreeLevels
 
-  constructor(id: number, partition: number, copy: TreeCopy) {
+  constructor(id: number, partition: number, levels: TreeLevels) {
     this.id = id
     this.partition = partition
-    this.#copy = copy
+    this.keys = levels[0]?.readInt32BE(0) ?? 0
+    this.#levels = levels
   }
 
-  /** 16 bytes, equal exactly where two trees are (but for a collision of keyed 128-bit sums). */
   get root(): Buffer {
-    return this.#copy.digestOf(0, 0)
+    return this.node(0, 0)
   }
 
-  /** Rows in the partition. */
-  get keys(): number {
-    return this.#copy.keys
-  }
-
-  /** 20 bytes: the count and the sums of one leaf, as `HashTrees.leafBytes` gives them. */
-  leafBytes(leaf: number): Buffer {
-    return this.#copy.bytesOf(leafLevel, leaf)
-  }
-
-  /**
-   * 16 bytes: the digest of a node, any part of which may stand for it. Level 0 is the root, 1 has 16 nodes, 2 has 256, 3
-   * the leaves.
-   *
-   * Errors: throws for a node that does not exist.
-   */
-  node(level: number, index: number): Uint8Array {
-    const count = nodesOnLevel[level] ?? 0
-    assert(Number.isInteger(index) && index >= 0 && index < count, 'a tree has such a node')
-    return this.#copy.digestOf(level, index)
-  }
-
-  /** The digests of a node's children: 16 of them, or the four leaves of a node of level 2. Errors: as `node`. */
-  children(level: number, index: number): Uint8Array[] {
-    assert(level >= 0 && level < leafLevel, 'a leaf has no children')
-    const count = level === leafLevel - 1 ? leavesPerNode : treeFanOut
-    return Array.from({ length: count }, (_, i) => this.node(level + 1, index * count + i))
+  /** The 16-byte digest of a node. Levels 0 to 3 have 1, 16, 256 and 1024 nodes. Throws for any other node. */
+  node(level: number, index: number): Buffer {
+    const bytes = this.#levels[level] ?? noBytes
+    const end = (index + 1) * leafBytes
+    assert(Number.isInteger(index) && index >= 0 && end <= bytes.length, 'the tree has this node')
+    return bytes.subarray(end - digestBytes, end)
   }
 }

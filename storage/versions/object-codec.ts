@@ -8,7 +8,7 @@ import {
   storedMetaBytesMax
 } from '../../core/limits.ts'
 import type { Meta, Version, Versions } from './version.ts'
-import { hashContent, timeMsMax } from './version.ts'
+import { hashContent, lacksValue, timeMsMax } from './version.ts'
 import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /**
@@ -91,8 +91,7 @@ export function decodeObject(
   objectHash: Buffer | null = null
 ): Versions {
   const reader = object instanceof ByteReader ? object : new ByteReader(object)
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`object format ${found}, where ${format} is known`)
+  reader.expectFormat('object', format)
   const count = reader.varint()
   const versions: Version[] = []
   let previous: Version | null = null
@@ -121,7 +120,7 @@ function refuseMixedForms(versions: Versions): void {
 export function decodeForeignObject(bytes: Uint8Array): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
-    if (!version.tombstone && version.value === null) throw new DecodeError('a value is missing')
+    if (lacksValue(version)) throw new DecodeError('a value is missing')
     if (!equalBytes(hashContent(version.dot, version), version.contentHash)) {
       throw new DecodeError('a version does not match its content hash')
     }

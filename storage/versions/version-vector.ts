@@ -53,14 +53,9 @@ export function isOfIncarnation(actor: Actor, incarnation: string): boolean {
   return actor.startsWith(incarnation)
 }
 
-/** For people: `1f00d5a2c3b4e697/12`. */
-export function formatActor(actor: Actor): string {
-  const bytes = Buffer.from(actor, 'latin1')
-  return `${toHex(bytes.subarray(0, incarnationLength))}/${bytes.readUIntBE(incarnationLength, 6)}`
-}
-
-export function formatDot(dot: Dot): string {
-  return `${formatActor(dot.actor)}:${dot.counter}`
+/** Formats as incarnation/epoch:counter, for example `1f00d5a2c3b4e697/12:15`. */
+export function formatDot({ actor, counter }: Dot): string {
+  return `${toHex(Buffer.from(incarnationOf(actor), 'latin1'))}/${epochOf(actor)}:${counter}`
 }
 
 export function compareDots(a: Dot, b: Dot): number {
@@ -68,16 +63,20 @@ export function compareDots(a: Dot, b: Dot): number {
   return a.counter - b.counter
 }
 
+export function sameDot(a: Dot, b: Dot): boolean {
+  return a.counter === b.counter && a.actor === b.actor
+}
+
 export function covers(vector: VersionVector, { actor, counter }: Dot): boolean {
   const known = vector.get(actor)
-  return (known !== undefined && known >= counter) || hasRun(vector, actor, counter, counter)
+  return (known !== undefined && known >= counter) || hasInterval(vector, actor, counter, counter)
 }
 
 /** Whether one entry covers all counters of the actor's incarnation from `first` to `last`. */
-function hasRun(vector: VersionVector, actor: Actor, first: number, last: number): boolean {
+function hasInterval(vector: VersionVector, actor: Actor, first: number, last: number): boolean {
   for (const [other, counter] of vector) {
     if (counter < last || epochOf(other) > first) continue
-    if (areOfOneIncarnation(other, actor)) return true
+    if (sameIncarnation(other, actor)) return true
   }
   return false
 }
@@ -91,13 +90,13 @@ export function entriesCovering(
   const covering = new Map<Actor, number>()
   for (const [actor, last] of vector) {
     const isCovered = (dot: Dot) =>
-      areOfOneIncarnation(actor, dot.actor) && last >= dot.counter && epochOf(actor) <= dot.counter
+      sameIncarnation(actor, dot.actor) && last >= dot.counter && epochOf(actor) <= dot.counter
     if (covering.size < entriesMax && dots.some(isCovered)) covering.set(actor, last)
   }
   return covering
 }
 
-function areOfOneIncarnation(a: Actor, b: Actor): boolean {
+function sameIncarnation(a: Actor, b: Actor): boolean {
   for (let i = 0; i < incarnationLength; i++) if (a.charCodeAt(i) !== b.charCodeAt(i)) return false
   return true
 }
@@ -113,57 +112,43 @@ export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
   let whole: VersionVector | null = null
   for (const [actor, counter] of b) {
     if ((a.get(actor) ?? 0) >= counter) continue
-    // Only where runs that follow each other are one does a run of `b` lie in one of them.
+    // Only where intervals that follow each other are one does a run of `b` lie in one of them.
     whole ??= condensed(a)
-    if (!hasRun(whole, actor, epochOf(actor), counter)) missing.push({ actor, counter })
+    if (!hasInterval(whole, actor, epochOf(actor), counter)) missing.push({ actor, counter })
   }
   return missing
 }
 
 /** The same knowledge in as few entries as possible, those of one incarnation in the order of their counters. */
 export function condensed(vector: VersionVector): VersionVector {
-  // Nearly always each incarnation has one entry.
-  if (!hasSeveralOfOne(vector)) return vector
-  const runs = new Map<Actor, number>()
+  if (isCondensed(vector)) return vector
+  const intervals = new Map<Actor, number>()
   let first: Actor = ''
   let last = 0
   for (const [actor, counter] of sortedEntries(vector)) {
-    const goesOn = areOfOneIncarnation(first, actor) && epochOf(actor) <= last + 1
-    if (!goesOn) first = actor
-    last = goesOn ? Math.max(last, counter) : counter
-    runs.set(first, last)
+    const isAdjacent = sameIncarnation(first, actor) && epochOf(actor) <= last + 1
+    if (!isAdjacent) first = actor
+    last = isAdjacent ? Math.max(last, counter) : counter
+    intervals.set(first, last)
   }
-  return runs
+  return intervals
 }
-
-/** Whether an incarnation has more than one entry; also true of long vectors that are not in order. */
-function hasSeveralOfOne(vector: VersionVector): boolean {
-  if (vector.size < 2) return false
-  if (vector.size > comparedEachMax) {
-    let previous = ''
-    for (const actor of vector.keys()) {
-      if (actor < previous || areOfOneIncarnation(previous, actor)) return true
-      previous = actor
-    }
-    return false
-  }
-  const actors = [...vector.keys()]
-  for (let i = 1; i < actors.length; i++) {
-    for (let j = 0; j < i; j++) {
-      if (areOfOneIncarnation(actors[i] ?? '', actors[j] ?? '')) return true
-    }
-  }
-  return false
-}
-
-/** With more entries than that, comparing each with each takes longer than putting them in order. */
-const comparedEachMax = 8
 
 /** As what was read is, and nearly always still is once a write was added to it. */
 function isInOrder(vector: VersionVector): boolean {
   let previous = ''
   for (const actor of vector.keys()) {
     if (actor < previous) return false
+    previous = actor
+  }
+  return true
+}
+
+/** The common case: entries in order, one per incarnation. */
+function isCondensed(vector: VersionVector): boolean {
+  let previous = ''
+  for (const actor of vector.keys()) {
+    if (actor < previous || sameIncarnation(previous, actor)) return false
     previous = actor
   }
   return true
@@ -204,8 +189,7 @@ export function without(vector: VersionVector, dots: readonly Dot[]): VersionVec
       addDot(left, { actor: rest, counter })
     }
     for (const dot of inOrder) {
-      if (dot.counter < from || dot.counter > last || !areOfOneIncarnation(dot.actor, actor))
-        continue
+      if (dot.counter < from || dot.counter > last || !sameIncarnation(dot.actor, actor)) continue
       keepUpTo(dot.counter - 1)
       from = dot.counter + 1
     }

@@ -3,16 +3,17 @@ import { firstIndex } from '../../core/binary-search.ts'
 import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
-import type { Actor, Dot, Incarnation, VersionVector } from './version-vector.ts'
+import type { Actor, Dot, VersionVector } from './version-vector.ts'
 import {
   addDot,
   addVector,
   compareDots,
   covers,
   encodeDot,
-  epochOf,
   formatDot,
-  incarnationOf
+  incarnationOf,
+  makeActor,
+  sameDot
 } from './version-vector.ts'
 
 export type ConflictMode = 'siblings' | 'lww'
@@ -92,7 +93,7 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   if (mode === 'lww' && a.length === 1 && b.length === 1) return [greaterOf(left, right)]
   const union = unionByDot(a, b)
   if (mode === 'lww') return greatest(union)
-  if (union.length > comparedEachMax) return notSeen(union)
+  if (union.length > comparedEachMax) return notSuperseded(union)
   return union.filter(
     (version) =>
       !union.some((other) => other !== version && covers(other.causalContext, version.dot))
@@ -102,65 +103,32 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
 /** Of so few versions each is compared with each, which is faster. */
 const comparedEachMax = 16
 
-/** A run of counters of one incarnation in somebody's past. */
-interface Run {
-  readonly from: number
-  readonly to: number
-  readonly by: Version
-}
-
-/** How far the runs reach that begin no later than some counter. */
-interface Reach {
-  readonly from: number
-  /** The one that ends last. */
-  readonly furthest: Run
-  /** The end of the last one in the past of any other version; 0 where there is none. */
-  readonly toOfOthers: number
-}
-
-/** The versions whose dots no past of another covers. However many they are, each past is gone through once. */
-function notSeen(versions: Versions): Versions {
-  const runs = new Map<Incarnation, Run[]>()
-  for (const version of versions) {
-    for (const [actor, to] of version.causalContext) {
-      const run = { from: epochOf(actor), to, by: version }
-      const known = runs.get(incarnationOf(actor))
-      if (known === undefined) runs.set(incarnationOf(actor), [run])
-      else known.push(run)
+/** Filters in O(n log n): a version stays if no interval but its own contains its dot. Positions sort like actors. */
+function notSuperseded(versions: Versions): Versions {
+  const position = (actor: Actor, counter: number) => makeActor(incarnationOf(actor), counter)
+  const positions = versions.map(({ dot }) => position(dot.actor, dot.counter))
+  const starts: string[] = []
+  const ends: string[] = []
+  const ownCounts = versions.map(({ causalContext }, i) => {
+    const at = positions[i] ?? ''
+    let own = 0
+    for (const [start, counter] of causalContext) {
+      const end = position(start, counter)
+      if (end < start) continue
+      starts.push(start)
+      ends.push(end)
+      if (start <= at && at <= end) own++
     }
-  }
-  const reaches = new Map([...runs].map(([incarnation, all]) => [incarnation, reachesOf(all)]))
-  return versions.filter((version) => {
-    const { actor, counter } = version.dot
-    const reach = reachAt(reaches.get(incarnationOf(actor)) ?? [], counter)
-    if (reach === undefined) return true
-    const { furthest, toOfOthers } = reach
-    return (furthest.by === version ? toOfOthers : furthest.to) < counter
+    return own
   })
-}
-
-function reachAt(reaches: readonly Reach[], counter: number): Reach | undefined {
-  return reaches[firstIndex(reaches.length, (i) => (reaches[i]?.from ?? 0) > counter) - 1]
-}
-
-function reachesOf(runs: Run[]): Reach[] {
-  const reaches: Reach[] = []
-  for (const run of runs.sort((a, b) => a.from - b.from)) {
-    const before = reaches.at(-1)
-    reaches.push(
-      before === undefined ? { from: run.from, furthest: run, toOfOthers: 0 } : further(before, run)
-    )
-  }
-  return reaches
-}
-
-function further({ furthest, toOfOthers }: Reach, run: Run): Reach {
-  const { from } = run
-  const isSame = run.by === furthest.by
-  if (run.to > furthest.to) {
-    return { from, furthest: run, toOfOthers: isSame ? toOfOthers : furthest.to }
-  }
-  return { from, furthest, toOfOthers: isSame ? toOfOthers : Math.max(toOfOthers, run.to) }
+  starts.sort()
+  ends.sort()
+  return versions.filter((_, i) => {
+    const at = positions[i] ?? ''
+    const begun = firstIndex(starts.length, (j) => (starts[j] ?? '') > at)
+    const ended = firstIndex(ends.length, (j) => (ends[j] ?? '') >= at)
+    return begun - ended === ownCounts[i]
+  })
 }
 
 /**
@@ -217,14 +185,11 @@ function sameVersion(a: Version, b: Version): Version {
 /** The join of the pasts and dots of what somebody is shown: what that somebody may overwrite from now on. */
 export function contextOf(versions: Versions): Map<Actor, number> {
   const context = new Map<Actor, number>()
-  for (const version of versions) addVersion(context, version)
+  for (const version of versions) {
+    addVector(context, version.causalContext)
+    addDot(context, version.dot)
+  }
   return context
-}
-
-/** The version itself, and all that its writer had seen. */
-export function addVersion(context: Map<Actor, number>, version: Version): void {
-  addVector(context, version.causalContext)
-  addDot(context, version.dot)
 }
 
 export function latestTimeOf(versions: Versions): number {
@@ -261,6 +226,10 @@ export function withoutThose(
   return versions.filter((version) => held.includes(version) && !mayGo(version))
 }
 
+export function hasDot(versions: Versions, dot: Dot): boolean {
+  return versions.some((version) => sameDot(version.dot, dot))
+}
+
 export function sameVersions(a: Versions, b: Versions): boolean {
   return (
     a.length === b.length &&
@@ -269,4 +238,9 @@ export function sameVersions(a: Versions, b: Versions): boolean {
       return other !== undefined && compareDots(version.dot, other.dot) === 0
     })
   )
+}
+
+/** Whether the version has a large value that was not read. */
+export function lacksValue(version: Version): boolean {
+  return version.value === null && !version.tombstone
 }

@@ -1,5 +1,5 @@
-import { type ConflictMode, merge, type Version, type Versions } from './version.ts'
-import { compareDots } from './version-vector.ts'
+import type { ConflictMode, Versions } from './version.ts'
+import { hasDot, merge } from './version.ts'
 
 /** What a write asks of a disk. Deletes make room in the end, and are taken where there is none left for values. */
 export type WriteKind = 'value' | 'delete'
@@ -16,6 +16,5 @@ export function kindOfObject(versions: Versions): WriteKind {
 
 /** Of an object that is merged into what is held: a value where that would have to store one that it does not have yet. */
 export function kindOfIngest(held: Versions, arriving: Versions, mode: ConflictMode): WriteKind {
-  const isHeld = ({ dot }: Version) => held.some((other) => compareDots(other.dot, dot) === 0)
-  return kindOfObject(merge(held, arriving, mode).filter((version) => !isHeld(version)))
+  return kindOfObject(merge(held, arriving, mode).filter(({ dot }) => !hasDot(held, dot)))
 }

@@ -124,9 +124,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: hashTrees,
-        find: '    if (added !== null) tree.leaves.add(leaf, added)\n',
-        replace: `    if (added !== null) tree.leaves.add(leaf, added)
-    if (added !== null && removed === null) tree.leaves.add(leaf, added)\n`
+        find: 'this.of(partition).change(leaf, removed, added)',
+        replace: `this.of(partition).change(leaf, removed, added)
+    if (removed === null) this.of(partition).leaves.change(leaf, null, added)`
       }
     ]
   },

@@ -112,7 +112,6 @@ export class MemorySide implements RangeSide {
   constructor(partitionCount = 16) {
     this.partitionCount = partitionCount
     this.trees = new HashTrees({ partitions: partitionCount, hasher })
-    for (let p = 0; p < partitionCount; p++) this.trees.load(p, null)
   }
 
   put(key: ObjectKey, arriving: Versions): void {
@@ -192,7 +191,7 @@ export class MemorySide implements RangeSide {
     const { partition, leafFrom, leafTo, from, bytesMax, absence } = request
     const rows: ShippedRow[] = []
     let bytes = 0
-    const first = from === null ? leafFrom : this.trees.placeOf(from).leaf
+    const first = from === null ? leafFrom : this.trees.leafOf({ row: from }).leaf
     for (let leaf = first; leaf < leafTo; leaf++) {
       for (const { key, versions } of this.#listed(partition, leaf)) {
         if (from !== null && Buffer.compare(key.row, from) < 0) continue

@@ -39,7 +39,7 @@ describe('blocks of a table that cannot be read', () => {
 
     for (let partition = 0; partition < trees.partitions; partition++) {
       await keeper.verify(partition)
-      await keeper.snapshot(partition)
+      await keeper.ready(partition)
     }
     assert.ok(mismatches.length + told.damage.length > 0, 'somebody was told')
     assert.ok(told.incarnations > 0, 'what this node had minted may be among it')
@@ -63,7 +63,7 @@ describe('blocks of a table that cannot be read', () => {
     const leaves = await leavesOfRows(store, trees)
     for (const [place, sums] of leaves) {
       const [partition, leaf] = place.split('/').map(Number)
-      const bytes = trees.leafBytes(partition ?? 0, leaf ?? 0)
+      const bytes = trees.of(partition ?? 0).leaves.toBytes(leaf ?? 0, (leaf ?? 0) + 1)
       assert.equal([0, 4, 8, 12, 16].map((at) => bytes.readUInt32BE(at)).join(' '), sums)
     }
   })

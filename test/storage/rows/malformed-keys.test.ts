@@ -83,7 +83,7 @@ describe('a key in which bits have flipped', () => {
       let tombstones = 0
       for (const partition of [0, 1]) {
         await keeper.verify(partition)
-        await keeper.snapshot(partition)
+        await keeper.ready(partition)
         tombstones += (await store.scanSystemRows(tombstoneRange(partition, 2), 100)).rows.length
       }
       assert.equal(tombstones, 14)

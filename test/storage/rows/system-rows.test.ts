@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { tombstoneRange, tombstoneRowKey } from '../../../storage/rows/keys.ts'
-import type { SystemRowSlice } from '../../../storage/rows/store.ts'
-import type { SystemRowChange } from '../../../storage/rows/system-rows.ts'
+import type { Slice } from '../../../storage/rows/staged-rows.ts'
+import type { SystemRow, SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { HeldDatabase } from '../held-database.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
@@ -106,7 +106,7 @@ describe('a row that is no object', () => {
     const names: unknown[] = []
     let from: Buffer | null = range.from
     while (from !== null) {
-      const slice: SystemRowSlice = await store.scanSystemRows({ from, to: range.to }, 1)
+      const slice: Slice<SystemRow> = await store.scanSystemRows({ from, to: range.to }, 1)
       names.push(...shown(slice.rows))
       from = slice.next
     }
@@ -130,7 +130,7 @@ describe('a row that is no object', () => {
     const names: unknown[] = []
     let slices = 0
     for (let from: Buffer | null = range.from; from !== null; slices++) {
-      const slice: SystemRowSlice = await store.scanSystemRows({ from, to: range.to }, 100)
+      const slice: Slice<SystemRow> = await store.scanSystemRows({ from, to: range.to }, 100)
       names.push(...slice.rows.map(({ key, content }) => [String(key), content?.length]))
       from = slice.next
     }

@@ -41,13 +41,13 @@ describe('with durability os, after a power cut', () => {
     afterEveryPowerCut(async ({ store, keeper }) => {
       await put(store, a, writeOf('first')).durable
       await put(store, b, writeOf('second')).durable
-      await keeper.checkpointNew()
+      await keeper.checkpoints.write('first')
     }, assertTreesMatchRows))
 
   test('no row is newer than its checkpoint without a dirty mark', () =>
     afterEveryPowerCut(async ({ store, keeper }) => {
       await put(store, a, writeOf('first')).durable
-      await keeper.checkpointNew()
+      await keeper.checkpoints.write('first')
       await put(store, a, writeOf('marks the leaf')).durable
       await put(store, b, writeOf('finds the leaf marked')).durable
     }, assertTreesMatchRows))
@@ -103,7 +103,7 @@ test('with durability os, ordinary puts and deletes are not synced', async () =>
   const world = await openWorld(disk)
   await put(world.store, a, writeOf('first')).durable
   await atRest(world)
-  await world.keeper.checkpointNew()
+  await world.keeper.checkpoints.write('first')
   const { synced } = disk.durability
   for (const value of ['small', Buffer.alloc(10_000), Buffer.alloc(20_000), null]) {
     await put(world.store, a, writeOf(value, { coversAllHeld: true })).durable

@@ -102,21 +102,18 @@ describe('a snapshot', () => {
       const trees = treesOf(before)
       const old = trees.snapshot(0)
       const remembered = digestsOf(old)
-      const bytes = Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.leafBytes(i)))
+      const bytes = Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.node(3, i)))
       for (const { token, hash } of before) trees.change(keyOf(token), hash, null)
       for (const { token, hash } of after) trees.change(keyOf(token), null, hash)
       const now = trees.snapshot(0)
       assert.notEqual(now.id, old.id)
       assert.deepEqual(digestsOf(old), remembered)
-      assert.deepEqual(
-        Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.leafBytes(i))),
-        bytes
-      )
+      assert.deepEqual(Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.node(3, i))), bytes)
       assert.equal(old.keys, before.filter(({ token }) => token < 2 ** 30).length)
 
       const differing: number[] = []
       for (let leaf = 0; leaf < 1024; leaf++) {
-        if (!old.leafBytes(leaf).equals(now.leafBytes(leaf))) differing.push(leaf)
+        if (!old.node(3, leaf).equals(now.node(3, leaf))) differing.push(leaf)
       }
       assert.deepEqual(descend(old, now, 0, 0), differing)
     })
@@ -136,9 +133,9 @@ describe('a snapshot', () => {
     ] as const) {
       assert.throws(() => snapshot.node(level, index), `node ${index} of level ${level}`)
     }
-    assert.throws(() => snapshot.children(3, 0))
-    assert.equal(snapshot.children(0, 0).length, 16)
-    assert.equal(snapshot.children(2, 255).length, 4)
+    assert.throws(() => childrenOf(snapshot, 3, 0))
+    assert.equal(childrenOf(snapshot, 0, 0).length, 16)
+    assert.equal(childrenOf(snapshot, 2, 255).length, 4)
   })
 })
 
@@ -146,8 +143,8 @@ describe('a snapshot', () => {
 function descend(a: TreeSnapshot, b: TreeSnapshot, level: number, index: number): number[] {
   if (Buffer.from(a.node(level, index)).equals(b.node(level, index))) return []
   if (level === 3) return [index]
-  const ours = a.children(level, index)
-  const theirs = b.children(level, index)
+  const ours = childrenOf(a, level, index)
+  const theirs = childrenOf(b, level, index)
   return ours.flatMap((child, i) =>
     Buffer.from(child).equals(theirs[i] ?? new Uint8Array())
       ? []
@@ -186,13 +183,14 @@ describe('a listing', () => {
     )
   })
 
-  test('says what a leaf holds, tombstones included, and under which stamp', async () => {
+  test('says what a leaf holds, tombstones included', async () => {
     const { store, trees, keeper } = await openWorld(await memoryDatabase())
     const { partition, leaf } = trees.leafOf(key(0))
     put(store, key(0), writeOf('x'.repeat(5000)))
     await store.drained()
     put(store, key(1), writeOf(null))
-    const listing = await keeper.list(partition, leaf)
+    const [listing] = await keeper.listAll(partition, [leaf])
+    assert.ok(listing)
     assert.deepEqual(
       listing.entries.map((entry) => [entry.key.id, entry.versions[0]?.value]),
       [
@@ -200,11 +198,13 @@ describe('a listing', () => {
         [key(1).id, null]
       ]
     )
-    assert.equal(listing.stampedAt, trees.stamp(partition, leaf))
     assert.ok(listing.agrees)
-    put(store, key(1), writeOf('again'))
-    assert.notEqual(listing.stampedAt, trees.stamp(partition, leaf))
   })
 })
 
 const none = { versions: [], localActor: null }
+
+function childrenOf(tree: TreeSnapshot, level: number, index: number): Buffer[] {
+  const count = level === 2 ? 4 : 16
+  return Array.from({ length: count }, (_, i) => tree.node(level + 1, index * count + i))
+}

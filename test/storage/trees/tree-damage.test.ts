@@ -16,13 +16,15 @@ import { memoryDatabase, put, rowsUnder, take, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import {
   atRest,
+  invalidate,
   JournaledDatabase,
   keyWithToken,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
   slowSlices,
-  type TreeWorld
+  type TreeWorld,
+  trustedSnapshot
 } from './tree-world.ts'
 
 const key = (i: number) => keyWithToken(2 ** 28 * i, `key ${i}`)
@@ -253,7 +255,7 @@ describe('damage', () => {
     await flip(database, key(7).row)
     assert.throws(() => world.store.read(key(7)))
     assert.equal(world.keeper.isReady(1), false)
-    const snapshot = await world.keeper.snapshot(1)
+    const snapshot = await trustedSnapshot(world, 1)
     assert.equal(snapshot.keys, 3)
     await assertExact(world)
     assert.deepEqual(world.mismatches, [], 'it was told as damage already')
@@ -291,15 +293,15 @@ describe('damage', () => {
   test('is remembered over a crash by the mark of its leaf and those around it', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    while ((await world.keeper.checkpointSome()) !== null);
+    await world.keeper.checkpoints.write('all')
     await flip(disk, key(7).row)
     assert.throws(() => world.store.read(key(7)))
-    world.keeper.invalidate(0, 5)
+    invalidate(world, 0, 5)
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
     const { leaf } = next.trees.leafOf(key(7))
-    assert.deepEqual(next.trees.distrustedRuns(1), [{ first: leaf, end: leaf + 16 }])
-    assert.deepEqual(next.trees.distrustedRuns(0), [{ first: 0, end: 16 }])
+    assert.deepEqual(next.trees.distrustedRanges(1), [{ first: leaf, end: leaf + 16 }])
+    assert.deepEqual(next.trees.distrustedRanges(0), [{ first: 0, end: 16 }])
     await assertExact(next)
   })
 
@@ -307,7 +309,7 @@ describe('damage', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const checkpoints = async () => {
-      while ((await world.keeper.checkpointSome()) !== null);
+      await world.keeper.checkpoints.write('all')
     }
     await checkpoints()
     const [version] = world.store.read(key(3))?.versions ?? []
@@ -317,8 +319,8 @@ describe('damage', () => {
     put(world.store, key(12), writeOf('elsewhere'))
     await assertExact(world)
     await checkpoints()
-    assert.equal(world.trees.wantsCheckpoint(0), true)
-    assert.equal(world.trees.wantsCheckpoint(3), false)
+    assert.equal(world.trees.of(0).marks.size > 0, true)
+    assert.equal(world.trees.of(3).marks.size > 0, false)
 
     // A start knows nothing of the damage before the value is read again.
     const next = await openWorld(database)
@@ -327,7 +329,7 @@ describe('damage', () => {
 
     take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
     await checkpoints()
-    assert.equal(world.trees.wantsCheckpoint(0), false)
+    assert.equal(world.trees.of(0).marks.size > 0, false)
   })
 
   test('that is met behind the place of a count has the leaf counted once more', async () => {
@@ -347,7 +349,7 @@ describe('damage', () => {
   test('that was found and set right is not found once more after a crash', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    while ((await world.keeper.checkpointSome()) !== null);
+    await world.keeper.checkpoints.write('all')
     await disk.batch([{ type: 'del', key: key(4).row }], { sync: true })
     assert.equal((await world.keeper.verify(1)).length, 1)
     await world.store.drained()
@@ -361,9 +363,9 @@ describe('damage', () => {
     const world = await filledWorld(database)
     const { partition, leaf } = world.trees.leafOf(key(8))
     await database.batch([{ type: 'del', key: key(8).row }], { sync: true })
-    assert.equal((await world.keeper.list(partition, leaf)).agrees, false)
+    assert.equal((await world.keeper.listAll(partition, [leaf]))[0]?.agrees, false)
     assert.deepEqual(world.mismatches, [placeOf(world, 8)])
-    assert.equal((await world.keeper.list(partition, leaf)).agrees, true)
+    assert.equal((await world.keeper.listAll(partition, [leaf]))[0]?.agrees, true)
   })
 
   test('of files that cannot be read keeps its partition from being compared, and no other', async () => {
@@ -378,16 +380,16 @@ describe('damage', () => {
     }
     const world = await filledWorld(broken)
     isBroken = true
-    for (const partition of [2, 3]) world.keeper.invalidate(partition, 0)
-    await assert.rejects(world.keeper.snapshot(3), /partition 3 cannot be read: .*bad block/)
-    assert.equal((await world.keeper.snapshot(2)).keys, 4)
+    for (const partition of [2, 3]) invalidate(world, partition, 0)
+    await assert.rejects(trustedSnapshot(world, 3), /partition 3 cannot be read: .*bad block/)
+    assert.equal((await trustedSnapshot(world, 2)).keys, 4)
     isBroken = false
-    assert.equal((await world.keeper.snapshot(3)).keys, 4)
+    assert.equal((await trustedSnapshot(world, 3)).keys, 4)
   })
 
   test('is not looked for in a partition that does not exist, which adds none to the trees', async () => {
     const world = await filledWorld(await memoryDatabase())
-    await assert.rejects(world.keeper.verify(9), /the partition is one of the cluster/)
+    await assert.rejects(world.keeper.verify(9), /the partition exists/)
     assert.equal(world.trees.partitions, 4)
     assert.equal(await scrubRound(world), 0)
     await assertExact(world)
@@ -437,7 +439,7 @@ describe('checkpoints', () => {
   test('leave what was written to since, and the leaves around it, and only those', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    while ((await world.keeper.checkpointSome()) !== null);
+    await world.keeper.checkpoints.write('all')
     const { partition, leaf } = world.trees.leafOf(key(9))
     const oneLeaf = 2 ** 20
     const neighbour = keyWithToken(2 ** 28 * 9 + 3 * oneLeaf, 'neighbour')
@@ -447,33 +449,33 @@ describe('checkpoints', () => {
     await world.store.drained()
     assert.equal((await rowsUnder(disk, 'd')).length, 1, 'one mark, at the first write')
     const next = await openWorld(await disk.afterCrash(0))
-    assert.deepEqual(next.trees.distrustedRuns(partition), [{ first: leaf, end: leaf + 16 }])
+    assert.deepEqual(next.trees.distrustedRanges(partition), [{ first: leaf, end: leaf + 16 }])
     assert.ok([0, 1, 3].every((p) => next.keeper.isReady(p)))
     await assertExact(next)
     assert.deepEqual(
-      [leaf, leaf + 15, leaf + 16].map((one) => next.trees.isConfirmed(partition, one)),
+      [leaf, leaf + 15, leaf + 16].map((one) => !next.trees.of(partition).unconfirmed.has(one)),
       [false, false, true],
       'what the crash may have taken from the marked leaves nobody here can know'
     )
-    assert.equal(await next.keeper.checkpointSome(), null)
+    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [])
     next.trees.confirm(partition)
-    assert.equal(await next.keeper.checkpointSome(), partition)
-    assert.equal(await next.keeper.checkpointSome(), null)
+    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [partition])
+    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [])
     assert.equal((await next.store.scanSystemRows(dirtyRange, 10)).rows.length, 0)
   })
 
   test('that are missing leave all leaves in doubt, but in a new database', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    assert.ok(world.trees.isConfirmed(0, 0))
+    assert.ok(!world.trees.of(0).unconfirmed.has(0))
     await world.store.drained()
     const crashed = await disk.afterCrash(0)
     const next = await openWorld(crashed)
-    assert.ok([0, 1, 2, 3].every((p) => !next.trees.isConfirmed(p, 0)))
+    assert.ok([0, 1, 2, 3].every((p) => !!next.trees.of(p).unconfirmed.has(0)))
     await next.keeper.close()
     await next.store.close()
     const stopped = await openWorld(await crashed.afterCrash(0))
-    assert.ok(!stopped.trees.isConfirmed(0, 0), 'a stop in order makes nothing of it sure')
+    assert.ok(!!stopped.trees.of(0).unconfirmed.has(0), 'a stop in order makes nothing of it sure')
   })
 
   test('that are missing leave all leaves in doubt where what the node wrote of itself is damaged, too', async () => {
@@ -482,7 +484,7 @@ describe('checkpoints', () => {
     await world.store.drained()
     await flip(disk, metaRowKey('identity'))
     const next = await openWorld(await disk.afterCrash(0))
-    assert.ok([0, 1, 2, 3].every((p) => !next.trees.isConfirmed(p, 0)))
+    assert.ok([0, 1, 2, 3].every((p) => !!next.trees.of(p).unconfirmed.has(0)))
   })
 
   test('that are missing do not make rows count that go before they are counted', async () => {
@@ -508,7 +510,7 @@ describe('checkpoints', () => {
     const other = await openWorld(await disk.afterCrash(0), { hasher: otherHasher })
     assert.ok([0, 1, 2, 3].every((p) => !other.keeper.isReady(p)))
     assert.deepEqual(other.warnings, [
-      { partitions: 4, reason: 'a checkpoint from when cluster.secret was another' }
+      { partitions: 4, reason: 'the checkpoint was written with another cluster.secret or format' }
     ])
     await atRest(other)
     assert.notDeepEqual(leavesOfTrees(other.trees), leavesOfTrees(world.trees))
@@ -545,7 +547,7 @@ test('all of it holds on LevelDB', async (t) => {
     put(world.store, many(i * 7), writeOf(i % 10 === 0 ? null : `${i}`, { coversAllHeld: true }))
     if (i % 500 === 0) await world.store.drained()
     if (i % 2000 === 0) void world.keeper.verify((i / 2000) % 8)
-    if (i % 1500 === 0) await world.keeper.checkpointSome()
+    if (i % 1500 === 0) await world.keeper.checkpoints.write('all', 1)
   }
   await assertExact(world)
   assert.equal(await scrubRound(world, 500), 0)
@@ -581,7 +583,7 @@ test('trees are counted again where no file could be opened for a while, with da
     }
     isFlooded = true
     const places = [1, 5, 9, 14].map((i) => world.trees.leafOf(key(i)))
-    for (const { partition, leaf } of places) world.keeper.invalidate(partition, leaf)
+    for (const { partition, leaf } of places) invalidate(world, partition, leaf)
     for (let i = 0; i < 20; i++) await nextTick()
     isFlooded = false
     await assertExact(world)

@@ -10,6 +10,7 @@ import { lawRuns } from '../../core/law-runs.ts'
 import { put, writeOf } from '../open-store.ts'
 import {
   atRest,
+  invalidate,
   JournaledDatabase,
   keyWithToken,
   leavesOfRows,
@@ -90,7 +91,7 @@ class Life {
       case 'checkpoint':
         // As repair does where all replicas are equal.
         for (let partition = 0; partition < partitions; partition++) trees.confirm(partition)
-        return this.#beside(keeper.checkpointSome())
+        return this.#beside(keeper.checkpoints.write('all', 1))
       case 'scrub':
         return this.#beside(keeper.scrubSome(step.count * 10))
       case 'crash':
@@ -115,9 +116,9 @@ class Life {
     if (kind === 'remove') {
       store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     }
-    if (kind === 'invalidate') keeper.invalidate(partition, leaf)
+    if (kind === 'invalidate') invalidate(this.world, partition, leaf)
     if (kind === 'verify') this.#beside(keeper.verify(partition))
-    if (kind === 'list') this.#beside(keeper.list(partition, leaf))
+    if (kind === 'list') this.#beside(keeper.listAll(partition, [leaf]))
     if (kind === 'read') this.#read(i)
     if (kind === 'loseRow') await this.#overwrite(key.row, 'lost')
     if (kind === 'flipRow') await this.#overwrite(key.row, 'flipped')
@@ -172,7 +173,10 @@ async function checkTrees({ world }: Life): Promise<void> {
   assert.deepEqual(leavesOfTrees(trees), await leavesOfRows(store, trees))
   for (let partition = 0; partition < partitions; partition++) {
     const counts = [...Array(1024).keys()].map((leaf) =>
-      trees.leafBytes(partition, leaf).readUInt32BE(0)
+      trees
+        .of(partition)
+        .leaves.toBytes(leaf, leaf + 1)
+        .readUInt32BE(0)
     )
     assert.equal(
       trees.keysIn(partition),

@@ -37,7 +37,7 @@ export async function openWorld(
   const keeper = await TreeKeeper.open({
     store: opened.store,
     trees,
-    hasher: treeHasher,
+
     clock,
     timers,
     log: { debug() {}, info() {}, warn: (fields) => warnings.push(fields), error() {} },
@@ -85,7 +85,7 @@ export function leavesOfTrees(trees: HashTrees): Map<string, string> {
   const found: [string, string][] = []
   for (let partition = 0; partition < trees.partitions; partition++) {
     for (let leaf = 0; leaf < 1024; leaf++) {
-      const bytes = trees.leafBytes(partition, leaf)
+      const bytes = trees.of(partition).leaves.toBytes(leaf, leaf + 1)
       const lanes = [0, 4, 8, 12, 16].map((at) => bytes.readUInt32BE(at))
       if (lanes.some((lane) => lane !== 0)) found.push([`${partition}/${leaf}`, lanes.join(' ')])
     }
@@ -177,4 +177,19 @@ export class JournaledDatabase implements Database {
   }
 
   async close(): Promise<void> {}
+}
+
+/** Makes the keeper recount a leaf, as a damaged row in it would. */
+export function invalidate(
+  { store, trees }: Pick<TreeWorld, 'store' | 'trees'>,
+  partition: number,
+  leaf: number
+): void {
+  const token = trees.rangeOf(partition, leaf, leaf + 1).from.readUInt32BE(1)
+  void store.changeSystemRows(trees.distrust(keyWithToken(token, 'invalidated')))
+}
+
+export async function trustedSnapshot({ keeper, trees }: TreeWorld, partition: number) {
+  await keeper.ready(partition)
+  return trees.snapshot(partition)
 }
