@@ -1,4 +1,4 @@
-# The schema of what nodes say to each other. Nothing here needs the network: no dependencies, no remote plugins.
+# The schema of the peer protocol. It has no dependencies or remote plugins, so buf works offline.
 version: v2
 modules:
   - path: proto
@@ -6,12 +6,8 @@ lint:
   use:
     - STANDARD
   except:
-    # The one service is a stream that carries everything, in both directions alike: a message for a request and
-    # another for a response would be two names for one thing.
+    # The only service is one stream that carries the same message type in both directions.
     - SERVICE_SUFFIX
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
-breaking:
-  use:
-    - WIRE

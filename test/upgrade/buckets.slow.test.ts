@@ -6,21 +6,21 @@ import { program } from '../house/program.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { describe as describeAnswer, jsonOf, send, sendJson } from '../support/http-request.ts'
 import type { ServerProcess } from '../support/server-process.ts'
-import { lacksPreviousRelease, previousProgram, previousRelease } from './previous-release.ts'
+import { lacksRelease, previousRelease, programOf } from './previous-release.ts'
 
-const skip = await lacksPreviousRelease()
+const skip = lacksRelease(previousRelease)
 
 // With names of this length, one exchange of all buckets is 60 KiB.
 const names = Array.from({ length: 60 }, (_, i) => `${i}-`.padEnd(1000, 'x'))
 
-describe(`a cluster in which some nodes are of release ${previousRelease.version}`, {
+describe(`a cluster in which some nodes run ${previousRelease.name}`, {
   skip
 }, () => {
   let cluster: ClusterProcess
   const expected = new Map<string, object>()
 
   before(async () => {
-    cluster = await ClusterProcess.start({ nodes: 3, program: await previousProgram() })
+    cluster = await ClusterProcess.start({ nodes: 3, program: await programOf(previousRelease) })
   })
 
   after(() => cluster?.stop())

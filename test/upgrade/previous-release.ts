@@ -1,50 +1,52 @@
-import { execFile } from 'node:child_process'
+import { execFile, spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readFile, rename, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 
-/** The last commit of the release before this one: what a cluster runs that is upgraded to the present program. */
-export const previousRelease = { version: '0.1.0', commit: '2883e11' } as const
-
-export const repository = join(import.meta.dirname, '../..')
-const cache = join(repository, 'node_modules', '.cache', 'releases', previousRelease.commit)
-const run = promisify(execFile)
-
-/** Why its source is not at hand, for a test to say that it is skipped; false where it is. */
-export async function lacksPreviousRelease(): Promise<string | false> {
-  const { version, commit } = previousRelease
-  try {
-    await run('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: repository })
-    return false
-  } catch {
-    return `SKIPPED: release ${version} is not at hand. Run it in a clone with its whole history (git fetch --unshallow)`
-  }
+export interface Release {
+  readonly name: string
+  readonly commit: string
 }
 
-/** The program of the previous release, built from its source the first time. Resolves with the path of `anneal.js`. */
-export async function previousProgram(): Promise<string> {
+export const previousRelease: Release = { name: 'release 0.1.0', commit: '2883e11' }
+
+/** The last commit of each protocol version from which a cluster can be upgraded. */
+export const olderReleases = [previousRelease, { name: 'protocol version 4', commit: '462860e' }]
+
+export const repository = join(import.meta.dirname, '../..')
+const run = promisify(execFile)
+
+/** Returns the reason to skip a test if the clone lacks the release's commit, and false otherwise. */
+export function lacksRelease({ name, commit }: Release): string | false {
+  const { status } = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: repository })
+  return status !== 0 && `SKIPPED: this clone lacks ${name}; run git fetch --unshallow`
+}
+
+/** Builds a release from its source, unless it is cached, and resolves with the path of its `anneal.js`. */
+export async function programOf({ commit }: Release): Promise<string> {
+  const cache = join(repository, 'node_modules', '.cache', 'releases', commit)
   const program = join(cache, 'package', 'bin', 'anneal.js')
   if (existsSync(program)) return program
   const work = await mkdtemp(join(tmpdir(), 'anneal-release-'))
   try {
     const source = join(work, 'source')
     await mkdir(source)
-    await run('git', ['archive', '-o', join(work, 'source.tar'), previousRelease.commit], {
+    await run('git', ['archive', '-o', join(work, 'source.tar'), commit], {
       cwd: repository
     })
     await run('tar', ['xf', join(work, 'source.tar'), '-C', source])
-    await symlink(await libraries(source), join(source, 'node_modules'))
-    await bundle(source, join(cache, `building-${process.pid}`))
+    await symlink(await libraries(source, cache), join(source, 'node_modules'))
+    await bundle(source, cache)
   } finally {
     await rm(work, { recursive: true, force: true })
   }
   return program
 }
 
-/** The folder with the libraries of the release: those that are installed, unless it had others. */
-async function libraries(source: string): Promise<string> {
+/** Returns the `node_modules` for a release, and installs it if the lock file has changed since. */
+async function libraries(source: string, cache: string): Promise<string> {
   const [then, now] = await Promise.all([source, repository].map(lockedPackages))
   if (then === now) return join(repository, 'node_modules')
   await mkdir(cache, { recursive: true })
@@ -55,7 +57,7 @@ async function libraries(source: string): Promise<string> {
   return join(cache, 'node_modules')
 }
 
-/** What the lock file says of all packages but the project itself. */
+/** Returns the locked dependencies, without the project itself. */
 async function lockedPackages(folder: string): Promise<string> {
   const lock = JSON.parse(await readFile(join(folder, 'package-lock.json'), 'utf8')) as {
     packages: Record<string, unknown>
@@ -63,7 +65,8 @@ async function lockedPackages(folder: string): Promise<string> {
   return JSON.stringify({ ...lock.packages, '': null })
 }
 
-async function bundle(source: string, target: string): Promise<void> {
+async function bundle(source: string, cache: string): Promise<void> {
+  const target = join(cache, `building-${process.pid}`)
   await mkdir(target, { recursive: true })
   for (const name of ['bin', 'package.json']) {
     await cp(join(source, name), join(target, name), { recursive: true })

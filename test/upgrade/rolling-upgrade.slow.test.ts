@@ -10,16 +10,16 @@ import { describe as describeAnswer, get, put } from '../support/kv-client.ts'
 import { ended, read, startRepair, treesOf } from '../support/repair-calls.ts'
 import { runAnneal } from '../support/run-anneal.ts'
 import type { ServerProcess } from '../support/server-process.ts'
-import { lacksPreviousRelease, previousProgram, previousRelease } from './previous-release.ts'
+import { lacksRelease, olderReleases, previousRelease, programOf } from './previous-release.ts'
 import { UpgradeLoad } from './upgrade-load.ts'
 
 // Four nodes: with three, every node is a replica of all keys, and none asks another one to coordinate.
 const nodes = 4
+const paths = Array.from({ length: 60 }, (_, i) => `/kv/hinted/${i}`)
 const writesBetween = 150
 const waitSeconds = 300
 /** As long as a busy machine may take. A node that is down refuses a request at once. */
 const requestTimeoutMs = 15_000
-const skip = await lacksPreviousRelease()
 
 async function restart(
   node: ServerProcess,
@@ -47,91 +47,115 @@ async function areEqual(cluster: ClusterProcess): Promise<boolean> {
   return true
 }
 
-describe(`a cluster of release ${previousRelease.version}`, { skip }, () => {
-  let cluster: ClusterProcess
+for (const release of olderReleases) {
+  describe(`a cluster of ${release.name}`, { skip: lacksRelease(release) }, () => {
+    let cluster: ClusterProcess
 
-  before(async () => {
-    // Repair would give way to users, whom a busy machine lets wait.
-    const set = ['repair.intervalMs=2000', 'repair.latencyTargetMs=5000', 'tombstones.graceMs=1000']
-    cluster = await ClusterProcess.start({ nodes, set, program: await previousProgram() })
-  })
-
-  after(() => cluster?.stop())
-
-  test('has hints handed over by a node that was upgraded meanwhile, to one that was not', async () => {
-    const [first, second] = [cluster.node(1), cluster.node(2)]
-    await second.end('SIGKILL')
-    const paths = Array.from({ length: 60 }, (_, i) => `/kv/hinted/${i}`)
-    for (const path of paths) {
-      const answer = await put(first.url, path, 'kept for another')
-      assert.equal(answer.status, 204, describeAnswer(answer))
-    }
-    const waiting = async () => (await hintsOf(first)).some(({ count }) => count > 0)
-    assert.ok(await waiting(), 'the first node keeps hints')
-    await restart(first, program)
-    assert.ok(await waiting(), 'the first node still has them')
-    await second.start()
-    await first.until('has handed its hints over', async () => !(await waiting()))
-    await cluster.settled()
-    for (const path of paths) {
-      const answer = await get(second.url, `${path}?r=all`)
-      assert.equal(answer.body.toString(), 'kept for another', describeAnswer(answer))
-    }
-  })
-
-  test('has a directory that the present program opens after a crash of the old one', async () => {
-    const third = cluster.node(3)
-    await restart(third, program, 'SIGKILL')
-    await cluster.settled()
-    assert.equal((await repair(third)).differences, 0)
-  })
-
-  test('is upgraded node by node under load, and loses nothing', async (t) => {
-    await fetch(`${cluster.node(3).url}/buckets/${lwwBucket}`, {
-      method: 'PUT',
-      headers: { 'Content-Type': 'application/json' },
-      body: JSON.stringify({ conflict: 'lww' })
+    before(async () => {
+      // Repair would give way to users, whom a busy machine lets wait.
+      const set = [
+        'repair.intervalMs=2000',
+        'repair.latencyTargetMs=5000',
+        'tombstones.graceMs=1000'
+      ]
+      cluster = await ClusterProcess.start({ nodes, set, program: await programOf(release) })
     })
-    const oracle = new Oracle(requestTimeoutMs)
-    const load = new UpgradeLoad(cluster.nodes, oracle, new SeededRandom('upgrade'))
-    const writeOn = async (node: ServerProcess) => {
-      const enough = oracle.findings.acknowledged + writesBetween
-      await node.until('taken writes', () => oracle.findings.acknowledged >= enough, waitSeconds)
-    }
-    try {
-      await writeOn(cluster.node(1))
-      // One that has written as the present release goes back to the old one, and takes its directory with it.
-      await restart(cluster.node(1), await previousProgram())
-      await cluster.settled()
-      await writeOn(cluster.node(1))
-      for (const node of cluster.nodes) {
-        await restart(node, program)
-        await cluster.settled()
-        if (node === cluster.node(nodes / 2)) {
-          // Half of the nodes are upgraded: one of each half compares itself with all others.
-          for (const asked of [node, cluster.node(nodes)]) {
-            assert.equal((await repair(asked)).state, 'done', asked.id)
-          }
-        }
-        const status = (await runAnneal(['status', '--node', node.url])).stdout.toString()
-        const isMixed = node.id !== `n${nodes}`
-        assert.equal(status.includes(previousRelease.version), isMixed, status)
-        await writeOn(node)
-      }
-    } finally {
-      await load.stop()
-    }
-    t.diagnostic(`${oracle.findings.acknowledged} writes, ${load.retried} calls made again`)
-    assert.deepEqual(load.failed, [], 'a second node answers what the first has failed')
 
-    const [first] = cluster.nodes as [ServerProcess]
-    await first.until('has the same as all others', () => areEqual(cluster), waitSeconds)
-    assert.ok(await oracle.sweep(cluster.nodes))
-    assert.deepEqual(oracle.findings.reports, [])
-    for (const node of cluster.nodes) {
-      const { state, differences } = await repair(node)
-      assert.deepEqual([node.id, state, differences], [node.id, 'done', 0])
-    }
-    assert.deepEqual(await read(first, '/admin/quarantine'), [])
+    after(() => cluster?.stop())
+
+    test('delivers hints from an upgraded node to an older one', async () => {
+      const [first, second] = [cluster.node(1), cluster.node(2)]
+      await second.end('SIGKILL')
+      for (const path of paths) {
+        const answer = await put(first.url, path, 'kept for another')
+        assert.equal(answer.status, 204, describeAnswer(answer))
+      }
+      const waiting = async () => (await hintsOf(first)).some(({ count }) => count > 0)
+      assert.ok(await waiting(), 'the first node keeps hints')
+      await restart(first, program)
+      assert.ok(await waiting(), 'the first node still has them')
+      await second.start()
+      await first.until('has handed its hints over', async () => !(await waiting()))
+      await cluster.settled()
+      for (const path of paths) {
+        const answer = await get(second.url, `${path}?r=all`)
+        assert.equal(answer.body.toString(), 'kept for another', describeAnswer(answer))
+      }
+    })
+
+    test('serves reads from its only upgraded node after a crash, without a session', async () => {
+      const first = cluster.node(1)
+      for (const path of paths)
+        assert.equal((await put(first.url, `${path}-2?w=all`, 'new')).status, 204)
+      await restart(first, program, 'SIGKILL')
+      await cluster.settled()
+      for (const path of paths) {
+        const answer = await get(first.url, `${path}-2?r=all`)
+        assert.equal(answer.body.toString(), 'new', describeAnswer(answer))
+        assert.equal((await get(first.url, `${path}-absent?r=all`)).status, 404)
+      }
+    })
+
+    test('shows on both sides that anti-entropy waits for the upgrade, and does not log it', async () => {
+      const reason = 'n2 runs an older release'
+      for (const node of [cluster.node(1), cluster.node(2)]) {
+        const status = async () => JSON.stringify(await read(node, '/admin/repair'))
+        await node.until('shows the reason', async () => (await status()).includes(reason))
+        assert.ok(!JSON.stringify(node.log).includes(reason))
+      }
+    })
+
+    test('upgrades a crashed node, whose repair then names the nodes that are left', async () => {
+      const third = cluster.node(3)
+      await restart(third, program, 'SIGKILL')
+      await cluster.settled()
+      const { state, reason, differences, partitions } = await repair(third)
+      assert.deepEqual([state, differences], ['failed', 0])
+      assert.match(reason ?? '', /n2 runs an older release.*n4 runs an older release/)
+      assert.ok(partitions.done > 0, 'the partitions shared with n1 were compared')
+    })
+
+    test('is upgraded node by node under load, and loses nothing', async (t) => {
+      await fetch(`${cluster.node(3).url}/buckets/${lwwBucket}`, {
+        method: 'PUT',
+        headers: { 'Content-Type': 'application/json' },
+        body: JSON.stringify({ conflict: 'lww' })
+      })
+      const oracle = new Oracle(requestTimeoutMs)
+      const load = new UpgradeLoad(cluster.nodes, oracle, new SeededRandom('upgrade'))
+      const writeOn = async (node: ServerProcess) => {
+        const enough = oracle.findings.acknowledged + writesBetween
+        await node.until('taken writes', () => oracle.findings.acknowledged >= enough, waitSeconds)
+      }
+      try {
+        await writeOn(cluster.node(1))
+        // One that has written as the present release goes back to the old one, and takes its directory with it.
+        await restart(cluster.node(1), await programOf(release))
+        await cluster.settled()
+        await writeOn(cluster.node(1))
+        for (const node of cluster.nodes) {
+          await restart(node, program)
+          await cluster.settled()
+          const status = (await runAnneal(['status', '--node', node.url])).stdout.toString()
+          const isMixed = release === previousRelease && node.id !== `n${nodes}`
+          assert.equal(status.includes('0.1.0'), isMixed, status)
+          await writeOn(node)
+        }
+      } finally {
+        await load.stop()
+      }
+      t.diagnostic(`${oracle.findings.acknowledged} writes, ${load.retried} calls made again`)
+      assert.deepEqual(load.failed, [], 'a second node answers what the first has failed')
+
+      const [first] = cluster.nodes as [ServerProcess]
+      await first.until('has the same as all others', () => areEqual(cluster), waitSeconds)
+      assert.ok(await oracle.sweep(cluster.nodes))
+      assert.deepEqual(oracle.findings.reports, [])
+      for (const node of cluster.nodes) {
+        const { state, differences } = await repair(node)
+        assert.deepEqual([node.id, state, differences], [node.id, 'done', 0])
+      }
+      assert.deepEqual(await read(first, '/admin/quarantine'), [])
+    })
   })
-})
+}
