@@ -1,6 +1,6 @@
 import { DecodeError } from '../../core/errors.ts'
 import type { Outcome } from '../../server/peers/peer-link.ts'
-import type { PeerRequests } from '../../server/peers/peer-requests.ts'
+import type { Peers } from '../../server/peers/peers.ts'
 import type { PeerCheckRequest } from '../../server/peers/wire/frames.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { encodeDots } from '../../storage/versions/dots-codec.ts'
@@ -20,7 +20,7 @@ import {
 
 export interface PeerCheckOptions {
   readonly selfId: string
-  readonly peers: Pick<PeerRequests, 'isUp' | 'request'>
+  readonly peers: Pick<Peers, 'isUp' | 'request'>
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly timeoutMs: number
   readonly inFlightMax: number

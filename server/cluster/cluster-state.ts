@@ -43,7 +43,7 @@ export class ClusterState {
   #metadata: ClusterMetadata
   #digest: string
   /** Null until it is asked for after a change of the document. */
-  #wholeDigest: string | null = null
+  #release01Digest: string | null = null
   #ring: Ring
   readonly #listeners: (() => void)[] = []
   #warned = false
@@ -76,9 +76,9 @@ export class ClusterState {
   }
 
   /** Of the document with its buckets, as release 0.1 computes it: it knows no ids, and drops them. */
-  get wholeDigest(): string {
-    this.#wholeDigest ??= metadataDigest({ ...this.#metadata, ids: [] })
-    return this.#wholeDigest
+  digestForRelease01(): string {
+    this.#release01Digest ??= metadataDigest({ ...this.#metadata, ids: [] })
+    return this.#release01Digest
   }
 
   get ring(): Ring {
@@ -150,7 +150,7 @@ export class ClusterState {
   /**
    * Makes the own record agree with the configuration, as a new version where anything differs. A node that is new
    * becomes a member at once while the cluster has taken no writes. Otherwise it is `joining` until it is taken in: see
-   * `takeNextIn`.
+   * `admitNextMember`.
    */
   announceSelf(): void {
     const { self, log } = this.#options
@@ -195,7 +195,7 @@ export class ClusterState {
    * so nothing moves. Only the member with the lowest id does so, and one after the other. If nodes that come at the same time
    * went in by themselves they could be more than there is room for, and keys would be left to those that hold nothing yet.
    */
-  takeNextIn(isUp: (id: string) => boolean): void {
+  admitNextMember(isUp: (id: string) => boolean): void {
     const { members } = this.#metadata
     const [lowest] = this.#ring.memberIds.toSorted()
     if (lowest !== this.#options.self.id) return
@@ -229,7 +229,7 @@ export class ClusterState {
    * Gives an id to a cluster whose data was written by release 0.1. Only the member with the lowest id does so, and only when
    * every other one knows of ids and holds the same document: so there is no other id, and there will be none.
    */
-  giveId(isEqual: (id: string) => boolean): void {
+  assignId(isEqual: (id: string) => boolean): void {
     const { sealed, ids } = this.#metadata
     const [lowest, ...others] = this.#ring.memberIds.toSorted()
     if (!sealed || ids.length > 0 || lowest !== this.#options.self.id) return
@@ -292,7 +292,7 @@ export class ClusterState {
     if (!isOtherwiseNew && buckets.size === 0) return false
     this.#metadata = metadata
     this.#lastMode = null
-    this.#wholeDigest = null
+    this.#release01Digest = null
     this.#digest = digest
     const change = { metadata: isOtherwiseNew ? metadata : null, buckets }
     this.#persisted = this.#options.persist(change)

@@ -59,7 +59,7 @@ export class NodeLifecycle {
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
   beginStop(): void {
     this.#isStopping = true
-    this.#parts.peers.tellCondition()
+    void this.#parts.peers.announceCondition()
   }
 
   /** Stops the node and records a clean stop. */

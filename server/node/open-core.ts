@@ -55,7 +55,6 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     },
     cluster
   )
-  cluster.onChange(() => peers.clusterChanged())
   return {
     ...ports,
     ...storage,

@@ -34,7 +34,7 @@ export async function openHints(core: NodeCore, replica: Replica, governor: Gove
     onUnreadable: (thrown) => core.fail(AnnealError.from(thrown)),
     followDamage: core.onSystemRowDamage
   })
-  const local = new LocalHints({ ...parts, hints, announce: () => peers.tellAll() })
+  const local = new LocalHints({ ...parts, hints, announce: () => peers.announceCondition() })
   const delivery = new HintDelivery({
     ...parts,
     hints,

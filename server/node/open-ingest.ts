@@ -13,7 +13,7 @@ import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
-import type { PeerRequests } from '../peers/peer-requests.ts'
+import type { Peers } from '../peers/peers.ts'
 
 export interface IngestParts {
   readonly selfId: string
@@ -24,7 +24,7 @@ export interface IngestParts {
   /** See `IngestOptions`. */
   readonly graceMs: number
   readonly ring: () => Ring
-  readonly peers: Pick<PeerRequests, 'isUp' | 'request'>
+  readonly peers: Pick<Peers, 'isUp' | 'request'>
   /** Up, or not tried yet. */
   readonly isReachable: (id: string) => boolean
   readonly modeOf: (key: ObjectKey) => ConflictMode

@@ -1,7 +1,7 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
-import { digestsFor, metadataFor } from '../peers/metadata-for-peer.ts'
+import { digestsFor, metadataFor } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { encodeDetails } from '../peers/wire/failure-details.ts'
@@ -67,7 +67,7 @@ export class PeerService implements PeerHandler {
   #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#node
     if (request.kind === 'ping') {
-      this.#node.peers.hear(origin.nodeId, request)
+      this.#node.peers.receivePing(origin.nodeId, request)
       return respond({
         kind: 'pong',
         ...digestsFor(origin.version, cluster),

@@ -7,13 +7,13 @@ import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { PeerRequests } from '../peers/peer-requests.ts'
+import type { Peers } from '../peers/peers.ts'
 
 export interface ReportRequestsOptions {
   readonly selfId: string
   readonly cluster: ClusterState
   readonly store: Store
-  readonly peers: PeerRequests
+  readonly peers: Peers
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
   readonly hinted: (incarnations: ReadonlySet<Incarnation>) => HintedDots | null

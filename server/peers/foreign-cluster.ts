@@ -14,7 +14,7 @@ export interface OwnCluster {
  * Why the peer is not accepted, although it has the name and the secret of this cluster: it holds the data of another one.
  * Null where it does not. Data of release 0.1 has no id; it is known by the members, which the node then has to be one of.
  */
-export function describeOtherCluster(
+export function foreignClusterReason(
   cluster: OwnCluster,
   self: Greeting,
   peer: Greeting
@@ -52,8 +52,8 @@ function wouldLeave(
  * Whether a connection that was agreed on before this node had data leads to another cluster now. The peer may have data by
  * now, too, whatever it said then: two clusters whose nodes have the same ids would take each other's writes.
  */
-export function isLeftBehind({ identity }: OwnCluster, { clusterIds }: Greeting): boolean {
-  return areStrangers(identity, { ids: clusterIds, sealed: true })
+export function isNowForeign(own: ClusterIdentity, peer: Greeting | null): boolean {
+  return peer !== null && areStrangers(own, { ids: peer.clusterIds, sealed: true })
 }
 
 /** Release 0.1 does not say whether it has data. */

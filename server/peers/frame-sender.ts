@@ -44,38 +44,32 @@ export class FrameSender {
       this.#scheduled = true
       this.#timers.atEndOfTick(() => {
         this.#scheduled = false
-        if (!this.#full) this.#flush()
+        this.#flush()
       })
     }
   }
 
+  /** Drops expired requests when the connection drains, so that they do not delay the others. */
   drained(): void {
     this.#full = false
-    this.#frames = this.#frames.filter(({ id, bytes }) => {
-      const isAwaited = this.#isAwaited(id)
-      if (!isAwaited) this.#bytes -= bytes
-      return isAwaited
-    })
+    this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
+    this.#bytes = this.#frames.reduce((sum, { bytes }) => sum + bytes, 0)
     this.#flush()
   }
 
-  // What waited for a drain may be much: it goes out in messages of the usual size, as long as there is room.
   #flush(): void {
-    let from = 0
-    while (from < this.#frames.length && !this.#full) {
-      let to = from
+    while (this.#frames.length > 0 && !this.#full) {
+      let count = 0
       let bytes = 0
-      for (let frame = this.#frames[to]; frame !== undefined; frame = this.#frames[to]) {
-        if (to > from && bytes + frame.bytes > batchBytesMax) break
+      for (const frame of this.#frames) {
+        if (count > 0 && bytes + frame.bytes > batchBytesMax) break
         bytes += frame.bytes
-        to++
+        count++
       }
-      const batch =
-        from === 0 && to === this.#frames.length ? this.#frames : this.#frames.slice(from, to)
-      from = to
+      const batch = this.#frames
+      this.#frames = batch.splice(count)
       this.#bytes -= bytes
       this.#full = !this.#connection.send(encodeLinkMessage(batch))
     }
-    this.#frames = from === this.#frames.length ? [] : this.#frames.slice(from)
   }
 }

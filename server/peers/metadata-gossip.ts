@@ -1,92 +1,84 @@
-import type { Timers } from '../../core/ports.ts'
+import { equalBytes, noBytes } from '../../core/bytes.ts'
+import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { metadataFor } from './metadata-for-peer.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
-import type { PeerLinks } from './remote-node.ts'
+import type { RemoteNode } from './remote-node.ts'
+import type { Pong } from './wire/frames.ts'
 
-const requestTimeoutMs = 5000
+const timeoutMs = 5000
+
+/** The digests in a heartbeat with a peer of this protocol version. */
+export function digestsFor(version: number, cluster: ClusterState) {
+  return version < versionOfRelease02
+    ? { metadataDigest: cluster.digestForRelease01(), bucketsDigest: noBytes }
+    : { metadataDigest: cluster.digest, bucketsDigest: cluster.metadata.buckets.digest }
+}
+
+/** The metadata to send to a peer: with the named buckets, or with all for release 0.1. */
+export function metadataFor(
+  version: number,
+  { metadata }: ClusterState,
+  buckets: string[] = []
+): ClusterMetadata {
+  if (version < versionOfRelease02) return metadata
+  return { ...metadata, buckets: metadata.buckets.pick(buckets) }
+}
 
 /**
- * Exchanges of the cluster document and of buckets, one at a time with each node: who asks for another meanwhile is told at
- * once.
+ * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the buckets that
+ * differ. The pull comes first so that a new node knows the cluster before it announces itself.
+ * Calls `done` at once if a round with this peer is in progress.
  */
-export class MetadataGossip {
-  readonly #cluster: ClusterState
-  readonly #timers: Timers
-  readonly #underWay = new Set<PeerLinks>()
-
-  constructor(cluster: ClusterState, timers: Timers) {
-    this.#cluster = cluster
-    this.#timers = timers
-  }
-
-  /**
-   * Asks first and tells afterwards: a new node learns what the cluster is before it says what it takes itself for.
-   * Nothing is sent where both documents are the same already.
-   */
-  start(links: PeerLinks, callback: () => void): void {
-    const finish = this.#begin(links, callback)
-    if (finish === null) return
-    const { small } = links
-    small.request({ kind: 'gossip', metadata: null }, requestTimeoutMs, (outcome) => {
-      if (outcome.kind !== 'gossiped') return finish()
-      if (!this.#cluster.merge(outcome.metadata)) {
-        // Both took their first writes while they shook hands. The next handshake says what is wrong.
-        links.giveUp('it is a node of another cluster')
+export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
+  const { small } = remote
+  exclusively(remote, done, (finish) =>
+    small.request({ kind: 'gossip', metadata: null }, timeoutMs, (pulled) => {
+      if (pulled.kind !== 'gossiped') return finish()
+      if (!cluster.merge(pulled.metadata)) {
+        // Both nodes took their first writes during the handshake. The next handshake refuses.
+        for (const link of remote.links) link.backOff('the peer belongs to another cluster')
         return finish()
       }
-      this.#cluster.announceSelf()
-      const metadata = metadataFor(small.version, this.#cluster)
-      small.request({ kind: 'gossip', metadata }, requestTimeoutMs, (answer) => {
-        if (answer.kind !== 'gossiped') return finish()
-        this.#cluster.merge(answer.metadata)
-        this.#fetchBuckets(links, 0, finish)
+      cluster.announceSelf()
+      const metadata = metadataFor(small.version, cluster)
+      small.request({ kind: 'gossip', metadata }, timeoutMs, (pushed) => {
+        if (pushed.kind !== 'gossiped' || !cluster.merge(pushed.metadata)) return finish()
+        fetchBuckets(cluster, remote, 0, finish)
       })
     })
-  }
+  )
+}
 
-  /** Only where both go by the same document: it says that they are of one cluster. What the peer lacks, it fetches itself. */
-  fetchBuckets(links: PeerLinks): void {
-    const finish = this.#begin(links, () => {})
-    if (finish !== null) this.#fetchBuckets(links, 0, finish)
+/** Gossips if the digests in a heartbeat reply differ from ours. */
+export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pong: Pong): void {
+  const { metadataDigest, bucketsDigest } = digestsFor(remote.small.version, cluster)
+  if (pong.metadataDigest !== metadataDigest) gossip(cluster, remote)
+  else if (!equalBytes(pong.bucketsDigest, bucketsDigest)) {
+    exclusively(remote, null, (finish) => fetchBuckets(cluster, remote, 0, finish))
   }
+}
 
-  #fetchBuckets(links: PeerLinks, from: number, finish: () => void): void {
-    if (links.small.version < versionOfRelease02) return finish()
-    const { groupDigests } = this.#cluster.metadata.buckets
-    const request = { kind: 'fetchBuckets', groupDigests, from } as const
-    links.small.request(request, requestTimeoutMs, (outcome) => {
-      if (outcome.kind !== 'bucketsFetched') return finish()
-      this.#cluster.mergeBuckets(outcome.buckets)
-      // It only rises, so that this ends whatever the peer says.
-      if (outcome.next > from) this.#fetchBuckets(links, outcome.next, finish)
-      else finish()
-    })
-  }
+/** The caller has made sure that the peer belongs to this cluster. */
+function fetchBuckets(cluster: ClusterState, remote: RemoteNode, from: number, done: () => void) {
+  if (remote.small.version < versionOfRelease02) return done()
+  const { groupDigests } = cluster.metadata.buckets
+  remote.small.request({ kind: 'fetchBuckets', groupDigests, from }, timeoutMs, (outcome) => {
+    if (outcome.kind !== 'bucketsFetched') return done()
+    cluster.mergeBuckets(outcome.buckets)
+    if (outcome.next > from) fetchBuckets(cluster, remote, outcome.next, done)
+    else done()
+  })
+}
 
-  /** What has to be called at the end; null where an exchange with the node is in progress. */
-  #begin(links: PeerLinks, callback: () => void): (() => void) | null {
-    if (this.#underWay.has(links)) {
-      callback()
-      return null
-    }
-    this.#underWay.add(links)
-    return () => {
-      this.#underWay.delete(links)
-      callback()
-    }
-  }
-
-  /** As `start`, but `callback` is told after `timeoutMs` at the latest. */
-  startWithin(links: PeerLinks, timeoutMs: number, callback: () => void): void {
-    let isOver = false
-    const end = () => {
-      if (isOver) return
-      isOver = true
-      this.#timers.clear(timer)
-      callback()
-    }
-    const timer = this.#timers.set(end, Math.max(0, timeoutMs))
-    this.start(links, end)
-  }
+function exclusively(
+  remote: RemoteNode,
+  done: (() => void) | null,
+  run: (finish: () => void) => void
+) {
+  if (remote.isGossiping) return done?.()
+  remote.isGossiping = true
+  run(() => {
+    remote.isGossiping = false
+    done?.()
+  })
 }

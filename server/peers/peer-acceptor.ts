@@ -1,18 +1,13 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
-import type {
-  Channel,
-  Connection,
-  ConnectionEvents,
-  TimerHandle,
-  Timers
-} from '../../core/ports.ts'
-import { isLeftBehind } from './foreign-cluster.ts'
+import type * as ports from '../../core/ports.ts'
+
 import { FrameSender } from './frame-sender.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   type AgreedPeer,
+  handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
@@ -27,7 +22,7 @@ export interface RequestOrigin {
   readonly epoch: string
   /** Of the peer protocol: what the asking node understands. */
   readonly version: number
-  readonly channel: Channel
+  readonly channel: ports.Channel
   /** Tells the connections of one peer apart: what was on its way by an earlier one is lost. */
   readonly connection: object
 }
@@ -41,7 +36,7 @@ export type RequestHandler = (
 
 export interface PeerAcceptorOptions {
   readonly handshake: AcceptorHandshakeOptions
-  readonly timers: Timers
+  readonly timers: ports.Timers
   /** The epoch that responses are sent under. */
   readonly epoch: () => string
   readonly handle: RequestHandler
@@ -52,63 +47,36 @@ export interface PeerAcceptorOptions {
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
-const handshakeTimeoutMs = 5000
-const unknown: Response = {
-  kind: 'failure',
-  code: 'internal',
-  message: 'this node does not know what it is asked for: it is of another release',
-  details: ''
-}
-
-const overfull: Response = {
-  kind: 'failure',
-  code: 'overloaded',
-  message: 'earlier responses wait for the peer to take them',
-  details: ''
-}
+const unknownRequest = 'unknown request: this node runs another release'
 
 /**
  * The answering half of a link, one for each accepted connection. Nothing is handled before the peer has proven that
  * it knows the cluster secret.
  */
-export class PeerAcceptor implements ConnectionEvents {
+export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #options: PeerAcceptorOptions
-  readonly #connection: Connection
+  readonly connection: ports.Connection
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
-  readonly #timer: TimerHandle
+  readonly #timer: ports.TimerHandle
   readonly #recentIds = new RecentIds()
   #peer: AgreedPeer | null = null
   #inFlight = 0
   #closed = false
   #refused = false
 
-  constructor(connection: Connection, options: PeerAcceptorOptions) {
+  constructor(connection: ports.Connection, options: PeerAcceptorOptions) {
     this.#options = options
-    this.#connection = connection
+    this.connection = connection
     this.#handshake = new AcceptorHandshake(options.handshake)
     this.#sender = new FrameSender(connection, options.timers)
-    this.#timer = options.timers.set(
-      () => connection.close('the handshake took too long'),
-      handshakeTimeoutMs
-    )
+    const timeOut = () => connection.close('the handshake timed out')
+    this.#timer = options.timers.set(timeOut, handshakeTimeoutMs)
   }
 
-  get channel(): Channel {
-    return this.#connection.channel
-  }
-
-  /** The node at the other end, once it has proven who it is. */
-  get peerId(): string | null {
-    return this.#peer?.peer.nodeId ?? null
-  }
-
-  /** As `PeerLink.partWithStranger`. */
-  partWithStranger(): void {
-    if (this.#peer === null) return
-    const { cluster } = this.#options.handshake
-    if (isLeftBehind(cluster, this.#peer.peer))
-      this.#connection.close('this node is of another cluster now')
+  /** Null until the peer is authenticated. */
+  get peer(): Greeting | null {
+    return this.#peer?.peer ?? null
   }
 
   onOpen(): void {}
@@ -131,16 +99,16 @@ export class PeerAcceptor implements ConnectionEvents {
   #shakeHands(message: Uint8Array): void {
     if (this.#refused) return
     const outcome = this.#handshake.receive(message)
-    if (outcome.send !== null) this.#connection.send(outcome.send)
+    if (outcome.send !== null) this.connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
       this.#peer = outcome
-      this.#connection.trust?.()
+      this.connection.trust?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
-      this.#options.onRefused(this.#connection.remote, outcome.code, outcome.detail)
+      this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
       // A close may overtake what was sent last: who is told of a refusal closes, who tells waits.
-      if (outcome.send === null) this.#connection.close(outcome.detail)
+      if (outcome.send === null) this.connection.close(outcome.detail)
       else this.#refused = true
     }
   }
@@ -149,12 +117,11 @@ export class PeerAcceptor implements ConnectionEvents {
     let frames: Frame[]
     try {
       frames = decodeLinkMessage(message, (id) => {
-        if (!this.#recentIds.seen(id)) this.#respond(id, unknown)
+        if (!this.#recentIds.seen(id)) this.#fail(id, 'internal', unknownRequest)
       })
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
-      this.#connection.close(`what cannot be read: ${thrown.message}`)
-      return
+      return this.connection.close(`malformed message: ${thrown.message}`)
     }
     for (const { id, epoch, body } of frames) {
       if (isRequest(body)) this.#handle(peer, id, epoch, body)
@@ -165,21 +132,21 @@ export class PeerAcceptor implements ConnectionEvents {
     if (this.#recentIds.seen(id)) return
     // The other side keeps to its own limit, but gives up and asks again where responses do not get through to it.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
-      this.#connection.close('more requests in flight than the protocol allows')
-      return
+      return this.connection.close('more requests in flight than the protocol allows')
     }
-    if (this.#sender.isOverfull) {
-      this.#respond(id, overfull)
-      return
-    }
+    if (this.#sender.isOverfull) return this.#fail(id, 'overloaded', 'too many unsent responses')
     this.#inFlight++
-    const connection = this.#connection
+    const connection = this.connection
     const { channel } = connection
     const origin = { nodeId: peer.nodeId, version, epoch, channel, connection }
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
       if (!this.#closed) this.#respond(id, response)
     })
+  }
+
+  #fail(id: number, code: 'internal' | 'overloaded', message: string): void {
+    this.#respond(id, { kind: 'failure', code, message, details: '' })
   }
 
   #respond(id: number, body: Response): void {

@@ -1,41 +1,30 @@
-/** So much slower than this one another clock may run. */
+/** The fraction by which a peer's clock may run slower than ours. */
 const driftMax = 0.001
 
-interface Reading {
-  readonly theirMs: number
-  readonly ownMs: number
-}
-
 /**
- * What the monotonic clock of another node says, at the least, as far as that node has told. A deadline by that is never too
- * late, however slow the answer was; too early it is only for what would not have been answered in time either.
+ * A lower bound on the monotonic clock of a peer. A deadline derived from it is never too late,
+ * however long the peer's reading took to arrive.
  */
 export class PeerClock {
-  #reading: Reading
+  #theirMs = 0
+  #ownMs = 0
 
-  /** It has said `theirMs`, which came at `nowMs`. */
-  constructor(theirMs: number, nowMs: number) {
-    this.#reading = { theirMs, ownMs: nowMs }
-  }
-
-  /** By now, or a little less than that. */
   at(nowMs: number): number {
-    return this.#reading.theirMs + nowMs - this.#reading.ownMs
+    return this.#theirMs + nowMs - this.#ownMs
   }
 
-  /** Asked at `askedMs`, it has said `theirMs`; the answer came at `nowMs`. */
-  hear(theirMs: number, askedMs: number, nowMs: number): void {
-    this.#reading = tighter(this.#reading, { theirMs, ownMs: nowMs }, askedMs)
+  set(theirMs: number, nowMs: number): void {
+    this.#theirMs = theirMs
+    this.#ownMs = nowMs
   }
-}
 
-/**
- * Of two readings, the one that says more. The one before does not hold any more where it names a later time than the answer
- * allows: the machine of the other node has stood still.
- */
-function tighter(before: Reading, heard: Reading, askedMs: number): Reading {
-  const passedMs = (heard.ownMs - before.ownMs) * (1 - driftMax)
-  const theirMs = before.theirMs + passedMs
-  const isPossible = theirMs <= heard.theirMs + (heard.ownMs - askedMs)
-  return isPossible && theirMs > heard.theirMs ? { theirMs, ownMs: heard.ownMs } : heard
+  /**
+   * Keeps the tighter of the old bound and a reading that was requested at `askedMs`. Drops the old
+   * bound if the reading contradicts it, as after the peer's machine was suspended.
+   */
+  update(theirMs: number, askedMs: number, nowMs: number): void {
+    const oldMs = this.#theirMs + (nowMs - this.#ownMs) * (1 - driftMax)
+    const isPossible = oldMs <= theirMs + (nowMs - askedMs)
+    this.set(isPossible ? Math.max(oldMs, theirMs) : theirMs, nowMs)
+  }
 }

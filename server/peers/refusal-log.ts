@@ -25,6 +25,7 @@ export class RefusalLog {
   }
 
   refused(remote: string, code: RefusalCode, detail: string): void {
+    if (code === 'itself') return
     const key = `${code} ${detail}`
     const nowMs = this.#clock.monotonic()
     const known = this.#remembered.get(key)

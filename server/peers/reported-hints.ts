@@ -7,7 +7,7 @@ type Hints = NodeCondition['hints']
  * For whom one peer keeps hints, as far as this node knows. A read needs it to be true: a target that is missing here by mistake
  * would answer for a write that it has not got yet. So what is not known counts as kept.
  */
-export class ToldHints {
+export class ReportedHints {
   /** The latest answer to a ping of this node, and when the peer was asked for it; times are monotonic. */
   #answered: Hints = []
   #askedMs = Number.NEGATIVE_INFINITY

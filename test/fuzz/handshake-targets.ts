@@ -61,13 +61,12 @@ const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)
 
 const clock = { now: () => 0, monotonic: () => 0 }
-const knowsNobody = { clock, isOwnNonce: () => false, isTaken: () => false }
+const knowsNobody = { clock, isTaken: () => false }
 
 /** The accepting node of all targets. */
 export const acceptorOptions: AcceptorHandshakeOptions = {
   ...selfOptions,
   clock,
-  isOwnNonce: (nonce) => nonce.length === 16 && nonce.every((byte) => byte === 1),
   isTaken: (nodeId) => nodeId === 'taken'
 }
 /** The dialing node of all targets. */

@@ -226,7 +226,6 @@ function dial() {
     handshake: dialerOptions,
     epoch,
     events: {
-      onDialing: () => {},
       onReady: () => {},
       onHeard: () => {},
       onDown: () => {},

@@ -37,8 +37,8 @@ export const identityMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/peers.ts',
-        find: 'isLooking && !this.#cluster.identity.sealed',
-        replace: 'isLooking && this.#closed'
+        find: 'isDialing && !identity.sealed',
+        replace: 'isDialing && identity === null'
       }
     ]
   },

@@ -60,8 +60,8 @@ export const serverMutants: readonly Mutant[] = [
     situation: bucketsThatChange,
     edits: [
       {
-        file: 'server/peers/peers.ts',
-        find: 'else if (!equalBytes(outcome.bucketsDigest, bucketsDigest))',
+        file: 'server/peers/metadata-gossip.ts',
+        find: 'else if (!equalBytes(pong.bucketsDigest, bucketsDigest))',
         replace: 'else if (bucketsDigest === null)'
       }
     ]
@@ -143,19 +143,14 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/peer-link.ts',
-        find: '  readonly #pending = new PendingRequests<Pending>()\n',
-        replace: `  readonly #pending = new PendingRequests<Pending>()
-  readonly #settled = new Map<number, Pending>()\n`
+        find: '#nextId = 1',
+        replace: '#nextId = 1; #completed = new Map()'
       },
       {
         file: 'server/peers/peer-link.ts',
-        find: `    const pending = this.#pending.take(id)
-    if (pending === undefined) return
-`,
-        replace: `    const pending = this.#pending.take(id) ?? this.#settled.get(id)
-    if (pending === undefined) return
-    this.#settled.set(id, pending)
-`
+        find: 'if (pending === undefined) return',
+        replace: `if (pending === undefined) return this.#completed.get(id)?.(outcome)
+    if (outcome.kind !== 'noResponse') this.#completed.set(id, pending.callback)`
       },
       {
         file: writeTally,
@@ -204,7 +199,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/pause-detector.ts',
-        find: 'return nowMs > this.#dueMs + stallMs || this.#endedMs > sinceMs',
+        find: 'return nowMs > this.dueMs + pauseMs || this.#endedMs > sinceMs',
         replace: 'return nowMs < sinceMs'
       }
     ]
@@ -344,8 +339,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/peer-link.ts',
-        find: "    for (const [, { callback }] of lost) callback({ kind: 'noResponse', reason: 'lost' })\n",
-        replace: '    lost.length = 0\n'
+        find: 'for (const id of this.#pending.keys()) this.#complete(id, lost)',
+        replace: 'this.#pending.clear()'
       }
     ]
   },
@@ -355,8 +350,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/peer-link.ts',
-        find: 'if (pending.deadlineMs > nowMs) {',
-        replace: 'if (pending.deadlineMs > nowMs / 1e9) {'
+        find: 'if (deadlineMs > nowMs)',
+        replace: 'if (deadlineMs > nowMs / 1e9)'
       }
     ]
   },

@@ -136,11 +136,10 @@ async function converse(
       handshake: { self, cluster: ownCluster, keys, random },
       epoch,
       events: {
-        onDialing: () => {},
         onHeard: () => {},
         onDown: () => {},
         // It is no member, which a node that speaks as the release before takes for a reason.
-        onRefused: (_link, code, detail) => resolve(code === 'cluster_id' ? refused : detail),
+        onRefused: (code, detail) => resolve(code === 'cluster_id' ? refused : detail),
         onReady: () => {
           const ask: Ask = (body) =>
             new Promise((answered) => link.request(body, answerLimitMs, answered))

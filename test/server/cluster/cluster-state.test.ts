@@ -28,7 +28,7 @@ describe('a cluster whose data was written by release 0.1', () => {
     const areEqual = (id: string) =>
       members[founders.findIndex((founder) => founder.id === id)]?.digest === lowest.digest
     const giveAll = (isEqual: (id: string) => boolean) => {
-      for (const member of members) member.giveId(isEqual)
+      for (const member of members) member.assignId(isEqual)
       return members.map(({ identity }) => identity.ids.length)
     }
     assert.deepEqual(

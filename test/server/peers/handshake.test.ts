@@ -33,7 +33,6 @@ function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHan
     keys,
     random: { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 },
     clock: { now: () => 0, monotonic: () => 7 },
-    isOwnNonce: () => false,
     isTaken: () => false
   }
 }
@@ -201,6 +200,6 @@ describe('a node of release 0.1, which speaks version 3 alone', () => {
       ['continue', 'ready']
     )
     const last = outcomes.at(-1)
-    assert.ok(last?.kind === 'ready' && last.version === 3 && last.clockMs === 7)
+    assert.ok(last?.kind === 'ready' && last.version === 3 && last.acceptorClockMs === 7)
   })
 })

@@ -1,0 +1,163 @@
+import { equalBytes } from '../../core/bytes.ts'
+import type { Channel, Log } from '../../core/ports.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import { identityOf, isNowForeign } from './foreign-cluster.ts'
+import { gossip } from './metadata-gossip.ts'
+import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
+import type { RefusalLog } from './refusal-log.ts'
+import { RemoteNode } from './remote-node.ts'
+import type { Greeting } from './wire/handshake-codec.ts'
+
+interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' | 'events'> {
+  readonly cluster: ClusterState
+  readonly seeds: readonly string[]
+  readonly silenceMs: number
+  readonly log: Log
+  readonly refusals: RefusalLog
+  readonly onLinked: (id: string, remote: RemoteNode) => void
+}
+
+/** How long an address is assumed to lead to the same node. A DNS name may lead to several. */
+const rememberMs = { alone: 2000, linked: 60_000 }
+
+/** Dials the seeds and the members, and keeps one pair of links to each node that it finds. */
+export class Discovery {
+  /** By address, because the id of a seed is unknown until it answers. */
+  readonly dialed = new Map<string, RemoteNode>()
+  /** By node id, while both links are ready. */
+  readonly linked = new Map<string, RemoteNode>()
+  readonly #options: DiscoveryOptions
+  readonly #found = new Map<string, { readonly id: string; readonly atMs: number }>()
+  #closed = false
+
+  constructor(options: DiscoveryOptions) {
+    this.#options = options
+  }
+
+  /** The id of the node that recently answered at the address. It may be this node. */
+  nodeAt(address: string): string | undefined {
+    const found = this.#found.get(address)
+    if (found === undefined) return undefined
+    const ageMs = this.#options.clock.monotonic() - found.atMs
+    return ageMs < rememberMs[this.linked.size > 0 ? 'linked' : 'alone'] ? found.id : undefined
+  }
+
+  /** Dials new addresses, and closes the links to addresses that are no longer needed. */
+  refresh(): void {
+    const wanted = this.#closed ? [] : this.#wantedAddresses()
+    for (const address of wanted) if (!this.dialed.has(address)) this.#dial(address)
+    for (const [address, remote] of this.dialed) {
+      if (wanted.includes(address)) continue
+      this.dialed.delete(address)
+      for (const link of remote.links) link.close('the link is no longer needed')
+      this.#unlink(remote)
+    }
+  }
+
+  /** Disconnects from the peers that belong to another cluster now that this node has data. */
+  dropForeign(): void {
+    for (const link of this.links) {
+      if (!isNowForeign(this.#options.cluster.identity, link.peer)) continue
+      link.reconnect('this node has joined another cluster')
+      this.#found.delete(link.address)
+    }
+  }
+
+  /**
+   * Dials back a peer that has just connected, without waiting for the backoff. Links to its
+   * previous process are dead, although they look open if that machine has vanished.
+   */
+  dialBack({ nodeId, process }: Greeting, channel: Channel): void {
+    for (const link of this.links) {
+      if (link.peer?.nodeId !== nodeId || equalBytes(link.peer.process, process)) continue
+      link.reconnect('the peer has restarted')
+    }
+    const address = this.#options.cluster.member(nodeId)?.peer
+    if (address !== undefined) this.dialed.get(address)?.[channel].skipBackoff()
+  }
+
+  get links(): readonly PeerLink[] {
+    return [...this.dialed.values()].flatMap(({ links }) => links)
+  }
+
+  isOwnAddress(address: string): boolean {
+    const { cluster, handshake } = this.#options
+    return address === cluster.self?.peer || this.nodeAt(address) === handshake.self.nodeId
+  }
+
+  close(): void {
+    this.#closed = true
+    this.refresh()
+  }
+
+  #wantedAddresses(): readonly string[] {
+    const seeds = this.#options.seeds.filter((seed) => {
+      const linked = this.linked.get(this.nodeAt(seed) ?? '')
+      return linked === undefined || linked.small.address === seed
+    })
+    const members = this.#options.cluster.others.map(({ peer }) => peer)
+    return [...seeds, ...members].filter((address) => !this.isOwnAddress(address))
+  }
+
+  #dial(address: string): void {
+    const { cluster, clock, log, refusals, handshake, silenceMs } = this.#options
+    const found = (id: string) => this.#found.set(address, { id, atMs: clock.monotonic() })
+    const events: PeerLinkOptions['events'] = {
+      onReady: (peer, clockMs) => {
+        cluster.meet(identityOf(peer))
+        found(peer.nodeId)
+        remote.clock.set(clockMs, clock.monotonic())
+        remote.bulk.start()
+        this.#link(remote)
+      },
+      onHeard: () => remote.detector.heard(clock.monotonic()),
+      onDown: (reason) => {
+        remote.hasFailed = true
+        const peer = this.#unlink(remote)
+        if (peer !== undefined) log.warn({ peer, address, reason }, 'peer is down')
+      },
+      onRefused: (code, detail) => {
+        if (code !== 'itself') return refusals.refused(address, code, detail)
+        if (remote.small.isReady) return this.#dropSplit(remote)
+        found(handshake.self.nodeId)
+        this.refresh()
+      }
+    }
+    const create = (channel: Channel) =>
+      new PeerLink({ ...this.#options, address, channel, events })
+    const remote = new RemoteNode(create, silenceMs)
+    this.dialed.set(address, remote)
+    remote.small.start()
+  }
+
+  #link(remote: RemoteNode): void {
+    const { cluster, clock, log, onLinked } = this.#options
+    const { address, peer } = remote.small
+    if (peer === null || !remote.isReady) return
+    if (remote.isSplit) return this.#dropSplit(remote)
+    // Of two addresses of one node, the advertised one wins over a seed.
+    if (this.linked.has(peer.nodeId) && address !== cluster.member(peer.nodeId)?.peer) return
+    this.linked.set(peer.nodeId, remote)
+    remote.connected(clock.monotonic())
+    log.info({ peer: peer.nodeId, address }, 'peer is up')
+    onLinked(peer.nodeId, remote)
+  }
+
+  /** Returns the id under which the node was linked. */
+  #unlink(remote: RemoteNode): string | undefined {
+    const [id] = [...this.linked].find(([, linked]) => linked === remote) ?? []
+    if (id !== undefined) this.linked.delete(id)
+    return id
+  }
+
+  /**
+   * Drops links that reached two nodes, since the responses of one would count for the other.
+   * Gossips first, to learn the advertised addresses of both.
+   */
+  #dropSplit(remote: RemoteNode): void {
+    gossip(this.#options.cluster, remote, () => {
+      if (!remote.isSplit) return
+      for (const link of remote.links) link.backOff('the address leads to several nodes')
+    })
+  }
+}
