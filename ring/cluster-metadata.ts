@@ -76,7 +76,7 @@ function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [stri
 export function validateMetadata(metadata: ClusterMetadata): void {
   const { members, buckets, sealed, ids } = metadata
   validateClusterIds(ids)
-  if (typeof sealed !== 'boolean') throw new DecodeError('the document lacks its seal flag')
+  if (typeof sealed !== 'boolean') throw new DecodeError('the metadata lacks its seal flag')
   checkSize('members', members.size, documentMembersMax)
   checkSize('buckets', buckets.size, documentBucketsMax)
   for (const [id, member] of members) {
@@ -87,5 +87,5 @@ export function validateMetadata(metadata: ClusterMetadata): void {
 }
 
 function checkSize(what: string, size: number, max: number): void {
-  if (size > max) throw new DecodeError(`the document has ${size} ${what}, more than ${max}`)
+  if (size > max) throw new DecodeError(`the metadata has ${size} ${what}, more than ${max}`)
 }

@@ -1,39 +1,28 @@
 import { create } from '@bufbuild/protobuf'
-import {
-  BucketSchema,
-  ClusterMetadataSchema,
-  type Bucket as WireBucket,
-  type BucketProperties as WireBucketProperties,
-  type ClusterMetadata as WireClusterMetadata,
-  type Member as WireMember
-} from '../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { validateBucketRecord } from './bucket-record.ts'
-import { BucketTable } from './bucket-table.ts'
+import * as schema from '../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type BucketProperties,
   type BucketRecord,
-  type ClusterMetadata,
-  type Member,
   type QuorumSpec,
-  validateMetadata
-} from './cluster-metadata.ts'
+  validateBucketRecord
+} from './bucket-record.ts'
+import { BucketTable } from './bucket-table.ts'
+import { type ClusterMetadata, type Member, validateMetadata } from './cluster-metadata.ts'
 
-export function encodeMetadata(metadata: ClusterMetadata): WireClusterMetadata {
-  const members = [...metadata.members.values()].map(
-    ({ joinedAt, removedAt, version, ...rest }) => ({
-      ...rest,
-      version: BigInt(version),
-      joinedAt: BigInt(joinedAt),
-      removedAt: BigInt(removedAt)
-    })
-  )
+export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadata {
+  const members = [...metadata.members.values()].map((member) => ({
+    ...member,
+    version: BigInt(member.version),
+    joinedAt: BigInt(member.joinedAt),
+    removedAt: BigInt(member.removedAt)
+  }))
   const buckets = [...metadata.buckets].map(encodeBucket)
   const { sealed, ids } = metadata
-  return create(ClusterMetadataSchema, { members, buckets, sealed, ids: [...ids] })
+  return create(schema.ClusterMetadataSchema, { members, buckets, sealed, ids: [...ids] })
 }
 
 /** Errors: DecodeError where the document breaks a limit or a rule. */
-export function decodeMetadata(wire: WireClusterMetadata): ClusterMetadata {
+export function decodeMetadata(wire: schema.ClusterMetadata): ClusterMetadata {
   const metadata = {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
     buckets: BucketTable.of(wire.buckets.map(bucketFrom)),
@@ -44,39 +33,27 @@ export function decodeMetadata(wire: WireClusterMetadata): ClusterMetadata {
   return metadata
 }
 
-/** The record of a bucket as a message. */
-export function encodeBucket([name, { version, writer, properties }]: readonly [
-  string,
-  BucketRecord
-]) {
-  const bucket = { name, version: BigInt(version), writer }
-  return create(
-    BucketSchema,
-    properties === null ? bucket : { ...bucket, properties: propertiesToWire(properties) }
-  )
+export function encodeBucket([name, { version, writer, properties }]: [string, BucketRecord]) {
+  const configured = properties === null ? {} : { properties: propertiesToWire(properties) }
+  return create(schema.BucketSchema, { name, version: BigInt(version), writer, ...configured })
 }
 
 /** Errors: DecodeError where a record breaks a rule. */
-export function decodeBuckets(wire: readonly WireBucket[]): BucketTable {
+export function decodeBuckets(wire: readonly schema.Bucket[]): BucketTable {
   const buckets = wire.map(bucketFrom)
   for (const [name, record] of buckets) validateBucketRecord(name, record)
   return BucketTable.of(buckets)
 }
 
-function bucketFrom({ name, version, writer, properties }: WireBucket): [string, BucketRecord] {
+function bucketFrom({ name, version, writer, properties }: schema.Bucket): [string, BucketRecord] {
   const known = properties === undefined ? null : propertiesFrom(properties)
   return [name, { version: Number(version), writer, properties: known }]
 }
 
 // States, conflict modes and quorums come as the strings they are; `validateMetadata` refuses unknown ones.
-function memberFrom({ id, http, peer, zone, region, weight, ...wire }: WireMember): Member {
+function memberFrom({ $typeName, $unknown, ...wire }: schema.Member): Member {
   return {
-    id,
-    http,
-    peer,
-    zone,
-    region,
-    weight,
+    ...wire,
     state: wire.state as Member['state'],
     version: Number(wire.version),
     joinedAt: Number(wire.joinedAt),
@@ -93,7 +70,7 @@ function propertiesToWire({ conflict, ttlSeconds, r, w }: BucketProperties) {
   }
 }
 
-function propertiesFrom({ conflict, ttlSeconds, r, w }: WireBucketProperties): BucketProperties {
+function propertiesFrom({ conflict, ttlSeconds, r, w }: schema.BucketProperties): BucketProperties {
   return {
     conflict: conflict as BucketProperties['conflict'],
     ttlSeconds: ttlSeconds === undefined ? null : Number(ttlSeconds),

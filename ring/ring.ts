@@ -3,7 +3,7 @@ import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { claimPartitions } from './claim/claim-partitions.ts'
 import type { Member } from './member.ts'
-import { clockwiseWalks } from './preference-lists.ts'
+import { preferenceLists } from './preference-lists.ts'
 import { partitionsMax } from './token.ts'
 
 /** Copies of every key: in all, or in each region by name. */
@@ -42,7 +42,8 @@ export function buildRing(
   previous: Ring | null = null
 ): Ring {
   const { partitions, replication } = options
-  assertCounts(options)
+  const isPowerOfTwo = partitions >= 1 && Math.log2(partitions) % 1 === 0
+  assert(isPowerOfTwo && partitions <= partitionsMax, 'the number of partitions is a power of two')
   const history = [...members]
     .filter((member) => isInRing(member) || wasInRing(member))
     .sort((a, b) => (a.id < b.id ? -1 : 1))
@@ -51,7 +52,10 @@ export function buildRing(
   const memberIds = history.filter(isInRing).map(({ id }) => id)
   const rings = quotasOf(replication).map(({ region, copies }) => {
     const local = region === null ? history : history.filter((member) => member.region === region)
-    return regionalRing(local, copies, partitions)
+    assert(Number.isSafeInteger(copies) && copies >= 1, 'there is at least one replica')
+    const present = local.filter(isInRing)
+    const weights = new Map(present.map(({ id, weight }) => [id, weight]))
+    return { copies, weights, lists: preferenceLists(claimPartitions(local, partitions), present) }
   })
   const preferences = preferencesOf(rings, memberIds, partitions)
   return {
@@ -60,15 +64,7 @@ export function buildRing(
     owners: preferences.flatMap(({ replicas }) => replicas.slice(0, 1)),
     memberIds,
     replicas: (partition) => preferences[partition]?.replicas ?? [],
-    preferenceList: (partition) => preferences[partition]?.walk ?? memberIds
-  }
-}
-
-function assertCounts({ partitions, replication }: RingOptions): void {
-  const isPowerOfTwo = partitions >= 1 && Math.log2(partitions) % 1 === 0
-  assert(isPowerOfTwo && partitions <= partitionsMax, 'the number of partitions is a power of two')
-  for (const { copies } of quotasOf(replication)) {
-    assert(Number.isSafeInteger(copies) && copies >= 1, 'there is at least one replica')
+    preferenceList: (partition) => preferences[partition]?.all ?? memberIds
   }
 }
 
@@ -81,12 +77,7 @@ function wasInRing({ state, joinedAt, removedAt }: Member): boolean {
 }
 
 /** A null region stands for the whole cluster. */
-interface RegionQuota {
-  readonly region: string | null
-  readonly copies: number
-}
-
-function quotasOf(replication: Replication): readonly RegionQuota[] {
+function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
   if ('n' in replication) return [{ region: null, copies: replication.n }]
   return [...replication.regions]
     .map(([region, copies]) => ({ region, copies }))
@@ -97,61 +88,28 @@ function quotasOf(replication: Replication): readonly RegionQuota[] {
 interface RegionalRing {
   readonly copies: number
   readonly weights: ReadonlyMap<string, number>
-  readonly walks: readonly (readonly string[])[]
-}
-
-function regionalRing(
-  history: readonly Member[],
-  copies: number,
-  partitions: number
-): RegionalRing {
-  const present = history.filter(isInRing)
-  return {
-    copies,
-    weights: new Map(present.map(({ id, weight }) => [id, weight])),
-    walks: clockwiseWalks(claimPartitions(history, partitions), present)
-  }
-}
-
-interface Preference {
-  readonly replicas: readonly string[]
-  readonly walk: readonly string[]
-}
-
-function preferencesOf(
-  rings: readonly RegionalRing[],
-  memberIds: readonly string[],
-  partitions: number
-): readonly Preference[] {
-  const inhabited = rings.filter(({ weights }) => weights.size > 0)
-  const held = new Map<string, number>()
-  return Array.from({ length: partitions }, (_, partition) => {
-    const ordered = leastBurdenedFirst(inhabited, partition, held)
-    const walks = ordered.map(({ walks, copies }) => ({ walk: walks[partition] ?? [], copies }))
-    const replicas = walks.flatMap(({ walk, copies }) => walk.slice(0, copies))
-    const owner = replicas[0]
-    if (owner !== undefined) held.set(owner, (held.get(owner) ?? 0) + 1)
-    const fallbacks = walks.flatMap(({ walk, copies }) => walk.slice(copies))
-    return { replicas, walk: [...new Set([...replicas, ...fallbacks, ...memberIds])] }
-  })
+  readonly lists: readonly (readonly string[])[]
 }
 
 /**
- * The region whose candidate owns least for its weight so far provides the owner, so that owning, which decides who is
- * asked first, is spread over the regions too. That moves no data: the replicas are the same in any order.
+ * Joins the lists of all regions. The region whose candidate owns least for its weight goes first,
+ * which spreads ownership over the regions without changing the set of replicas.
  */
-function leastBurdenedFirst(
-  rings: readonly RegionalRing[],
-  partition: number,
-  held: ReadonlyMap<string, number>
-): readonly RegionalRing[] {
-  if (rings.length < 2) return rings
-  const burden = ({ walks, weights }: RegionalRing): number => {
-    const candidate = walks[partition]?.[0] ?? ''
-    return (held.get(candidate) ?? 0) / (weights.get(candidate) ?? 1)
-  }
-  const burdens = new Map(rings.map((ring) => [ring, burden(ring)]))
-  return rings.toSorted((a, b) => (burdens.get(a) ?? 0) - (burdens.get(b) ?? 0))
+function preferencesOf(rings: RegionalRing[], memberIds: readonly string[], partitions: number) {
+  const owned = new Map<string, number>()
+  return Array.from({ length: partitions }, (_, partition) => {
+    const regions = rings.map(({ lists, copies, weights }) => {
+      const list = lists[partition] ?? []
+      const [candidate = ''] = list
+      return { list, copies, load: (owned.get(candidate) ?? 0) / (weights.get(candidate) ?? 1) }
+    })
+    regions.sort((a, b) => a.load - b.load)
+    const replicas = regions.flatMap(({ list, copies }) => list.slice(0, copies))
+    const [owner = ''] = replicas
+    owned.set(owner, (owned.get(owner) ?? 0) + 1)
+    const fallbacks = regions.flatMap(({ list, copies }) => list.slice(copies))
+    return { replicas, all: [...new Set([...replicas, ...fallbacks, ...memberIds])] }
+  })
 }
 
 /**

@@ -1,4 +1,4 @@
-import { apportionGains } from './apportion.ts'
+import { Apportionment } from './apportion.ts'
 import { takeShare } from './join.ts'
 import { type PartitionLayout, spacingWanted } from './partition-layout.ts'
 
@@ -11,11 +11,9 @@ export function layFounders(layout: PartitionLayout, founders: readonly number[]
   const zones = [...Map.groupBy(founders, (founder) => layout.zoneOf(founder)).values()]
   const sizes = zones.map((members) => members.length)
   const striped = Math.min(...sizes)
-  stripe(
-    layout,
-    zones.map((members) => members.slice(0, striped))
-  )
-  const present = zones.flatMap((members) => members.slice(0, striped))
+  const equalZones = zones.map((members) => members.slice(0, striped))
+  stripe(layout, equalZones)
+  const present = equalZones.flat()
   for (let rank = striped; rank < Math.max(...sizes); rank++) {
     for (const next of zones.flatMap((members) => members.slice(rank, rank + 1))) {
       takeShare(layout, present, next)
@@ -24,16 +22,16 @@ export function layFounders(layout: PartitionLayout, founders: readonly number[]
   }
 }
 
-/** Zones take turns, and within a zone its members do, everybody as often as its share of the partitions says. */
+/** Zones take rotation, and within a zone its members do, everybody as often as its share of the partitions says. */
 function stripe(layout: PartitionLayout, zones: readonly (readonly number[])[]): void {
   const partitions = layout.owners.length
   const quotas = quotasOf(layout, zones.flat())
-  const turns = new Turns(
-    zones.map((members) => new Turns(members, (member) => quotas[member] ?? 0)),
+  const rotation = new RoundRobin(
+    zones.map((members) => new RoundRobin(members, (member) => quotas[member] ?? 0)),
     (members) => members.total
   )
   for (let partition = 0; partition < partitions; partition++) {
-    layout.assign(partition, turns.next().next())
+    layout.assign(partition, rotation.next().next())
   }
   shuffle(layout, zones.length, spacingOf(zones.flat().length, zones.length))
 }
@@ -47,18 +45,19 @@ function spacingOf(members: number, zones: number): number {
 }
 
 /**
- * Lets neighbours within a zone change places, as the lot decides, where partitions of one owner stay `spacing` apart.
+ * Lets neighbours within a zone change places, as the tieBreaker decides, where partitions of one owner stay `spacing` apart.
  * In a strict stripe everybody has the same neighbours everywhere: when one of a few members leaves, nobody could take
  * its partitions without owning one close by, and all would do so in the same way.
  */
 function shuffle(layout: PartitionLayout, zones: number, spacing: number): void {
   const partitions = layout.owners.length
-  for (let turn = 0; turn < shuffleRounds * partitions; turn++) {
-    const here = turn % partitions
+  for (let step = 0; step < shuffleRounds * partitions; step++) {
+    const here = step % partitions
     const mine = layout.ownerOf(here)
     const there = (here + zones) % partitions
     const theirs = layout.ownerOf(there)
-    if (layout.zoneOf(mine) !== layout.zoneOf(theirs) || layout.lot(turn, mine) % 2 === 0) continue
+    if (layout.zoneOf(mine) !== layout.zoneOf(theirs) || layout.tieBreaker(step, mine) % 2 === 0)
+      continue
     layout.assign(here, theirs)
     layout.assign(there, mine)
     if (layout.spacing(here) < spacing || layout.spacing(there) < spacing) {
@@ -70,7 +69,7 @@ function shuffle(layout: PartitionLayout, zones: number, spacing: number): void 
 
 function quotasOf(layout: PartitionLayout, members: readonly number[]): Int32Array {
   const quotas = new Int32Array(layout.claimants.length)
-  const seats = apportionGains(layout, members, layout.owners.length)
+  const seats = Apportionment.gains(layout, members, layout.owners.length)
   for (const member of members) {
     while (seats.allows(member)) {
       seats.use(member)
@@ -81,36 +80,23 @@ function quotasOf(layout: PartitionLayout, members: readonly number[]): Int32Arr
 }
 
 /**
- * Smooth weighted round robin, as nginx does it: every turn raises each one's credit by its share, and the greatest
- * credit is served and pays the total. After `total` turns everybody has been served exactly its share of times and all
+ * Smooth weighted round robin, as nginx does it: every step raises each one's credit by its share, and the greatest
+ * credit is served and pays the total. After `total` rotation everybody has been served exactly its share of times and all
  * credits are back at zero, so that the end of the ring meets its beginning as if it went on.
  */
-class Turns<Item> {
+class RoundRobin<Item> {
   readonly total: number
-  readonly #items: readonly Item[]
-  readonly #shares: readonly number[]
-  readonly #credits: number[]
+  readonly #entries: { readonly item: Item; readonly share: number; credit: number }[]
 
-  /** At least one item, not all of them with a share of zero. */
   constructor(items: readonly Item[], shareOf: (item: Item) => number) {
-    this.#items = items
-    this.#shares = items.map(shareOf)
-    this.#credits = items.map(() => 0)
-    this.total = this.#shares.reduce((sum, share) => sum + share, 0)
+    this.#entries = items.map((item) => ({ item, share: shareOf(item), credit: 0 }))
+    this.total = this.#entries.reduce((sum, { share }) => sum + share, 0)
   }
 
   next(): Item {
-    let served = 0
-    let greatest = Number.NEGATIVE_INFINITY
-    for (const [index, share] of this.#shares.entries()) {
-      const credit = (this.#credits[index] ?? 0) + share
-      this.#credits[index] = credit
-      if (credit > greatest) {
-        greatest = credit
-        served = index
-      }
-    }
-    this.#credits[served] = greatest - this.total
-    return this.#items[served] as Item
+    for (const entry of this.#entries) entry.credit += entry.share
+    const served = this.#entries.reduce((best, one) => (one.credit > best.credit ? one : best))
+    served.credit -= this.total
+    return served.item
   }
 }

@@ -1,4 +1,4 @@
-import { type Apportionment, apportionLosses } from './apportion.ts'
+import { Apportionment } from './apportion.ts'
 import { type PartitionLayout, unowned } from './partition-layout.ts'
 
 /**
@@ -11,11 +11,11 @@ export function takeShare(
   joiner: number
 ): void {
   layout.spaceFor([...present, joiner])
-  const seats = apportionLosses(layout, present, joiner)
+  const seats = Apportionment.losses(layout, present, joiner)
   const costs = Float64Array.from(layout.owners, (_, partition) =>
     takingCost(layout, partition, joiner)
   )
-  for (let remaining = seats.remaining; remaining > 0; remaining--) {
+  for (let remaining = seats.total; remaining > 0; remaining--) {
     const taken = cheapest(layout, seats, costs, joiner)
     seats.use(layout.ownerOf(taken))
     layout.assign(taken, joiner)
@@ -28,7 +28,7 @@ function takingCost(layout: PartitionLayout, partition: number, joiner: number):
   return layout.crowding(partition, joiner) - layout.crowding(partition, owner)
 }
 
-/** Of partitions that are equally cheap the lot decides, which scatters them over the ring. */
+/** Of partitions that are equally cheap the tieBreaker decides, which scatters them over the ring. */
 function cheapest(
   layout: PartitionLayout,
   seats: Apportionment,
@@ -37,15 +37,15 @@ function cheapest(
 ): number {
   let best = unowned
   let bestCost = Number.POSITIVE_INFINITY
-  let bestLot = 0
+  let bestTieBreaker = 0
   for (let partition = 0; partition < costs.length; partition++) {
     const cost = costs[partition] ?? Number.POSITIVE_INFINITY
     if (cost > bestCost || !seats.allows(layout.ownerOf(partition))) continue
-    const lot = layout.lot(partition, joiner)
-    if (cost === bestCost && lot >= bestLot) continue
+    const tieBreaker = layout.tieBreaker(partition, joiner)
+    if (cost === bestCost && tieBreaker >= bestTieBreaker) continue
     best = partition
     bestCost = cost
-    bestLot = lot
+    bestTieBreaker = tieBreaker
   }
   return best
 }

@@ -1,12 +1,5 @@
 import { hash64 } from '../../core/hash.ts'
-
-/** What a claim on partitions depends on. The order of claimants is part of the outcome: sort them by id. */
-export interface Claimant {
-  readonly id: string
-  readonly zone: string
-  /** A positive integer: twice the weight, twice the partitions. */
-  readonly weight: number
-}
+import type { Member } from '../member.ts'
 
 /** Nobody owns the partition. */
 export const unowned = -1
@@ -29,26 +22,29 @@ const crowdingAtDistance = Float64Array.from({ length: spacingWanted + 1 }, (_, 
  * Invariant: counts[c] is the number of partitions whose owner is c.
  */
 export class PartitionLayout {
-  readonly claimants: readonly Claimant[]
+  readonly claimants: readonly Member[]
   readonly owners: Int32Array
   readonly counts: Int32Array
-  readonly weights: Int32Array
   readonly #zones: Int32Array
   readonly #seeds: Int32Array
   readonly #reach: number
   /** Partitions of one zone should be as far apart as there are zones. */
   #zoneReach = 0
 
-  constructor(claimants: readonly Claimant[], partitions: number) {
+  constructor(claimants: readonly Member[], partitions: number) {
     this.claimants = claimants
     this.owners = new Int32Array(partitions).fill(unowned)
     this.counts = new Int32Array(claimants.length)
-    this.weights = Int32Array.from(claimants, (claimant) => claimant.weight)
-    const zones = new Map<string, number>()
-    for (const { zone } of claimants) if (!zones.has(zone)) zones.set(zone, zones.size)
-    this.#zones = Int32Array.from(claimants, ({ zone }) => zones.get(zone) ?? 0)
-    this.#seeds = Int32Array.from(claimants, ({ id }) => seedOf(id))
+    const zones = claimants.map(({ zone }) => zone)
+    this.#zones = Int32Array.from(zones, (zone) => zones.indexOf(zone))
+    this.#seeds = Int32Array.from(claimants, ({ id }) =>
+      Buffer.from(hash64(Buffer.from(id))).readInt32BE()
+    )
     this.#reach = Math.min(spacingWanted, Math.floor((partitions - 1) / 2))
+  }
+
+  weightOf(claimant: number): number {
+    return this.claimants[claimant]?.weight ?? 1
   }
 
   zoneOf(claimant: number): number {
@@ -106,27 +102,17 @@ export class PartitionLayout {
 
   /** Steps to the nearest partition of the same owner, as far as they matter. */
   spacing(partition: number): number {
-    const { owners } = this
-    const owner = owners[partition]
-    for (let distance = 1; distance <= this.#reach; distance++) {
-      const left = owners[(partition - distance + owners.length) % owners.length]
-      const right = owners[(partition + distance) % owners.length]
-      if (left === owner || right === owner) return distance
-    }
-    return this.#reach + 1
+    const owner = this.ownerOf(partition)
+    const nearest = this.neighbours(partition).findIndex((near) => this.ownerOf(near) === owner)
+    return nearest === -1 ? this.#reach + 1 : Math.floor(nearest / 2) + 1
   }
 
   /** An arbitrary but everywhere equal number for a partition and a claimant, to settle what merit leaves open. */
-  lot(partition: number, claimant: number): number {
+  tieBreaker(partition: number, claimant: number): number {
     // The finalizer of MurmurHash3 over the claimant's seed and the partition.
     let mixed = (this.#seeds[claimant] ?? 0) ^ Math.imul(partition + 1, 0x9e3779b1)
     mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85ebca6b)
     mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
     return (mixed ^ (mixed >>> 16)) >>> 0
   }
-}
-
-function seedOf(id: string): number {
-  const [a = 0, b = 0, c = 0, d = 0] = hash64(Buffer.from(id))
-  return (a << 24) | (b << 16) | (c << 8) | d
 }
