@@ -1,18 +1,16 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
+import type { GrpcTransportOptions } from './options.ts'
 
 /** What a connection uses of a gRPC stream; both sides' streams have it. */
-export interface MessageStream {
+interface MessageStream {
   write(message: Uint8Array, onWritten: () => void): unknown
 }
 
-export interface GrpcConnectionOptions {
+interface GrpcConnectionOptions extends GrpcTransportOptions {
   readonly channel: Channel
   readonly remote: string
-  readonly messageBytesMax: number
-  readonly sendWindowBytes: number
-  readonly keepaliveMs: number
   /** Whether anything has shown since the last call that the other side is there. */
   readonly isHeard: () => boolean
   /** Ends the stream and frees what carries it. Called once. */
@@ -21,7 +19,8 @@ export interface GrpcConnectionOptions {
   readonly widen?: () => void
 }
 
-type State = 'connecting' | 'open' | 'closed'
+/** `send` signals backpressure while more than this is queued. */
+const sendWindowBytes = 1024 * 1024
 
 // What a queued message costs besides its bytes, roughly: many tiny messages must fill the window too.
 const messageOverheadBytes = 256
@@ -40,9 +39,9 @@ export class GrpcConnection implements Connection {
   readonly channel: Channel
   readonly remote: string
   readonly #options: GrpcConnectionOptions
-  #state: State = 'connecting'
-  #stream: MessageStream | null = null
-  #events: ConnectionEvents | null = null
+  #state: 'connecting' | 'open' | 'closed' = 'connecting'
+  stream: MessageStream | null = null
+  events: ConnectionEvents | null = null
   #queuedBytes = 0
   #isFull = false
   #heartbeat: NodeJS.Timeout | undefined
@@ -58,27 +57,17 @@ export class GrpcConnection implements Connection {
     return this.#state === 'closed'
   }
 
-  carriedBy(stream: MessageStream): void {
-    this.#stream = stream
-  }
-
-  tell(events: ConnectionEvents): void {
-    this.#events = events
-  }
-
   send(message: Uint8Array): boolean {
-    assert(message.length > 0, 'an empty message says nothing but that this side is there')
-    if (this.#state === 'closed' || this.#stream === null) return false
-    const { messageBytesMax, sendWindowBytes } = this.#options
+    assert(message.length > 0, 'empty messages are reserved for keepalives')
+    if (this.#state === 'closed' || this.stream === null) return false
+    const { messageBytesMax } = this.#options
     if (message.length > messageBytesMax) {
-      this.close(
-        `a message of ${message.length} bytes; ${messageBytesMax} is the most that is sent`
-      )
+      this.close(`a message of ${message.length} bytes exceeds the limit of ${messageBytesMax}`)
       return false
     }
     const bytes = message.length + messageOverheadBytes
     this.#queuedBytes += bytes
-    this.#stream.write(message, () => {
+    this.stream.write(message, () => {
       this.#queuedBytes -= bytes
       this.#drain()
     })
@@ -95,19 +84,19 @@ export class GrpcConnection implements Connection {
     this.#state = 'closed'
     clearInterval(this.#heartbeat)
     this.#options.hangUp(reason)
-    queueMicrotask(() => this.#events?.onClose(reason))
+    queueMicrotask(() => this.events?.onClose(reason))
   }
 
   opened(): void {
     if (this.#state !== 'connecting') return
     this.#state = 'open'
     this.#heartbeat = setInterval(() => this.#beat(), this.#options.keepaliveMs).unref()
-    this.#events?.onOpen()
+    this.events?.onOpen()
     this.#drain()
   }
 
   received(message: Uint8Array): void {
-    if (this.#state === 'open' && message.length > 0) this.#events?.onMessage(message)
+    if (this.#state === 'open' && message.length > 0) this.events?.onMessage(message)
   }
 
   /**
@@ -119,14 +108,14 @@ export class GrpcConnection implements Connection {
     this.#silentBeats = isHeard() ? 0 : this.#silentBeats + 1
     if (this.#silentBeats >= silentBeatsMax) {
       this.close(`nothing was heard for ${silentBeatsMax * keepaliveMs} ms`)
-    } else if (this.#queuedBytes === 0) this.#stream?.write(noBytes, () => {})
+    } else if (this.#queuedBytes === 0) this.stream?.write(noBytes, () => {})
   }
 
   // Waiting until half of the window is free lets the owner refill it in large pieces.
   #drain(): void {
     if (!this.#isFull || this.#state !== 'open') return
-    if (this.#queuedBytes > this.#options.sendWindowBytes / 2) return
+    if (this.#queuedBytes > sendWindowBytes / 2) return
     this.#isFull = false
-    this.#events?.onDrain()
+    this.events?.onDrain()
   }
 }

@@ -1,44 +1,73 @@
+// The three things that grpc-js 1.14 has no public interface for. Check them after an upgrade.
+
 import type { Http2Session } from 'node:http2'
+import type { Socket } from 'node:net'
+import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js'
+import { SocketWatch } from '../../process/socket-watch.ts'
 import { receiveWindowBytes } from './options.ts'
 
-/** What grpc-js keeps to itself under these names, each in the one before; undefined where it has moved. */
-function reach(stream: object, ...names: readonly string[]): unknown {
-  let found: unknown = stream
-  for (const name of names) found = isObject(found) ? Reflect.get(found, name) : undefined
-  return found
+interface PrivateCall {
+  incomingEncoding?: string
+  readonly decoder?: { maxReadMessageLength: number }
+  readonly stream?: { readonly session?: Http2Session }
 }
 
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null
-}
-
-/**
- * Widens the receive window of an accepted stream and its connection. grpc-js has an option for the dialing side only;
- * with the 64 KiB that HTTP/2 starts with, a round trip of 100 ms limits what a peer can send to 640 KiB a second. The
- * session is private to grpc-js: should it move, the window stays what it was, and nothing else changes.
- */
+/** Widens the receive window of an accepted stream. `flow_control_window` affects only clients. */
 export function widenReceiveWindow(stream: object): void {
-  const session = reach(stream, 'call', 'stream', 'session')
-  if (!isHttp2Session(session) || session.destroyed) return
+  const call: PrivateCall | undefined = Reflect.get(stream, 'call')
+  const session = call?.stream?.session
+  if (session === undefined || session.destroyed) return
   session.settings({ initialWindowSize: receiveWindowBytes })
   session.setLocalWindowSize(receiveWindowBytes)
 }
 
 /**
- * Bounds the messages of an accepted stream from now on, and unpacks none: no node sends packed ones, and 260 KB can stand for
- * 256 MiB. grpc-js has one limit for all streams, from their beginning; these fields are private to it.
+ * Limits the message size of one accepted stream; the public limit covers the whole server. Also
+ * turns decompression off: no node compresses, and 260 KB can inflate to 256 MiB.
  */
 export function limitMessages(stream: object, bytesMax: number): void {
-  const call = reach(stream, 'call')
-  const decoder = reach(stream, 'call', 'decoder')
-  if (isObject(call)) Reflect.set(call, 'incomingEncoding', 'identity')
-  if (isObject(decoder)) Reflect.set(decoder, 'maxReadMessageLength', bytesMax)
+  const call: PrivateCall | undefined = Reflect.get(stream, 'call')
+  if (call?.decoder === undefined) return
+  call.incomingEncoding = 'identity'
+  call.decoder.maxReadMessageLength = bytesMax
 }
 
-function isHttp2Session(value: unknown): value is Http2Session {
-  return (
-    isObject(value) &&
-    typeof Reflect.get(value, 'settings') === 'function' &&
-    typeof Reflect.get(value, 'setLocalWindowSize') === 'function'
-  )
+/**
+ * Plaintext credentials that capture the sockets of one channel. Closing a channel leaks a socket
+ * on which HTTP/2 has not started, so a silent peer would cost one socket per attempt.
+ */
+export class DialCredentials extends ChannelCredentials {
+  readonly #sockets = new Map<Socket, SocketWatch>()
+  #isHungUp = false
+
+  isHeard(): boolean {
+    return [...this.#sockets.values()].some((watch) => watch.hasMoved())
+  }
+
+  hangUp(): void {
+    this.#isHungUp = true
+    for (const socket of this.#sockets.keys()) socket.destroy()
+  }
+
+  override _isSecure(): boolean {
+    return false
+  }
+
+  override _equals(other: ChannelCredentials): boolean {
+    return other === this
+  }
+
+  override _createSecureConnector() {
+    return {
+      connect: async (socket: Socket) => {
+        this.#sockets.set(socket, new SocketWatch(socket))
+        socket.once('close', () => this.#sockets.delete(socket))
+        if (this.#isHungUp) socket.destroy()
+        return { socket, secure: false }
+      },
+      waitForReady: async () => {},
+      getCallCredentials: () => CallCredentials.createEmpty(),
+      destroy: () => {}
+    }
+  }
 }

@@ -1,12 +1,5 @@
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
-import {
-  type ConnectionInjector,
-  Metadata,
-  Server,
-  ServerCredentials,
-  type ServerDuplexStream,
-  status
-} from '@grpc/grpc-js'
+import { Metadata, Server, ServerCredentials, type ServerDuplexStream, status } from '@grpc/grpc-js'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Acceptor, Channel, Listener } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
@@ -16,12 +9,11 @@ import { GrpcConnection } from './connection.ts'
 import { limitMessages, widenReceiveWindow } from './internals.ts'
 import {
   channelHeader,
-  connectionsMaxDefault,
+  commonOptions,
   connectTimeoutMsDefault,
+  exchangePath,
   type GrpcTransportOptions,
-  peerLinkService,
-  sendWindowBytesDefault,
-  serverOptions
+  passThrough
 } from './options.ts'
 
 type AcceptedStream = ServerDuplexStream<Uint8Array, Uint8Array>
@@ -35,10 +27,10 @@ interface AcceptedSocket {
 
 // How long a peer has for taking the reason of a close before its socket is destroyed.
 const closeGraceMs = 1000
-/** Of what the process may have open. */
-const peersShare = 0.2
+const openFilesShare = 0.2
+const connectionsMax = 4096
 /** Until a peer has proven who it is. More than any message of a handshake: who sends another one is told so. */
-const strangerBytesMax = 128 * 1024
+const unauthenticatedBytesMax = 128 * 1024
 
 /**
  * A gRPC server with one method. The sockets are accepted here and handed to gRPC, so that a taken port is an error
@@ -48,28 +40,24 @@ export class GrpcListener implements Listener {
   readonly #acceptor: Acceptor
   readonly #options: GrpcTransportOptions
   readonly #server: Server
-  readonly #injector: ConnectionInjector
   readonly #netServer: NetServer
   // By the remote address and port, which is how a gRPC stream names its socket.
   readonly #sockets = new Map<string, AcceptedSocket>()
-  #address = ''
+  address = ''
   #isClosing = false
 
   constructor(acceptor: Acceptor, options: GrpcTransportOptions) {
     this.#acceptor = acceptor
     this.#options = options
-    this.#server = new Server(serverOptions(options))
-    this.#server.addService(peerLinkService, {
-      Exchange: (stream: AcceptedStream) => this.#accept(stream)
+    this.#server = new Server({ ...commonOptions(options), 'grpc.max_concurrent_streams': 1 })
+    const accept = (stream: AcceptedStream) => this.#accept(stream)
+    this.#server.register(exchangePath, accept, passThrough, passThrough, 'bidi')
+    const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
+    this.#netServer = createServer({ noDelay: true }, (socket) => {
+      this.#track(socket)
+      injector.injectConnection(socket)
     })
-    this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
-    this.#netServer = createServer({ noDelay: true }, (socket) => this.#admit(socket))
-    this.#netServer.maxConnections =
-      options.connectionsMax ?? connectionsWithin(peersShare, connectionsMaxDefault)
-  }
-
-  get address(): string {
-    return this.#address
+    this.#netServer.maxConnections = connectionsWithin(openFilesShare, connectionsMax)
   }
 
   /** Errors: rejects with `bad_parameter` where the address is malformed, taken, or not one of this machine. */
@@ -84,7 +72,7 @@ export class GrpcListener implements Listener {
     this.#netServer.on('error', () => {})
     const bound = this.#netServer.address()
     const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port
-    this.#address = formatAddress({ host, port: boundPort })
+    this.address = formatAddress({ host, port: boundPort })
   }
 
   async close(): Promise<void> {
@@ -98,7 +86,7 @@ export class GrpcListener implements Listener {
     this.#server.forceShutdown()
   }
 
-  #admit(socket: Socket): void {
+  #track(socket: Socket): void {
     const key = `${socket.remoteAddress}:${socket.remotePort}`
     const timeoutMs = this.#options.connectTimeoutMs ?? connectTimeoutMsDefault
     const idleTimer = setTimeout(() => socket.destroy(), timeoutMs).unref()
@@ -107,16 +95,15 @@ export class GrpcListener implements Listener {
       clearTimeout(idleTimer)
       this.#sockets.delete(key)
     })
-    this.#injector.injectConnection(socket)
   }
 
   #accept(stream: AcceptedStream): void {
     const remote = stream.getPeer()
     const accepted = this.#sockets.get(remote)
-    const channel = channelOf(stream)
+    const [channel] = stream.metadata.get(channelHeader)
     if (accepted === undefined || accepted.connection !== null || this.#isClosing) {
       endStream(stream, status.UNAVAILABLE, 'this connection takes no further stream')
-    } else if (channel === null) {
+    } else if (channel !== 'small' && channel !== 'bulk') {
       endStream(stream, status.INVALID_ARGUMENT, `${channelHeader} must be small or bulk`)
     } else {
       clearTimeout(accepted.idleTimer)
@@ -127,18 +114,16 @@ export class GrpcListener implements Listener {
   #connect(stream: AcceptedStream, socket: Socket, channel: Channel): GrpcConnection {
     const watch = new SocketWatch(socket)
     const connection = new GrpcConnection({
+      ...this.#options,
       channel,
       remote: stream.getPeer(),
-      messageBytesMax: this.#options.messageBytesMax,
-      sendWindowBytes: this.#options.sendWindowBytes ?? sendWindowBytesDefault,
-      keepaliveMs: this.#options.keepaliveMs,
       isHeard: () => watch.hasMoved(),
       hangUp: (reason) => hangUp(stream, socket, reason),
       widen: () => limitMessages(stream, this.#options.messageBytesMax)
     })
-    limitMessages(stream, Math.min(strangerBytesMax, this.#options.messageBytesMax))
-    connection.carriedBy(stream)
-    connection.tell(this.#acceptor(connection))
+    limitMessages(stream, Math.min(unauthenticatedBytesMax, this.#options.messageBytesMax))
+    connection.stream = stream
+    connection.events = this.#acceptor(connection)
     if (connection.isClosed) return connection
     widenReceiveWindow(stream)
     // Sent at once: the headers are what tells the other side that the stream was accepted.
@@ -149,11 +134,6 @@ export class GrpcListener implements Listener {
     connection.opened()
     return connection
   }
-}
-
-function channelOf(stream: AcceptedStream): Channel | null {
-  const [channel] = stream.metadata.get(channelHeader)
-  return channel === 'small' || channel === 'bulk' ? channel : null
 }
 
 // A stream that has ended by itself takes no status any more; grpc-js may have sent one, which needs its time as well.

@@ -4,8 +4,6 @@ import { dialGrpc } from './dial.ts'
 import { GrpcListener } from './listener.ts'
 import type { GrpcTransportOptions } from './options.ts'
 
-export type { GrpcTransportOptions } from './options.ts'
-
 /**
  * Connections between nodes as gRPC streams over HTTP/2, one stream and one TCP connection each. Messages are bytes
  * that pass through unread; nothing here authenticates, which is what the handshake on top is for.

@@ -2,8 +2,7 @@ import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/p
 import { ownBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import {
-  type Handshake,
-  HandshakeSchema,
+  type HandshakeSchema,
   type Hello,
   HelloSchema,
   LinkMessageSchema
@@ -50,15 +49,8 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   if (bytes.length > handshakeBytesMax) {
     throw new DecodeError(`${bytes.length} bytes, which no handshake has`)
   }
-  let message: ReturnType<typeof parse>
-  try {
-    message = parse(bytes)
-  } catch (thrown) {
-    throw new DecodeError(
-      `not a peer message: ${thrown instanceof Error ? thrown.message : thrown}`
-    )
-  }
-  const step = message.handshake?.step
+  // A copy, so that a long-lived greeting does not pin the socket's buffer.
+  const step = parse(ownBytes(bytes)).handshake?.step
   switch (step?.case) {
     case 'hello':
       return { step: 'hello', greeting: greetingFrom(step.value) }
@@ -76,9 +68,13 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   }
 }
 
-// Of a copy: a greeting is kept for as long as the connection lasts, and must not hold on to what it came in.
+/** Keeps unknown fields, because the proofs cover them. */
 function parse(bytes: Uint8Array) {
-  return fromBinary(LinkMessageSchema, ownBytes(bytes))
+  try {
+    return fromBinary(LinkMessageSchema, bytes)
+  } catch (thrown) {
+    throw new DecodeError(`not a peer message: ${thrown}`)
+  }
 }
 
 /** What the sender's monotonic clock says. Deadlines are reckoned by it, and are written as whole numbers. */
@@ -94,32 +90,28 @@ const greetingBytesMax = 64
 function greetingFrom(hello: Hello): Greeting {
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
   for (const text of [clusterName, replicas, nodeId, peerAddress, release]) {
-    if (text.length > greetingTextMax) throw new DecodeError('a greeting with far too long a name')
+    if (text.length > greetingTextMax)
+      throw new DecodeError('a text field of the greeting is too long')
   }
   for (const bytes of [nonce, process]) {
-    if (bytes.length > greetingBytesMax) throw new DecodeError('a greeting with too many bytes')
+    if (bytes.length > greetingBytesMax)
+      throw new DecodeError('a bytes field of the greeting is too long')
   }
   validateClusterIds(hello.clusterIds)
   return hello
 }
 
-function toWire(step: HandshakeStep): Handshake {
-  switch (step.step) {
+function toWire(value: HandshakeStep): MessageInitShape<typeof HandshakeSchema> {
+  switch (value.step) {
     case 'hello':
-      return create(HandshakeSchema, { step: { case: 'hello', value: step.greeting } })
-    case 'welcome': {
-      const value = { hello: step.greeting, proof: step.proof }
-      return create(HandshakeSchema, { step: { case: 'welcome', value } })
-    }
+      return { step: { case: 'hello', value: value.greeting } }
+    case 'welcome':
+      return { step: { case: 'welcome', value: { hello: value.greeting, proof: value.proof } } }
     case 'proof':
-      return create(HandshakeSchema, { step: { case: 'proof', value: { proof: step.proof } } })
+      return { step: { case: 'proof', value } }
     case 'accepted':
-      return create(HandshakeSchema, {
-        step: { case: 'accepted', value: { clockMs: step.clockMs } }
-      })
-    case 'refused': {
-      const value = { code: step.code, detail: step.detail }
-      return create(HandshakeSchema, { step: { case: 'refused', value } })
-    }
+      return { step: { case: 'accepted', value } }
+    case 'refused':
+      return { step: { case: 'refused', value } }
   }
 }
