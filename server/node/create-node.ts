@@ -1,9 +1,11 @@
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
-import { describeHealingMetrics } from './metrics/healing-metrics.ts'
-import { describeGauges } from './metrics/node-gauges.ts'
+import { hintMetrics } from './metrics/hint-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
-import { describeRepairMetrics } from './metrics/repair-metrics.ts'
+import { peerMetrics } from './metrics/peer-metrics.ts'
+import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
+import { storageMetrics } from './metrics/storage-metrics.ts'
+import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
 import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { type NodeCore, openCore } from './open-core.ts'
@@ -13,6 +15,17 @@ import { openReplica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
 import { PeerService } from './peer-service.ts'
 import { QuarantineAdmin } from './quarantine-admin.ts'
+
+const metricTables = [
+  storageMetrics,
+  peerMetrics,
+  hintMetrics,
+  sessionMetrics,
+  ledgerMetrics,
+  governorMetrics,
+  tombstoneMetrics,
+  watermarkMetrics
+]
 
 /**
  * Opens the storage, assembles the node and listens for peers. `start` then joins the cluster.
@@ -57,9 +70,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     quarantine: new QuarantineAdmin({ ...core, ...replica, ...requests })
   }
   const node = Object.assign(new NodeLifecycle(parts), parts)
-  describeGauges(core.metrics, node)
-  describeRepairMetrics(core.metrics, { ...repair, nowMs: () => core.clock.now() })
-  describeHealingMetrics(core.metrics, node)
+  for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node
 }

@@ -88,12 +88,6 @@ export async function openNodeStorage(
   const database = withRoom(ports.database, disk, reclaim)
   const store: Store = await openStore({ ...ports, database }, { metrics, trees, watch })
   await checkIdentity(store, config)
-  const salvagedSeconds = ports.isSalvaged ? ports.clock.now() / 1000 : 0
-  metrics.gauge(
-    'anneal_storage_salvaged_timestamp_seconds',
-    'When the node went on with what could be read of a damaged database; 0 where it was sound',
-    () => salvagedSeconds
-  )
   if (ports.isSalvaged) {
     for (let partition = 0; partition < partitions; partition++) early.salvaged(partition)
     store.deleteStrayValues(valuesOfRange(objectsRange))

@@ -123,8 +123,8 @@ function rowsShipped(reading: MetricsReading): number {
 
 function exchangesEnded(reading: MetricsReading, peer: string): number {
   return (
-    reading.sum('anneal_repair_exchanges_total', { peer, outcome: 'done' }) +
-    reading.sum('anneal_repair_exchanges_answered_total', { peer })
+    reading.sum('anneal_repair_sessions_total', { peer, outcome: 'done' }) +
+    reading.sum('anneal_repair_sessions_answered_total', { peer })
   )
 }
 

@@ -1,4 +1,4 @@
-# Recording rules for the dashboards, and alerts. What to do about each alert is in docs/how-to/alerts.md.
+# Recording rules for the dashboards, and alerts. The runbooks are in docs/how-to/alerts.md.
 groups:
   - name: anneal-recording
     rules:
@@ -10,7 +10,7 @@ groups:
         expr: histogram_quantile(0.99, sum by (job, instance, operation, le) (rate(anneal_http_request_duration_seconds_bucket[5m])))
       - record: anneal:quorum_failures:rate5m
         expr: sum by (job, instance) (rate(anneal_http_problems_total{code=~"quorum_unavailable|timeout"}[5m]))
-      # How long ago the worst pair of a partition and a peer was found equal; +Inf as long as some pair never was.
+      # Longest time since a partition was verified equal with a peer; +Inf if one never was.
       - record: anneal:repair_age_seconds:max
         expr: max by (job, instance) (anneal_repair_oldest_equal_age_seconds)
       - record: anneal:repair_differences:rate5m
@@ -29,7 +29,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} does not answer Prometheus'
-          description: 'The process has ended, hangs, or cannot be reached. Its replicas are served by the other nodes, which keep hints for it.'
+          description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
           runbook: docs/how-to/alerts.md#annealnodedown
 
       - alert: AnnealPeerDown
@@ -38,8 +38,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'some node does not see {{ $labels.peer }}'
-          description: 'At least one node has no connection to {{ $labels.peer }}. If that one is up, the network between them is cut.'
+          summary: 'a node cannot reach {{ $labels.peer }}'
+          description: 'At least one node has no connection to {{ $labels.peer }}. If that peer is up, the network between them is cut.'
           runbook: docs/how-to/alerts.md#annealpeerdown
 
       - alert: AnnealQuorumFailures
@@ -48,8 +48,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'requests at {{ $labels.instance }} fail for want of replicas'
-          description: '{{ $value | humanize }} requests a second ended with quorum_unavailable or timeout.'
+          summary: 'requests at {{ $labels.instance }} fail to reach a quorum'
+          description: '{{ $value | humanize }} requests per second ended with quorum_unavailable or timeout.'
           runbook: docs/how-to/alerts.md#annealquorumfailures
 
       - alert: AnnealRepairAge
@@ -59,12 +59,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'some range of {{ $labels.instance }} was not proven equal with {{ $labels.peer }} for a long time'
-          description: 'The oldest is {{ $value | humanizeDuration }} old. Tombstones there cannot be collected meanwhile.'
+          summary: 'a partition of {{ $labels.instance }} has not been verified with {{ $labels.peer }} for a long time'
+          description: 'Last verified {{ $value | humanizeDuration }} ago. Its tombstones cannot be collected until it is verified again.'
           runbook: docs/how-to/alerts.md#annealrepairage
 
       - alert: AnnealDivergenceGrowing
-        # Differences are found faster than rows are shipped, for a while.
+        # Differences are found faster than rows are shipped.
         expr: >-
           sum by (job, instance) (rate(anneal_repair_differences_total[10m]))
           > 1.5 * sum by (job, instance) (rate(anneal_repair_rows_sent_total[10m]) + rate(anneal_repair_rows_received_total[10m])) + 1
@@ -72,8 +72,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'replicas of {{ $labels.instance }} drift apart faster than repair brings them together'
-          description: '{{ $value | humanize }} keys a second are found to differ.'
+          summary: 'replicas of {{ $labels.instance }} diverge faster than they are repaired'
+          description: '{{ $value | humanize }} keys per second are found to differ.'
           runbook: docs/how-to/alerts.md#annealdivergencegrowing
 
       - alert: AnnealHintBacklog
@@ -86,18 +86,18 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} keeps many or old hints for {{ $labels.target }}'
-          description: 'When there is no more room, or they are too old, their ranges are left to repair. Nothing is lost, but it takes longer.'
+          description: 'Beyond the size or age limit, anti-entropy takes over. No data is lost, but the target catches up more slowly.'
           runbook: docs/how-to/alerts.md#annealhintbacklog
 
       - alert: AnnealWatermarkStalled
-        # Tombstones are past their grace and some replica may not have them, for hours.
+        # Tombstones have outlived their grace period by hours, and a replica may still lack them.
         expr: min_over_time(anneal_tombstones_waiting{reason="not_proven"}[1h]) > 0
         for: 3h
         labels:
           severity: warning
         annotations:
           summary: 'tombstones on {{ $labels.instance }} cannot be proven to have reached all replicas'
-          description: '{{ $value | humanize }} tombstones wait. Space is not given back; nothing is wrong with the data.'
+          description: '{{ $value | humanize }} tombstones wait. They use disk space, but the data is correct.'
           runbook: docs/how-to/alerts.md#annealwatermarkstalled
 
       - alert: AnnealResurrectionAlarm
@@ -106,8 +106,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'deleted versions came up again on {{ $labels.instance }} and are in quarantine'
-          description: '{{ $value | humanize }} versions are set aside until somebody restores or drops them.'
+          summary: 'deleted versions were resurrected on {{ $labels.instance }} and are in quarantine'
+          description: '{{ $value | humanize }} versions stay in quarantine until an operator restores or drops them.'
           runbook: docs/how-to/alerts.md#annealresurrectionalarm
 
       - alert: AnnealDamageFound
@@ -121,8 +121,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'the disk of {{ $labels.instance }} gave back something else than was written'
-          description: 'What was damaged is fetched from the other replicas. The next damage may hit the last copy: look at the disk.'
+          summary: 'the disk of {{ $labels.instance }} returned damaged data'
+          description: 'The node fetches the damaged rows from the other replicas. Check the disk before more copies are lost.'
           runbook: docs/how-to/alerts.md#annealdamagefound
 
       - alert: AnnealDiskNearlyFull
@@ -132,7 +132,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the disk of {{ $labels.instance }} is nearly full'
-          description: '{{ $value | humanizePercentage }} is free. Below limits.minFreeDiskBytes the node refuses values and goes on to serve reads and take deletes.'
+          description: '{{ $value | humanizePercentage }} is free. Below limits.minFreeDiskBytes the node refuses values, but still serves reads and deletes.'
           runbook: docs/how-to/alerts.md#annealdisknearlyfull
 
       - alert: AnnealRepairPaused
@@ -142,7 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: 'repair of {{ $labels.instance }} has paused for a long time'
-          description: 'An operator has paused it, or the disk is behind with what users write.'
+          description: 'An operator has paused it, or the disk cannot keep up with client writes.'
           runbook: docs/how-to/alerts.md#annealrepairpaused
 
       - alert: AnnealBehind
@@ -154,5 +154,5 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} lacks data in some partitions, and does not catch up'
-          description: 'Its disk is new or an old copy. In {{ $value | humanize }} partitions it serves no reads before it has fetched what it lacks, and in half an hour these have not become fewer.'
+          description: 'Its disk is new or an old copy. It serves no reads for {{ $value | humanize }} partitions until they are repaired, and that number has not fallen for half an hour.'
           runbook: docs/how-to/alerts.md#annealbehind

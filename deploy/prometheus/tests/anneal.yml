@@ -21,7 +21,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: 'n1:8801' }
             exp_annotations:
               summary: 'n1:8801 does not answer Prometheus'
-              description: 'The process has ended, hangs, or cannot be reached. Its replicas are served by the other nodes, which keep hints for it.'
+              description: 'The process has exited, hangs or is unreachable. The other nodes serve its partitions and keep hints for it.'
               runbook: docs/how-to/alerts.md#annealnodedown
       - eval_time: 18m
         alertname: AnnealNodeDown
@@ -31,8 +31,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, peer: n1 }
             exp_annotations:
-              summary: 'some node does not see n1'
-              description: 'At least one node has no connection to n1. If that one is up, the network between them is cut.'
+              summary: 'a node cannot reach n1'
+              description: 'At least one node has no connection to n1. If that peer is up, the network between them is cut.'
               runbook: docs/how-to/alerts.md#annealpeerdown
 
   - interval: 1m
@@ -57,8 +57,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
-              summary: 'requests at a fail for want of replicas'
-              description: '100m requests a second ended with quorum_unavailable or timeout.'
+              summary: 'requests at a fail to reach a quorum'
+              description: '100m requests per second ended with quorum_unavailable or timeout.'
               runbook: docs/how-to/alerts.md#annealquorumfailures
       - eval_time: 40m
         alertname: AnnealQuorumFailures
@@ -66,7 +66,7 @@ tests:
 
   - interval: 1m
     input_series:
-      # Never compared, compared again and again, and not compared any more.
+      # Three nodes: never compared, compared regularly, no longer compared.
       - series: 'anneal_repair_oldest_equal_age_seconds{job="anneal", instance="a", peer="b"}'
         values: 'Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf Inf'
       - series: 'anneal_repair_oldest_equal_age_seconds{job="anneal", instance="b", peer="c"}'
@@ -79,13 +79,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, instance: a, peer: b }
             exp_annotations:
-              summary: 'some range of a was not proven equal with b for a long time'
-              description: 'The oldest is +Inf old. Tombstones there cannot be collected meanwhile.'
+              summary: 'a partition of a has not been verified with b for a long time'
+              description: 'Last verified +Inf ago. Its tombstones cannot be collected until it is verified again.'
               runbook: docs/how-to/alerts.md#annealrepairage
           - exp_labels: { severity: warning, job: anneal, instance: c, peer: b }
             exp_annotations:
-              summary: 'some range of c was not proven equal with b for a long time'
-              description: 'The oldest is 30m 0s old. Tombstones there cannot be collected meanwhile.'
+              summary: 'a partition of c has not been verified with b for a long time'
+              description: 'Last verified 30m 0s ago. Its tombstones cannot be collected until it is verified again.'
               runbook: docs/how-to/alerts.md#annealrepairage
 
   - interval: 1m
@@ -96,7 +96,7 @@ tests:
         values: '0+60x60'
       - series: 'anneal_repair_rows_received_total{job="anneal", instance="a", peer="b"}'
         values: '0+60x60'
-      # As much is found as is shipped: a node that comes back.
+      # A returning node: rows are shipped as fast as differences are found.
       - series: 'anneal_repair_differences_total{job="anneal", instance="c", peer="b"}'
         values: '0+600x60'
       - series: 'anneal_repair_rows_sent_total{job="anneal", instance="c", peer="b"}'
@@ -109,8 +109,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, instance: a }
             exp_annotations:
-              summary: 'replicas of a drift apart faster than repair brings them together'
-              description: '10 keys a second are found to differ.'
+              summary: 'replicas of a diverge faster than they are repaired'
+              description: '10 keys per second are found to differ.'
               runbook: docs/how-to/alerts.md#annealdivergencegrowing
 
   - interval: 1m
@@ -128,19 +128,19 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a, target: b }
             exp_annotations:
               summary: 'a keeps many or old hints for b'
-              description: 'When there is no more room, or they are too old, their ranges are left to repair. Nothing is lost, but it takes longer.'
+              description: 'Beyond the size or age limit, anti-entropy takes over. No data is lost, but the target catches up more slowly.'
               runbook: docs/how-to/alerts.md#annealhintbacklog
           - exp_labels: { severity: warning, job: anneal, instance: c, target: b }
             exp_annotations:
               summary: 'c keeps many or old hints for b'
-              description: 'When there is no more room, or they are too old, their ranges are left to repair. Nothing is lost, but it takes longer.'
+              description: 'Beyond the size or age limit, anti-entropy takes over. No data is lost, but the target catches up more slowly.'
               runbook: docs/how-to/alerts.md#annealhintbacklog
 
   - interval: 1m
     input_series:
       - series: 'anneal_tombstones_waiting{job="anneal", instance="a", reason="not_proven"}'
         values: '7x300'
-      # Within the hour it was proven once.
+      # All tombstones were proven once within the hour.
       - series: 'anneal_tombstones_waiting{job="anneal", instance="b", reason="not_proven"}'
         values: '7x100 0 7x199'
       - series: 'anneal_quarantined_versions{job="anneal", instance="a"}'
@@ -162,15 +162,15 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a, reason: not_proven }
             exp_annotations:
               summary: 'tombstones on a cannot be proven to have reached all replicas'
-              description: '7 tombstones wait. Space is not given back; nothing is wrong with the data.'
+              description: '7 tombstones wait. They use disk space, but the data is correct.'
               runbook: docs/how-to/alerts.md#annealwatermarkstalled
       - eval_time: 12m
         alertname: AnnealResurrectionAlarm
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, instance: a }
             exp_annotations:
-              summary: 'deleted versions came up again on a and are in quarantine'
-              description: '2 versions are set aside until somebody restores or drops them.'
+              summary: 'deleted versions were resurrected on a and are in quarantine'
+              description: '2 versions stay in quarantine until an operator restores or drops them.'
               runbook: docs/how-to/alerts.md#annealresurrectionalarm
       - eval_time: 30m
         alertname: AnnealResurrectionAlarm
@@ -184,7 +184,7 @@ tests:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
               summary: 'a lacks data in some partitions, and does not catch up'
-              description: 'Its disk is new or an old copy. In 3 partitions it serves no reads before it has fetched what it lacks, and in half an hour these have not become fewer.'
+              description: 'Its disk is new or an old copy. It serves no reads for 3 partitions until they are repaired, and that number has not fallen for half an hour.'
               runbook: docs/how-to/alerts.md#annealbehind
       - eval_time: 10m
         alertname: AnnealDiskNearlyFull
@@ -192,7 +192,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a }
             exp_annotations:
               summary: 'the disk of a is nearly full'
-              description: '10% is free. Below limits.minFreeDiskBytes the node refuses values and goes on to serve reads and take deletes.'
+              description: '10% is free. Below limits.minFreeDiskBytes the node refuses values, but still serves reads and deletes.'
               runbook: docs/how-to/alerts.md#annealdisknearlyfull
       - eval_time: 30m
         alertname: AnnealDiskNearlyFull
@@ -203,7 +203,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a, state: paused }
             exp_annotations:
               summary: 'repair of a has paused for a long time'
-              description: 'An operator has paused it, or the disk is behind with what users write.'
+              description: 'An operator has paused it, or the disk cannot keep up with client writes.'
               runbook: docs/how-to/alerts.md#annealrepairpaused
       - eval_time: 100m
         alertname: AnnealRepairPaused
@@ -228,14 +228,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
-              summary: 'the disk of a gave back something else than was written'
-              description: 'What was damaged is fetched from the other replicas. The next damage may hit the last copy: look at the disk.'
+              summary: 'the disk of a returned damaged data'
+              description: 'The node fetches the damaged rows from the other replicas. Check the disk before more copies are lost.'
               runbook: docs/how-to/alerts.md#annealdamagefound
       - eval_time: 100m
         alertname: AnnealDamageFound
         exp_alerts: []
 
-  # A node salvages its database, and does so again. Time begins with 0 here.
+  # A node salvages its database twice. The test clock starts at 0.
   - interval: 1m
     input_series:
       - series: 'anneal_storage_salvaged_timestamp_seconds{job="anneal", instance="a"}'
@@ -249,8 +249,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
-              summary: 'the disk of a gave back something else than was written'
-              description: 'What was damaged is fetched from the other replicas. The next damage may hit the last copy: look at the disk.'
+              summary: 'the disk of a returned damaged data'
+              description: 'The node fetches the damaged rows from the other replicas. Check the disk before more copies are lost.'
               runbook: docs/how-to/alerts.md#annealdamagefound
       - eval_time: 100m
         alertname: AnnealDamageFound
@@ -260,6 +260,6 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: anneal, instance: a }
             exp_annotations:
-              summary: 'the disk of a gave back something else than was written'
-              description: 'What was damaged is fetched from the other replicas. The next damage may hit the last copy: look at the disk.'
+              summary: 'the disk of a returned damaged data'
+              description: 'The node fetches the damaged rows from the other replicas. Check the disk before more copies are lost.'
               runbook: docs/how-to/alerts.md#annealdamagefound

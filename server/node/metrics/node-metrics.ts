@@ -3,157 +3,81 @@ import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
 import type { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import { readRepairOutcomes } from '../../../repair/read-repair.ts'
 
-/** The metrics of one node. Each node has a registry of its own, so that several can live in one process. */
+/** The label values of a series and its value. A null value omits the series. */
+type Sample = readonly [labels: string | readonly string[], value: number | null]
+export type MetricEntry = [help: string, read: () => number | Iterable<Sample>, ...labels: string[]]
+/** Metrics by name. Names that end in `_total` are counters, the others gauges. */
+export type MetricTable = Readonly<Record<string, MetricEntry>>
+
+/** A node's Prometheus registry and event counters. Several nodes can share one process. */
 export class NodeMetrics {
   readonly registry = new Registry()
 
-  readonly batches = this.#counter(
-    'anneal_storage_batches_total',
-    'Batches written to the database'
-  )
-  readonly batchOperations = this.#counter(
-    'anneal_storage_batch_operations_total',
-    'Rows written, in all batches'
-  )
-  readonly batchBytes = this.#counter(
-    'anneal_storage_batch_bytes_total',
-    'Bytes of rows written, in all batches'
-  )
+  readonly batches = this.#counter('anneal_storage_batches_total', 'Batches written')
+  readonly batchOperations = this.#counter('anneal_storage_batch_operations_total', 'Rows written')
+  readonly batchBytes = this.#counter('anneal_storage_batch_bytes_total', 'Bytes written')
+  readonly damagedRows = this.#counter('anneal_storage_damaged_rows_total', 'Damaged rows found')
   readonly unreadableSlices = this.#counter(
     'anneal_storage_unreadable_slices_total',
-    'Places of the database in which rows could not be read at all'
-  )
-  readonly damagedRows = this.#counter(
-    'anneal_storage_damaged_rows_total',
-    'Rows that were read and were not what had been written'
+    'Key ranges that could not be read'
   )
   readonly incarnations = this.#counter(
     'anneal_storage_incarnations_total',
-    'New incarnations taken while running, each after something was found missing or damaged'
+    'Incarnations started at run time because data was missing or damaged'
   )
-  readonly readRepairs = this.#counter(
-    'anneal_read_repairs_total',
-    'Replicas given the merged object after a read found them stale, by outcome',
-    ['outcome']
-  )
-  readonly staleReplicas = this.#counter(
-    'anneal_read_stale_replicas_total',
-    'Answers of replicas to reads that were not the newest'
-  )
-  readonly speculations = this.#counter(
-    'anneal_read_speculations_total',
-    'Reads that asked one more replica because another was slow'
-  )
-  readonly #overloaded = this.#counter(
-    'anneal_http_overloaded_total',
-    'HTTP requests answered 503 because too much was in progress'
-  )
-  readonly problems = this.#counter(
-    'anneal_http_problems_total',
-    'HTTP requests answered with an error, by its code',
-    ['code']
-  )
+  readonly readRepairs = this.#counter('anneal_read_repairs_total', 'Read repairs', 'outcome')
+  readonly staleReplicas = this.#counter('anneal_read_stale_replicas_total', 'Stale read replies')
+  readonly speculations = this.#counter('anneal_read_speculations_total', 'Speculative reads')
   readonly epochMismatches = this.#counter(
     'anneal_peer_epoch_mismatches_total',
-    'Requests of peers refused because they went by another ring'
+    'Peer requests refused for a ring epoch mismatch'
   )
-
-  // Counted in a plain list, since this is done for every request, and handed over when somebody scrapes.
+  readonly #overloaded = this.#counter('anneal_http_overloaded_total', 'Requests shed under load')
+  readonly #problems = this.#counter('anneal_http_problems_total', 'Error responses', 'code')
+  /** A plain list: a labelled counter would build a string for every request. */
   readonly #responses: { operation: string; status: number; count: number }[] = []
 
   constructor() {
-    // Whoever watches for an error sees that there was none, instead of nothing.
-    for (const code of errorCodes) this.problems.inc({ code }, 0)
+    // A series must exist at 0 for `rate` to see its first increase.
+    for (const code of errorCodes) this.#problems.inc({ code }, 0)
     for (const outcome of readRepairOutcomes) this.readRepairs.inc({ outcome }, 0)
-    const responses = this.#responses
-    new Counter({
-      name: 'anneal_http_responses_total',
-      help: 'HTTP requests answered, by operation and status',
-      labelNames: ['operation', 'status'],
-      registers: [this.registry],
-      collect() {
-        for (const entry of responses) {
-          this.inc({ operation: entry.operation, status: entry.status }, entry.count)
-          entry.count = 0
-        }
-      }
-    })
+    const read = () => this.#responses.map((r): Sample => [[r.operation, `${r.status}`], r.count])
+    this.expose({ anneal_http_responses_total: ['HTTP responses', read, 'operation', 'status'] })
   }
 
   countProblem(code: ErrorCode): void {
-    this.problems.inc({ code })
+    this.#problems.inc({ code })
     if (code === 'overloaded') this.#overloaded.inc()
   }
 
   countResponse(operation: string, status: number): void {
-    const entry = this.#responses.find(
-      (one) => one.status === status && one.operation === operation
-    )
+    const entry = this.#responses.find((r) => r.status === status && r.operation === operation)
     if (entry !== undefined) entry.count++
     else this.#responses.push({ operation, status, count: 1 })
   }
 
-  #counter<Label extends string>(
-    name: string,
-    help: string,
-    labelNames: Label[] = []
-  ): Counter<Label> {
+  /** Registers metrics whose values are read at scrape time. */
+  expose(table: MetricTable): void {
+    for (const [name, [help, read, ...labelNames]] of Object.entries(table)) {
+      const Metric = name.endsWith('_total') ? Counter : Gauge
+      const metric = new Metric({ name, help, labelNames, registers: [this.registry], collect })
+      function collect(): void {
+        const result = read()
+        const samples: Iterable<Sample> = typeof result === 'number' ? [[[], result]] : result
+        metric.reset()
+        for (const [labels, value] of samples) {
+          if (value !== null) metric.labels(...[labels].flat()).inc(value)
+        }
+      }
+    }
+  }
+
+  #counter(name: string, help: string, ...labelNames: string[]): Counter {
     return new Counter({ name, help, labelNames, registers: [this.registry] })
   }
 
-  /** A value that is read when somebody scrapes. */
   gauge(name: string, help: string, read: () => number): void {
-    new Gauge({
-      name,
-      help,
-      registers: [this.registry],
-      collect() {
-        this.set(read())
-      }
-    })
-  }
-
-  /** As `gauge`, one value for each label. */
-  labelledGauge(
-    name: string,
-    help: string,
-    label: string,
-    read: () => Iterable<readonly [string, number]>
-  ): void {
-    new Gauge({
-      name,
-      help,
-      labelNames: [label],
-      registers: [this.registry],
-      collect() {
-        this.reset()
-        for (const [value, number] of read()) this.set({ [label]: value }, number)
-      }
-    })
-  }
-
-  /** A count that is kept elsewhere and never goes back while its label is there; one value for each label. */
-  labelledCount<Label extends string>(
-    name: string,
-    help: string,
-    labels: readonly Label[],
-    read: () => Iterable<readonly [Readonly<Record<Label, string>>, number]>
-  ): void {
-    new Counter({
-      name,
-      help,
-      labelNames: [...labels],
-      registers: [this.registry],
-      collect() {
-        this.reset()
-        for (const [values, count] of read()) this.inc(values, count)
-      }
-    })
-  }
-
-  /** As `labelledCount`, without a label. */
-  count(name: string, help: string, read: () => number): void {
-    this.labelledCount(name, help, [], () => [[{}, read()]])
+    this.expose({ [name]: [help, read] })
   }
 
   /** Durations that are counted elsewhere, in buckets of fewer bounds than they are counted in. */

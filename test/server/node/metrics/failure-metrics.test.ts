@@ -89,7 +89,7 @@ describe('metrics of what fails', () => {
     await cluster.makeRoom()
     const { runs } = cluster.nodeAt(0).repair.service
     const count = (outcome: string) =>
-      cluster.rise(0, `anneal_repair_exchanges_total{peer="n3",outcome="${outcome}"}`)
+      cluster.rise(0, `anneal_repair_sessions_total{peer="n3",outcome="${outcome}"}`)
     const start = () => runs.start({ mode: 'incremental', dryRun: false, partitions: null }).id
     const id = start()
     const isUnderWay = () => cluster.nodeAt(0).repair.service.outgoing.isRunningWith('n3')

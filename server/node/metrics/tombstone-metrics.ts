@@ -1,0 +1,54 @@
+import type { Node } from '../node.ts'
+import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
+import type { MetricTable } from './node-metrics.ts'
+
+export function tombstoneMetrics({ repair: { collection }, arriving }: Node): MetricTable {
+  const { ingest, quarantine } = arriving
+  return {
+    anneal_tombstones: ['Stored tombstones and expired versions', () => collection.counts.held],
+    anneal_tombstones_waiting: [
+      'Tombstones that cannot be collected yet',
+      () => [
+        ['grace', collection.counts.waitingForGrace],
+        ['not_proven', collection.counts.notProven]
+      ],
+      'reason'
+    ],
+    anneal_tombstones_collected_total: ['Tombstones collected', () => collection.counts.collected],
+    anneal_quarantined_versions: ['Versions in quarantine', () => quarantine.count],
+    anneal_quarantined_bytes: ['Size of the versions in quarantine', () => quarantine.bytes],
+    anneal_resurrection_alarms_total: ['Resurrected versions', () => ingest.counters.resurrections],
+    anneal_ingest_peer_checks_total: ['Peer checks started', () => ingest.counters.peerChecks],
+    anneal_ingest_recovered_total: ['Lost versions recovered', () => ingest.counters.regained],
+    anneal_ingest_refused_total: [
+      'Incoming objects refused because a peer check could not reach all replicas',
+      () => ingest.counters.refused
+    ]
+  }
+}
+
+const scrapeMs = 100
+
+export function watermarkMetrics(node: Node): MetricTable {
+  let cached: { report: WatermarkReport; atMs: number } | null = null
+  // The report visits every partition, so the gauges of one scrape share it.
+  const report = () => {
+    if (cached === null || node.clock.monotonic() - cached.atMs > scrapeMs) {
+      cached = { report: watermarkReport(node), atMs: node.clock.monotonic() }
+    }
+    return cached.report
+  }
+  return {
+    anneal_watermark_partitions_unproven: ['Partitions with no watermark', () => report().unproven],
+    anneal_watermark_partitions_lagging: ['Partitions with unproven writes', () => report().heldUp],
+    anneal_watermark_lag_seconds: ['Longest lag of a watermark', () => report().oldestSeconds ?? 0],
+    anneal_watermark_members_unreported: [
+      'Members that have never sent a report',
+      () => report().membersUnheard.length
+    ],
+    anneal_watermark_partitions_behind: [
+      'Partitions for which this node serves no reads until it is repaired',
+      () => node.arriving.watermarks.partitionsBehind
+    ]
+  }
+}
