@@ -1,4 +1,4 @@
-/** The first index from 0 on for which `isBeyond` holds, as it does for all that follow; `length` where there is none. */
+/** Finds the first index at which the monotonic predicate holds, or `length`. */
 export function firstIndex(length: number, isBeyond: (index: number) => boolean): number {
   let first = 0
   let end = length

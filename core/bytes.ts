@@ -1,6 +1,6 @@
 import { DecodeError } from './errors.ts'
 
-/** Lexicographic order of unsigned bytes: the order in which the database keeps its keys. */
+/** The order of keys in the database. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return Buffer.compare(a, b)
 }
@@ -12,13 +12,10 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true
 }
 
-// Up to the length of a digest, a call out of JavaScript takes longer than the comparison.
+// A loop compares a digest faster than a native call.
 const loopedBytesMax = 32
 
-/**
- * A copy in memory of its own, for what is kept for long: the memory of small Buffers is cut from pieces of 64 KiB, and each
- * piece stays as long as one of them does.
- */
+/** Copies long-lived bytes out of Node's buffer pool, where they would pin a whole slab. */
 export function ownBytes(bytes: Uint8Array): Buffer {
   const own = Buffer.allocUnsafeSlow(bytes.length)
   own.set(bytes, 0)
@@ -29,16 +26,15 @@ export function toHex(bytes: Uint8Array): string {
   return asBuffer(bytes).toString('hex')
 }
 
-/** A Buffer over the same memory, for the methods that Uint8Array lacks. */
+/** A Buffer over the same memory. */
 export function asBuffer(bytes: Uint8Array): Buffer {
   if (Buffer.isBuffer(bytes)) return bytes
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }
 
-/** The room that a writer makes for a varint, which takes no more than that. */
+/** The maximum size of a varint. */
 export const varintRoom = 8
 
-/** Bytes that a varint takes: an unsigned integer below 2^53. */
 export function varintLength(value: number): number {
   let length = 1
   for (let rest = value; rest > 0x7f; rest = Math.floor(rest / 128)) length++
@@ -48,14 +44,11 @@ export function varintLength(value: number): number {
 const initialCapacity = 256
 export const noBytes: Buffer = Buffer.alloc(0)
 
-/**
- * Appends to one growing buffer. Varints are little-endian base 128, as in protobuf, so that one writer serves the
- * row codec and the wire codec.
- */
+/** Appends to a growing buffer. Varints are encoded as in protobuf. */
 export class ByteWriter {
   #buffer: Buffer
   #length = 0
-  /** What was asked for last. */
+  /** The last result of `finish`. A reused writer often writes the same length again. */
   #view: Buffer = noBytes
 
   constructor(capacity = initialCapacity) {
@@ -66,19 +59,18 @@ export class ByteWriter {
     return this.#length
   }
 
-  /** The bytes written so far, in memory of their own size or larger; the writer must not be used afterwards. */
+  /** Returns a view of the bytes written. */
   finish(): Buffer {
     if (this.#length === this.#buffer.length) return this.#buffer
     if (this.#view.length !== this.#length) this.#view = this.#buffer.subarray(0, this.#length)
     return this.#view
   }
 
-  /** What was written so far, as text. */
   toText(encoding: BufferEncoding): string {
     return this.#buffer.toString(encoding, 0, this.#length)
   }
 
-  /** Begins anew, in the same memory: what `finish` gave before is overwritten. */
+  /** Reuses the memory, which overwrites the last result of `finish`. */
   clear(): this {
     this.#length = 0
     return this
@@ -96,7 +88,7 @@ export class ByteWriter {
     return this
   }
 
-  /** An unsigned integer below 2^48, big-endian, so that the order of bytes is the order of numbers. */
+  /** Big-endian, so that the bytes sort like the numbers. */
   uint48(value: number): this {
     this.#grow(6)
     this.#length = this.#buffer.writeUIntBE(value, this.#length, 6)
@@ -155,7 +147,7 @@ export class ByteWriter {
   }
 }
 
-/** Reads what ByteWriter wrote. Errors: DecodeError wherever the bytes end early or a number is out of range. */
+/** Reads what ByteWriter wrote. Throws DecodeError for truncated or invalid input. */
 export class ByteReader {
   readonly #buffer: Buffer
   #offset: number
@@ -210,13 +202,12 @@ export class ByteReader {
     throw new DecodeError('a number of more than 8 bytes')
   }
 
-  /** Reads over a varint of any value and up to 10 bytes. */
   skipVarint(): void {
     for (let i = 0; i < 10; i++) if (this.uint8() < 0x80) return
     throw new DecodeError('a number of more than 10 bytes')
   }
 
-  /** A view, not a copy: it shares memory with the bytes being read. */
+  /** Returns a view, not a copy. */
   bytes(length: number): Buffer {
     const at = this.#take(length)
     if (length === 0) return noBytes
@@ -231,21 +222,15 @@ export class ByteReader {
     return this.bytes(this.varint())
   }
 
-  /** Reads over what `lengthPrefixed` would bring, and answers with its length. */
-  skipPrefixed(): number {
-    const length = this.varint()
-    this.#take(length)
-    return length
-  }
 
-  /** A reader of what `lengthPrefixed` would bring. */
+  /** Returns a reader of the next length-prefixed field. */
   prefixedPart(): ByteReader {
     const length = this.varint()
     const at = this.#take(length)
     return new ByteReader(this.#buffer, at, at + length)
   }
 
-  /** Another reader of the same bytes, from here on. */
+  /** Returns an independent reader at the same position. */
   fork(): ByteReader {
     return new ByteReader(this.#buffer, this.#offset, this.#end)
   }
@@ -256,7 +241,6 @@ export class ByteReader {
     return this.#buffer.toString('latin1', at, at + length)
   }
 
-  /** Errors: also DecodeError where the bytes are not UTF-8. */
   string(): string {
     const at = this.#take(this.varint())
     const text = this.#buffer.toString('utf8', at, this.#offset)
@@ -270,7 +254,7 @@ export class ByteReader {
     return text
   }
 
-  /** Declares the end: trailing bytes mean that writer and reader disagree about the format. */
+  /** Rejects trailing bytes. */
   finish(): void {
     if (this.#offset !== this.#end) {
       throw new DecodeError(`${this.#end - this.#offset} bytes too many`)

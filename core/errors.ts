@@ -1,7 +1,4 @@
-/**
- * The closed set of error codes with the HTTP status that each is answered with. Every code is documented in
- * docs/reference/errors.md; a test compares the two.
- */
+/** All error codes with their HTTP status. A test checks them against docs/reference/errors.md. */
 export const errorStatus = {
   bad_key: 400,
   bad_context: 400,
@@ -31,10 +28,10 @@ export const errorStatus = {
 export type ErrorCode = keyof typeof errorStatus
 export const errorCodes = Object.keys(errorStatus) as readonly ErrorCode[]
 
-/** Facts that help the caller, given next to the message: plain JSON values only. */
+/** Machine-readable fields that accompany the message. */
 export type ErrorDetails = Readonly<Record<string, string | number | boolean | readonly string[]>>
 
-/** An operating error: something that can happen to a correct program, said in words for the person who meets it. */
+/** An operating error, with a message for the user or operator. */
 export class AnnealError extends Error {
   readonly code: ErrorCode
   readonly details: ErrorDetails
@@ -50,7 +47,7 @@ export class AnnealError extends Error {
     return errorStatus[this.code]
   }
 
-  /** The one place where anything thrown becomes an AnnealError; what is not known yet is `internal`. */
+  /** Wraps any other error as `internal`. */
   static from(thrown: unknown): AnnealError {
     if (thrown instanceof AnnealError) return thrown
 
@@ -65,8 +62,8 @@ export function messageOf(thrown: unknown): string {
 const decodeErrorCharactersMax = 500
 
 /**
- * Bytes that are not what they claim to be: a truncated frame, a damaged row, a forged token. Messages may quote what
- * came, which can be megabytes, and go into logs and answers; so a long one is cut.
+ * Invalid bytes: a truncated frame, a damaged row, a forged token. The message is truncated because it may quote the
+ * input.
  */
 export class DecodeError extends Error {
   constructor(message: string) {

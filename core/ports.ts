@@ -1,7 +1,4 @@
-/**
- * What a node needs from the world. Production passes the real ones, the simulator its own; nothing below `server/`
- * reaches for a clock, a timer, randomness or the network in any other way.
- */
+/** A node's access to time, randomness and the network. The simulator substitutes its own. */
 
 export interface Clock {
   /** Wall-clock time in milliseconds since 1970; may jump in both directions. */
@@ -10,7 +7,6 @@ export interface Clock {
   monotonic(): number
 }
 
-/** A timer that has been set; opaque to its owner. */
 export type TimerHandle = object
 
 export interface Timers {
@@ -18,7 +14,7 @@ export interface Timers {
   set(callback: () => void, delayMs: number): TimerHandle
   /** Cancels; a timer that has fired or was cancelled is ignored. */
   clear(timer: TimerHandle): void
-  /** Calls `callback` when the current turn of the event loop has done its work: where batches are closed. */
+  /** Calls `callback` at the end of the current event-loop tick. */
   atEndOfTick(callback: () => void): void
 }
 
@@ -29,7 +25,7 @@ export interface RandomSource {
   fraction(): number
 }
 
-/** Structured logging: one event, its facts as fields, one sentence. */
+/** Structured logging. */
 export interface Log {
   debug(fields: object, message: string): void
   info(fields: object, message: string): void
@@ -37,7 +33,7 @@ export interface Log {
   error(fields: object, message: string): void
 }
 
-/** `small` carries requests that a user waits for, `bulk` everything that would queue ahead of them. */
+/** `small` carries latency-sensitive requests, `bulk` the transfers that would delay them. */
 export type Channel = 'small' | 'bulk'
 
 export interface ConnectionEvents {
@@ -46,41 +42,35 @@ export interface ConnectionEvents {
   onMessage(message: Uint8Array): void
   /** `send` returned false before, and now there is room again. */
   onDrain(): void
-  /** Called exactly once, whoever closed and whether or not it ever opened. Nothing is called afterwards. */
+  /** Called exactly once and last, even if the connection never opened. */
   onClose(reason: string): void
 }
 
-/** An ordered stream of messages in both directions. What was sent before a close may be lost, in any number. */
+/** An ordered, bidirectional message stream. A close may lose any messages in transit. */
 export interface Connection {
   readonly channel: Channel
-  /** The address of the other side, for people. */
+  /** The peer's address, for logs. */
   readonly remote: string
-  /**
-   * Takes messages of at least one byte. False: take no more until `onDrain`. The message was accepted all the same. After a
-   * close it is ignored.
-   */
+  /** Queues a non-empty message. False means backpressure: wait for `onDrain`. Ignored after a close. */
   send(message: Uint8Array): boolean
-  /**
-   * The other side has proven who it is. Until then a transport may refuse all but small messages on a connection that it has
-   * accepted, so that strangers cannot fill the memory.
-   */
+  /** Marks the peer as authenticated. Until then a transport may refuse large messages to protect its memory. */
   trust?(): void
   close(reason: string): void
 }
 
-/** Called for each connection that a peer opens; answers with what is to be told of it. */
+/** Returns the event handlers for an incoming connection. */
 export type Acceptor = (connection: Connection) => ConnectionEvents
 
 export interface Listener {
-  /** The address that is really listened on, with the port that was chosen where 0 was asked for. */
+  /** The bound address, with the chosen port if 0 was requested. */
   readonly address: string
   /** Stops accepting and closes every accepted connection. */
   close(): Promise<void>
 }
 
 export interface Transport {
-  /** Errors: rejects where the address cannot be listened on, naming it. */
+  /** Rejects if the address cannot be bound. */
   listen(address: string, acceptor: Acceptor): Promise<Listener>
-  /** Starts to connect; the outcome is told by `onOpen` or `onClose`. Never throws. */
+  /** Starts to connect and reports through `onOpen` or `onClose`. Never throws. */
   dial(address: string, channel: Channel, events: ConnectionEvents): Connection
 }

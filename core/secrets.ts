@@ -3,13 +3,13 @@ import { sha256 } from '@noble/hashes/sha2.js'
 import type { Hasher } from './hash.ts'
 import { createHasher, digestBytes } from './hash.ts'
 
-/** Everything that is derived from the cluster secret; the secret itself is not kept. */
+/** The keyed hashers derived from the cluster secret. */
 export interface ClusterKeys {
   /** Proves to a peer that this node knows the secret. */
   readonly handshake: Hasher
   /** Authenticates the causal contexts that clients carry. */
   readonly context: Hasher
-  /** Keys the hash trees, so that nobody outside can write keys that cancel each other out in a sum. 16 bytes. */
+  /** Keys the hash trees, so that a client cannot craft rows that cancel out in a sum. */
   readonly tree: Hasher
 }
 
@@ -17,8 +17,8 @@ const keyBytes = 32
 const handshakeProofBytes = 32
 
 /**
- * HKDF-SHA256 (RFC 5869) with the cluster's name as salt and the purpose as info: one secret, keys that say nothing
- * about each other. An empty secret gives keys that anybody can compute, which is only allowed on loopback.
+ * Derives independent keys with HKDF-SHA256 (RFC 5869). An empty secret gives public keys and is allowed only on
+ * loopback.
  */
 export async function deriveKeys(clusterName: string, secret: string): Promise<ClusterKeys> {
   const derive = (purpose: string): Uint8Array =>

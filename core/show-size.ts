@@ -1,6 +1,6 @@
 const sizeUnits = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB']
 
-/** A size for people: rounded to three digits or so. */
+/** Formats a size with about three digits. */
 export function showSize(bytes: number): string {
   const exponent = bytes < 1 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), sizeUnits.length - 1)
   const value = bytes / 1024 ** exponent

@@ -4,16 +4,14 @@ import { incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
 import { MinimumTracker } from './minimum-tracker.ts'
 
-/** What waits for one target. */
 export interface HintBacklog {
   readonly target: string
   readonly count: number
   readonly bytes: number
-  /** How long the oldest of them has waited. */
+  /** The age of the oldest hint. */
   readonly oldestMs: number
 }
 
-/** What the index knows of one hint. */
 export interface IndexedHint {
   readonly target: string
   readonly partition: number
@@ -32,10 +30,7 @@ class Totals {
 
 type DotsOfPartition = Map<Incarnation, MinimumTracker>
 
-/**
- * Exact sums over all hints, kept up with every change, so that nobody has to walk them: the backlog of each target, and
- * for each partition and incarnation the least counter that hints still hold.
- */
+/** Running totals: the backlog per target, and the least counter per partition and incarnation. */
 export class HintIndex {
   readonly #targets = new Map<string, Totals>()
   readonly #dots = new Map<number, DotsOfPartition>()
@@ -58,7 +53,7 @@ export class HintIndex {
     }
   }
 
-  /** Exactly what was added before. */
+  /** The hint must equal one that was added. */
   remove(hint: IndexedHint): void {
     const totals = this.#targets.get(hint.target)
     if (totals !== undefined) {
@@ -113,7 +108,6 @@ export class HintIndex {
     return storedMs === null ? null : Math.max(0, nowMs - storedMs)
   }
 
-  /** For each partition the least counter among the hints, of each of these incarnations that has any. */
   leastDots(
     incarnations: ReadonlySet<Incarnation>
   ): ReadonlyMap<number, ReadonlyMap<Incarnation, number>> {

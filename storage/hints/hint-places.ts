@@ -1,17 +1,14 @@
-/**
- * Partitions are told apart in so many groups, whatever their number: what a node tells others of its hints stays short. With up
- * to 256 partitions, as by default, each is a group.
- */
+/** A fixed number of partition groups keeps the announcement to peers short. */
 const groupCount = 256
 
 export function groupOf(partition: number): number {
   return partition % groupCount
 }
 
-/** Names a time in which there were hints for a target in a group of partitions without a break. */
+/** Identifies an unbroken period in which a target had hints in a group of partitions. */
 export class HintPeriod {}
 
-/** For which targets there may be hints, and in which partitions. */
+/** The targets and partitions for which this node may hold hints. */
 export class HintPlaces {
   readonly #periods = new Map<string, Map<number, HintPeriod>>()
 
@@ -23,12 +20,11 @@ export class HintPlaces {
     return this.#periods.size === 0
   }
 
-  /** Null where there are no hints. */
+  /** Null if there are no hints. */
   periodOf(target: string, partition: number): HintPeriod | null {
     return this.#periods.get(target)?.get(groupOf(partition)) ?? null
   }
 
-  /** There is a hint now. */
   add(target: string, partition: number): void {
     const periods = this.#periods.get(target) ?? new Map<number, HintPeriod>()
     this.#periods.set(target, periods)
@@ -36,12 +32,11 @@ export class HintPlaces {
     if (!periods.has(group)) periods.set(group, new HintPeriod())
   }
 
-  /** There are hints for the target, and nobody has looked in which partitions. */
+  /** For a target whose hints are not indexed yet. */
   addAll(target: string): void {
     for (let group = 0; group < groupCount; group++) this.add(target, group)
   }
 
-  /** There is no hint for the target left in this group. */
   remove(target: string, group: number): void {
     const periods = this.#periods.get(target)
     periods?.delete(group)
@@ -52,7 +47,7 @@ export class HintPlaces {
     return [...(this.#periods.get(target)?.keys() ?? [])]
   }
 
-  /** The places of a target as others are told of them: a bit for each group. */
+  /** Encodes one bit per group, for peers. */
   encode(target: string): Uint8Array {
     const bits = new Uint8Array(groupCount / 8)
     for (const group of this.groupsOf(target)) {
@@ -62,7 +57,7 @@ export class HintPlaces {
   }
 }
 
-/** Whether encoded places include the partition. Those of a node that tells none may be anywhere. */
+/** Whether encoded places include the partition. Empty places include all partitions. */
 export function includesPlace(places: Uint8Array, partition: number): boolean {
   const group = groupOf(partition)
   return places.length === 0 || ((places[group >> 3] ?? 0) & (1 << (group & 7))) !== 0

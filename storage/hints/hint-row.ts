@@ -7,7 +7,7 @@ import type { Versions } from '../versions/version.ts'
 import { lacksValue } from '../versions/version.ts'
 
 /**
- * What is kept for a node that could not be reached, in the order of its targets and tokens:
+ * Hints sort by target, then by token:
  *
  *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key   ->   format 1 | stored 6 | whole object
  */
@@ -16,26 +16,22 @@ const format = 1
 const tokenLength = 8
 const storedMsMax = 2 ** 48 - 1
 
-/** Whose hint, and for what. */
 export interface HintKey {
   readonly target: string
   readonly key: ObjectKey
 }
 
-/** What a hint holds: a whole object, with all its values. */
 export interface HintContent {
-  /** Wall-clock time at which the target began to miss something of this key. */
+  /** Wall-clock time of the first write that the target missed. */
   readonly storedMs: number
   readonly versions: Versions
 }
 
 export function hintRowKey(target: string, key: ObjectKey): Buffer {
   const prefix = targetPrefix(target)
-  // The row of an object is its prefix, then what follows here too.
   return Buffer.concat([prefix, key.row.subarray(1)])
 }
 
-/** Errors: DecodeError where `row` is no hint's key. */
 export function parseHintRowKey(row: Uint8Array): HintKey {
   const reader = new ByteReader(row)
   if (reader.uint8() !== hintPrefix) throw new DecodeError('not the key of a hint')
@@ -59,10 +55,10 @@ export function hintsOf(target: string): RowRange {
   return { from: targetPrefix(target), to: afterTarget(target) }
 }
 
-/** The hints for the target of which the keys have their rows in this range of objects. */
+/** The target's hints for a range of objects. */
 export function hintsWithin(target: string, { from, to }: RowRange): RowRange {
   const prefix = targetPrefix(target)
-  // The end of the last partition has nothing but the prefix of all objects.
+  // The last partition ends at a bare prefix.
   const end = to.length > 1 ? Buffer.concat([prefix, to.subarray(1)]) : afterTarget(target)
   return { from: Buffer.concat([prefix, from.subarray(1)]), to: end }
 }
@@ -81,12 +77,11 @@ export function encodeHint({ storedMs, versions }: HintContent): Buffer {
   return writer.uint8(format).uint48(toStoredMs(storedMs)).bytes(object).finish()
 }
 
-/** A time as a row can hold it, whatever the clock says. */
+/** Clamps a time to the range that a row can store. */
 export function toStoredMs(nowMs: number): number {
   return Math.min(storedMsMax, Math.max(0, Math.floor(nowMs)))
 }
 
-/** Errors: DecodeError for anything that `encodeHint` does not write. */
 export function decodeHint(bytes: Uint8Array): HintContent {
   const reader = new ByteReader(bytes)
   reader.expectFormat('hint', format)

@@ -28,25 +28,23 @@ import {
 } from './hint-row.ts'
 
 export interface HintStoreOptions {
-  /** Where the rows are. */
   readonly store: Pick<Store, 'aside' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'>
   readonly clock: Clock
   readonly log: Log
-  /** Bytes of rows, keys included, that may wait for one target. */
+  /** Includes the row keys. */
   readonly bytesPerTargetMax: number
   readonly modeOf: (key: ObjectKey) => ConflictMode
   readonly partitionOf: (key: ObjectKey) => number
-  /** A hint is not kept, or not any more: the target needs an exchange of the partition soon. */
+  /** A hint was dropped, so the target needs anti-entropy for the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
-  /** Files of the database in which hints are cannot be read: which ones are missing nobody knows. */
+  /** Files that hold hints are unreadable. */
   readonly onUnreadable: (thrown: unknown) => void
-  /** From now on `callback` is told of every damaged row that is no object, each once. */
+  /** Subscribes to damaged system rows. */
   readonly followDamage: (callback: (row: Buffer, reason: string) => void) => void
 }
 
-/** A hint as it is held at the moment. */
 export interface Hint extends HintKey, HintContent {
-  /** `hashObject(versions)`: what the target must have acknowledged before the hint goes. */
+  /** The target must acknowledge this `hashObject(versions)` before the hint is deleted. */
   readonly objectHash: Uint8Array
   readonly bytes: number
 }
@@ -56,37 +54,32 @@ export type HintPut =
   | { readonly kind: 'overflow' }
 
 /**
- * Writes that other nodes missed, by target and key: later writes of a key are merged into what waits for the target
- * already. A hint is whatever a replica would hold, so it only leaves when the very object that it holds is held
- * elsewhere; each change reads, compares and stages without an `await` in between.
- *
- * The sums over all hints are gathered by one walk in slices after the store was opened; `ready` tells when they are
- * exact. Everything else works meanwhile.
+ * Stores the writes that other nodes missed, merged by target and key. A background scan builds the index after the
+ * start; all methods work meanwhile.
  */
 export class HintStore {
   readonly #options: HintStoreOptions
   readonly #index = new HintIndex()
-  /** Where there may be hints: exact once the index is. */
   readonly #places = new HintPlaces()
   /** Since the node started. */
   readonly counters = { stored: 0, overflowed: 0, damaged: 0 }
-  /** Rows before this one are in the index; null once all are. */
+  /** Rows before the cursor are indexed. Null once all are. */
   #cursor: Buffer | null = null
-  /** Rows at or after the cursor that changed while the walk was reading. */
+  /** Rows from the cursor on that changed while the scan was reading. */
   readonly #touched = new Map<string, Buffer>()
   #generation = 0
   #ready: Promise<void> = Promise.resolve()
-  /** The last walk ended early: somebody has to begin another, or there are no sums for ever. */
+  /** The last scan failed. The next caller that needs the index restarts it. */
   #hasFailed = false
 
   private constructor(options: HintStoreOptions) {
     this.#options = options
   }
 
-  /** Finds out for whom there are hints, which takes one look a target, and begins to count them. */
+  /** Finds the targets, with one read each, and starts to build the index. */
   static async open(options: HintStoreOptions): Promise<HintStore> {
     const hints = new HintStore(options)
-    // Before the first look, since nobody is told of damage twice.
+    // Subscribe before the first read, because damage is reported only once.
     options.followDamage((row, reason) => isHintRowKey(row) && hints.#drop(row, reason))
     for (let from: Buffer | null = allHints.from; from !== null; ) {
       const slice: Slice<SystemRow> = await options.store.scanSystemRows(
@@ -104,7 +97,7 @@ export class HintStore {
     return hints
   }
 
-  /** Resolves once the sums are exact; rejects where the store has failed. */
+  /** Resolves once the index is complete. */
   get ready(): Promise<void> {
     return this.#ready
   }
@@ -113,7 +106,7 @@ export class HintStore {
     return this.#cursor === null
   }
 
-  /** Merges into what waits for the target. Errors: as `Store.changeSystemRows` and `Store.checkRoom`. */
+  /** Merges versions into the target's hint. Errors: as `Store.checkRoom`. */
   put(target: string, key: ObjectKey, versions: Versions): HintPut {
     const { store } = this.#options
     store.checkRoom()
@@ -122,10 +115,7 @@ export class HintStore {
     return { kind: 'stored', durable: store.changeSystemRows([change]) }
   }
 
-  /**
-   * As `put`, for a batch of the caller's, who stages the change in the same turn. Null where there is no room for it;
-   * then whoever was to keep it elsewhere, or to have the partition repaired, does so.
-   */
+  /** Like `put`, but the caller stages the change, synchronously. Null if the target is full. */
   change(target: string, key: ObjectKey, versions: Versions): SystemRowChange | null {
     const { clock, bytesPerTargetMax, modeOf, partitionOf } = this.#options
     const held = this.get(target, key)
@@ -145,14 +135,14 @@ export class HintStore {
     return { type: 'put', key: row, content }
   }
 
-  /** Null where nothing waits, and where what waited cannot be read any more. */
+  /** Null if the hint is missing or damaged. */
   get(target: string, key: ObjectKey): Hint | null {
     const row = hintRowKey(target, key)
     const content = this.#options.store.aside(row)
     return content === null ? null : this.#decode({ target, key }, row, content)
   }
 
-  /** The merge of all that waits here under the key, whomever it is for: what this node answers as a stand-in. */
+  /** Merges the key's hints for all targets. A fallback answers reads with this. */
   heldFor(key: ObjectKey): Versions {
     let merged: Versions = []
     for (const target of this.targets) {
@@ -162,7 +152,6 @@ export class HintStore {
     return merged
   }
 
-  /** For whom something may wait, and in which partitions. */
   get places(): Pick<HintPlaces, 'isEmpty' | 'periodOf' | 'encode'> {
     return this.#places
   }
@@ -171,22 +160,21 @@ export class HintStore {
     return this.#places.targets
   }
 
-  /** Exact once `isReady`; before, what was counted so far. A clock that went back makes no hint younger than new. */
+  /** Incomplete until `isReady`. */
   backlog(): HintBacklog[] {
     return this.#index.backlog(this.#options.clock.now())
   }
 
-  /** As `backlog`, for one target. */
   countFor(target: string): number {
     return this.#index.countFor(target)
   }
 
-  /** How long the oldest hint for the target has waited; null where there is none that is known of. */
+  /** The age of the target's oldest indexed hint. */
   oldestMs(target: string): number | null {
     return this.#index.oldestMs(target, this.#options.clock.now())
   }
 
-  /** One slice of what waits for a target, in the order of tokens. `next` is where the following slice begins. */
+  /** Reads one slice of a target's hints, in token order. */
   async walk(
     target: string,
     from: Buffer | null,
@@ -198,7 +186,7 @@ export class HintStore {
     return { hints: rows.flatMap((row) => this.#read(row) ?? []), next }
   }
 
-  /** One slice of the keys that wait for a target, of those with rows in the range; `next` is the row where it goes on. */
+  /** Reads one slice of a target's hinted keys. `range` and `next` are object row keys. */
   async walkKeys(
     target: string,
     range: RowRange,
@@ -213,7 +201,10 @@ export class HintStore {
     return { keys, next: nextRow }
   }
 
-  /** Deletes the hint if it still holds exactly this object: what was merged in meanwhile nobody has acknowledged. */
+  /**
+   * Deletes the hint unless versions were merged in since the acknowledgement. Set `reliesOnOwnRow` if this node's row
+   * counts as a copy: that row must reach the disk first.
+   */
   deleteIfUnchanged(
     target: string,
     key: ObjectKey,
@@ -225,7 +216,7 @@ export class HintStore {
     if (!equalBytes(held.objectHash, objectHash)) return 'changed'
     const row = hintRowKey(target, key)
     this.#changed(row, held, null)
-    // A delete that is lost in a crash only means that the target is told the same once more.
+    // If a crash loses the deletion, the hint is delivered again.
     void this.#options.store
       .changeSystemRows([{ type: 'del', key: row }], reliesOnOwnRow)
       .catch(() => {})
@@ -233,8 +224,8 @@ export class HintStore {
   }
 
   /**
-   * For each partition the least counter, of each of these incarnations, that is still among the hints: below it, and
-   * only below it, a report may claim that all lies in some replica's rows. Null until it is known.
+   * The least counter in any hint, per partition and incarnation. A report must stay below it. Null until the index is
+   * complete.
    */
   ownDotsByPartition(
     incarnations: ReadonlySet<Incarnation>
@@ -282,7 +273,7 @@ export class HintStore {
     }
   }
 
-  // What the row had added to the sums cannot be read any more, so that they have to be gathered anew.
+  // The damaged row's share of the totals is unknown, so the index is rebuilt.
   #drop(row: Buffer, reason: string): void {
     const { log, store, partitionOf, onRangeMissed } = this.#options
     const { target, key } = parseHintRowKey(row)
@@ -304,7 +295,6 @@ export class HintStore {
     const generation = ++this.#generation
     const counted = this.#countFrom(generation)
     this.#ready = counted
-    // Whoever waits sees the failure, and whoever wants the sums begins anew: it may have passed.
     counted.catch(() => {
       if (generation === this.#generation) this.#hasFailed = true
     })
@@ -317,7 +307,7 @@ export class HintStore {
       const { rows, next } = await this.#slice(range, sliceRowsMax)
       if (generation !== this.#generation) return this.#ready
       this.#addSlice(rows, next ?? allHints.to)
-      // Reading a row may have found damage behind the cursor, and then another walk has begun.
+      // Damage behind the cursor starts another scan.
       if (generation !== this.#generation) return this.#ready
       this.#cursor = next
     }
@@ -333,7 +323,7 @@ export class HintStore {
     }
   }
 
-  // Nothing is awaited here: the slice and what changed while it was read come to one moment.
+  // Synchronous, so that the slice and the touched rows describe one moment.
   #addSlice(rows: readonly SystemRow[], end: Buffer): void {
     for (const row of rows) {
       if (this.#touched.has(row.key.toString('latin1'))) continue

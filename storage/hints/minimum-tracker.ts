@@ -1,14 +1,10 @@
 const slackMax = 1024
 
-/**
- * The least of many numbers that come and go, each as often as it was added: two binary heaps, one of what came and one
- * of what went, whose equal tops cancel out. 8 bytes a number, so that a million of them are worth keeping.
- */
+/** The minimum of a multiset, at 8 bytes per number. Uses lazy deletion: equal tops of the two heaps cancel out. */
 export class MinimumTracker {
   #present: number[] = []
   #removed: number[] = []
 
-  /** How many numbers there are. */
   get size(): number {
     return this.#present.length - this.#removed.length
   }
@@ -17,14 +13,13 @@ export class MinimumTracker {
     push(this.#present, value)
   }
 
-  /** Only what was added before, and not more often. */
+  /** The value must be present. */
   remove(value: number): void {
     push(this.#removed, value)
-    // While a small number stays, what goes behind it would pile up.
+    // Removed values would pile up behind a minimum that stays.
     if (this.#removed.length > this.size + slackMax) this.#compact()
   }
 
-  /** Null where there is none. */
   minimum(): number | null {
     while (this.#removed.length > 0 && this.#removed[0] === this.#present[0]) {
       pop(this.#removed)

@@ -3,12 +3,9 @@ import { isObjectRowKey } from '../rows/keys.ts'
 import { RowCache } from './row-cache.ts'
 
 /**
- * A database whose rows of objects are answered from memory where they were read lately: most writes would go
- * to the disk, or to the tables that are mapped into memory, for the row that they replace. The rows in memory are exactly
- * those of the database, but for those that are being written: what a batch writes takes their place meanwhile, when this thread
- * has nothing to do but wait, and after one that failed, of which nobody knows how much was written, nothing is left.
- * Nobody must ask for a row that is being written; see `StagedRows`. A row that nobody has asked for is kept only while there is
- * room: those that a repair or an import brings by the million would push out the ones that are in use.
+ * Caches object rows, because every write reads the row that it replaces. A batch updates the cache before it
+ * completes; `StagedRows` shadows those rows meanwhile. Rows that were never read are cached only while there is room,
+ * so that a repair does not evict the working set.
  */
 export function withRowCache(database: Database, cacheBytes: number): Database {
   if (cacheBytes === 0) return database

@@ -26,25 +26,18 @@ export interface LevelOptions {
   readonly maxOpenTables: number
 }
 
-/**
- * LevelDB keeps 64 tables open at the least, and whoever goes through all rows maps as many as are. Of its usual size of 2 MiB
- * they take 64 MiB more, and random reads are no faster.
- */
+/** Half of LevelDB's default. It maps at least 64 tables, so this saves 64 MiB. */
 const tableBytes = 1024 * 1024
-// What LevelDB takes off for its log, manifest and lock.
+// LevelDB reserves these for its log, manifest and lock.
 const openFilesBesideTables = 10
 const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
-/**
- * Opens the LevelDB in `directory`, or creates it.
- *
- * Errors: AnnealError `internal` that says what is wrong with the directory and what to do.
- */
+/** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
 export async function openLevel(directory: string, options: LevelOptions): Promise<Database> {
   try {
     const level = await openFiles(directory, options)
     return await prepare(level, options).catch(async (thrown) => {
-      // It holds the lock of the directory, in which a salvage may put another database.
+      // Release the lock, so that a salvage can replace the directory.
       await level.close().catch(() => {})
       throw thrown
     })
@@ -56,13 +49,13 @@ export async function openLevel(directory: string, options: LevelOptions): Promi
 async function prepare(level: LevelDb, options: LevelOptions): Promise<Database> {
   const database = adaptLevel(level)
 
-  // Compacting a range writes out what is in memory before it finds that the range is empty.
+  // Compacting an empty range only flushes the memtable.
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes } = options
   const compact = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
     if (Math.max(writeBufferBytes, compactionBytes(level)) > freeBytes) return false
-    // The log of what is in memory goes once that is a table, which may be one of level 0.
+    // The flush frees the log, but may add a table to level 0.
     await flush()
     if (compactionBytes(level) > freeBytes) return false
     await level.compactRange(from, to)
@@ -75,21 +68,21 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
       compacting = compact(range, freeBytes)
       return compacting
     },
-    // The library closes the database under a compact that is in progress.
+    // The library would close the database during a compaction.
     close: () => compacting.catch(() => false).then(() => database.close())
   }
 }
 
 /**
- * What compacting takes before it deletes any table. Each of the tables of level 0 may have rows of every range: they are merged
- * with one another and with those of level 1. Deeper down it is one table with those that it overlaps of the next level.
+ * The space that a compaction needs before it frees any: levels 0 and 1 together, or deeper down one table and its
+ * overlaps.
  */
 function compactionBytes(level: LevelDb): number {
   const [newest = 0, first = 0] = levelBytes(level.getProperty('leveldb.stats'))
   return Math.max(newest === 0 ? 0 : newest + first, tablesPerCompaction * tableBytes)
 }
 
-/** By level, from the table that LevelDB makes for people. */
+/** Parses the size of each level from `leveldb.stats`. */
 function levelBytes(stats: string): readonly number[] {
   const lines = stats.matchAll(/^ *(\d+) +\d+ +(\d+) .*$/gm)
   const bytes: number[] = []
@@ -100,7 +93,7 @@ function levelBytes(stats: string): readonly number[] {
 /** Each level has ten times the tables of the one before. */
 const tablesPerCompaction = 12
 
-/** In a table of their own: one with other rows as well would overlap with all objects, and be merged with them. */
+/** Fences get their own table. With other rows in it, the table would overlap all objects. */
 async function putFences(database: Database, flush: () => Promise<void>): Promise<void> {
   const missing = fenceRowKeys.filter((key) => !isReadable(database, key))
   if (missing.length === 0) return
@@ -115,12 +108,11 @@ function isReadable(database: Database, key: Buffer): boolean {
   try {
     return database.getSync(key) !== undefined
   } catch {
-    // What is damaged is found out where something is wanted of it.
     return false
   }
 }
 
-/** As `openLevel`, the database itself. Errors: its own. */
+/** Opens LevelDB without any wrapper. */
 export async function openFiles(directory: string, options: LevelOptions): Promise<LevelDb> {
   await makeDirectory(directory)
   // LevelDB treats a directory without CURRENT as new, and deletes its tables.
@@ -138,13 +130,12 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
   return level as LevelDb
 }
 
-/** Anything of the abstract-level family, opened with buffers for keys and values, as a Database. */
+/** Adapts an abstract-level database with buffer encodings. */
 export function adaptLevel(level: AnyLevel): Database {
   return {
-    // Without options it does not look up encodings, for each row again.
     getSync: (key) => level.getSync(key),
     async batch(operations, { sync }) {
-      // Handed over one by one they take two thirds of the time of an array.
+      // A chained batch takes a third less time than an array.
       const batch = level.batch()
       for (const operation of operations) {
         if (operation.type === 'put') batch.put(operation.key, operation.value)
@@ -157,12 +148,12 @@ export function adaptLevel(level: AnyLevel): Database {
       const iterator = level.iterator({ ...bufferEncodings, ...range })
       try {
         const rows = await readAll(iterator, limit)
-        // What it read last stays in memory of its own, of which V8 knows nothing, until it is collected or reads again:
-        // hundreds of MiB in a walk over everything, or where many walk a little.
+        // The iterator holds its last result in native memory until it is collected, which adds up to hundreds of MiB.
+        // A short read releases it.
         const last = rows.at(-1)
         const isFull = rows.length === limit || isCutShort(rows)
         if (last !== undefined && (isFull || bytesOf(rows) > leftBytesMax)) {
-          // At its end, where the others have been, it also tells of blocks that it went past.
+          // Avoid reading to the end, where the iterator reports the blocks that it skipped.
           iterator.seek(isFull ? belowAllKeys : last[0])
           await iterator.nextv(1)
         }
@@ -175,7 +166,7 @@ export function adaptLevel(level: AnyLevel): Database {
       const iterator = level.iterator({ ...bufferEncodings, gte: from, lt: to, limit })
       const rows: [Buffer, Buffer][] = []
       try {
-        // One by one: an iterator goes past a block that it cannot read, and says so, instead of the last rows, at its end.
+        // An iterator skips unreadable blocks and fails its last read, so read one row at a time.
         for (;;) {
           const [row] = await iterator.nextv(1)
           if (row === undefined) return rows
@@ -193,12 +184,12 @@ export function adaptLevel(level: AnyLevel): Database {
   }
 }
 
-/** With less left behind, reading again costs more than it saves. */
+/** Below this size the extra read costs more than it saves. */
 const leftBytesMax = 16 * 1024
 
 /**
- * What an iterator shows may be an older copy, where the newest is in a block that cannot be read: then null. `otherwise`
- * where there is none but for an iterator.
+ * Checks a row that an iterator returned, which may be an old copy. Returns null if the newest copy is unreadable, and
+ * `otherwise` if a lookup finds none.
  */
 export function newestOf(level: AnyLevel, key: Buffer, otherwise: Buffer): Buffer | null {
   try {
@@ -211,7 +202,7 @@ export function newestOf(level: AnyLevel, key: Buffer, otherwise: Buffer): Buffe
 
 const belowAllKeys = Buffer.of(0)
 
-/** A call may end early when it has gathered many bytes; only an empty one is the end of the range. */
+/** Only an empty result of `nextv` marks the end of the range. */
 async function readAll(
   iterator: { nextv(size: number): Promise<[Buffer, Buffer][]> },
   limit: number
@@ -231,12 +222,7 @@ export async function dataFiles(directory: string): Promise<readonly string[]> {
   return files.filter((file) => /\.(ldb|log)$/.test(file)).sort()
 }
 
-/**
- * What a node met in its files while it started. LevelDB opens with tables that cannot be read, and says so only when
- * somebody reads there.
- *
- * Returns what was thrown where it has nothing to do with the database, otherwise as `openLevel` would throw it.
- */
+/** Adds advice to a database error during the start. LevelDB notices damaged tables only on read. */
 export function explainFirstReads(directory: string, thrown: unknown): unknown {
   if (thrown instanceof AnnealError) return thrown
   return /^(IO error|Corruption)/.test(rootMessage(thrown)) ? explain(directory, thrown) : thrown
@@ -252,22 +238,16 @@ function explain(directory: string, thrown: unknown): AnnealError {
   return new AnnealError('internal', message, {}, thrown)
 }
 
-/** Whether that was thrown because another process has the database open. */
+/** Whether another process has the database open. */
 export function isLocked(thrown: unknown): boolean {
   return Object(rootCause(thrown)).code === 'LEVEL_LOCKED'
 }
 
-/**
- * Makes a directory and those above it, unless they are there. Node.js can do this as well, but never comes to an end
- * below a directory that takes none in and says that it does not exist, as /proc does.
- *
- * Errors: those of `mkdir`. Where a file has the name of the directory, whoever uses it finds that out.
- */
+/** Creates a directory and its parents. Node's recursive `mkdir` never returns below /proc. */
 export async function makeDirectory(path: string): Promise<void> {
   if (existsSync(path)) return
   if (dirname(path) !== path) await makeDirectory(dirname(path))
   await mkdir(path).catch((thrown: NodeJS.ErrnoException) => {
-    // Somebody else was faster.
     if (thrown.code !== 'EEXIST') throw thrown
   })
 }

@@ -3,58 +3,51 @@ import { hashOfRowKey } from '../rows/keys.ts'
 const headBytes = 8
 const alignment = 8
 const ways = 4
-/** Larger rows are not kept: one would push out dozens. */
+/** A larger row would evict dozens of others. */
 const entryBytesMax = 16 * 1024
-/** One place in the index for so many bytes: more than there are rows, so that few of them find their places taken. */
-const bytesPerPlace = 128
+/** Gives the index more slots than rows, so that collisions are rare. */
+const bytesPerSlot = 128
 const free = 0
-/**
- * A row grows by what its next writers have seen, 15 to 20 bytes for each of three replicas, and by the actor since which its own
- * node has minted on it. It stays where it is as long as it fits: moved, it would leave a hole as large as itself.
- */
+/** Room for a row to grow in slot: three version vector entries and the local actor. */
 const growthBytes = 72
-/** A bit that no length has, since all are multiples of the alignment: the row was asked for. */
+/** The reference bit. It is free in the length, which is aligned. */
 const inUse = 1
-/** So many entries are taken along for one that needs room; then the next has to go. */
+/** Second chances per insertion. */
 const movesMax = 32
 
 /**
- * Bytes of rows of objects that were read or written lately, in one block of memory outside of V8's heap: as objects they
- * would take twice as much, and every collection would visit them all. The block is a ring of entries, in which the next
- * one takes the place of the oldest; bytes that fit into the entry that the row has already are written over the old ones.
- * An oldest one that somebody has asked for meanwhile is taken along (the second chance of Corbató, "A paging experiment with
- * the Multics system", 1968). Rows that are all in use would otherwise push each other out for as long as entries that were
- * given up take a part of the room.
+ * Caches rows in one ring buffer outside the V8 heap. As objects they would take twice the memory
+ * and slow down every garbage collection. Eviction is second-chance (Corbató, "A paging experiment
+ * with the Multics system", 1968).
  *
  *   entry: its length 4, with `inUse` | length of the key 2 | length of the row's bytes 2 | key | bytes
  *          | room to grow, up to a multiple of 8
  *
- * The index has for each row four places, by its token, which is a hash. Places of other rows are taken away from them
- * where all four are taken, and entries without a place count as gone.
+ * The index is four-way set-associative by token. An entry without a slot counts as evicted.
  */
 export class RowCache {
   readonly #ring: Buffer
   /** Offsets of entries in units of the alignment. */
-  readonly #places: Uint32Array
+  readonly #slots: Uint32Array
   readonly #sets: number
   /** Where the next entry goes. */
   #head = alignment
-  /** The oldest entries lie between these two, ahead of the next one; those of this round lie behind it. */
+  /** The entries of the previous round lie between these two, ahead of the head. */
   #oldest = alignment
   #oldestEnd = alignment
 
   constructor(capacityBytes: number) {
-    // Memory that nobody has written to yet takes none of the machine's.
+    // Untouched pages use no physical memory.
     this.#ring = Buffer.allocUnsafeSlow(capacityBytes)
-    this.#sets = Math.max(1, Math.ceil(capacityBytes / (bytesPerPlace * ways)))
-    this.#places = new Uint32Array(this.#sets * ways)
+    this.#sets = Math.max(1, Math.ceil(capacityBytes / (bytesPerSlot * ways)))
+    this.#slots = new Uint32Array(this.#sets * ways)
   }
 
-  /** A copy of the row's bytes; undefined where they are not here. */
+  /** Returns a copy of the row. */
   get(rowKey: Buffer): Buffer | undefined {
-    const place = this.#placeOf(rowKey)
-    if (place < 0) return undefined
-    const at = this.#entryAt(place)
+    const slot = this.#slotOf(rowKey)
+    if (slot < 0) return undefined
+    const at = this.#entryAt(slot)
     this.#ring[at] = (this.#ring[at] ?? 0) | inUse
     const start = at + headBytes + this.#ring.readUInt16LE(at + 4)
     const length = this.#ring.readUInt16LE(at + 6)
@@ -64,12 +57,12 @@ export class RowCache {
   }
 
   set(rowKey: Buffer, bytes: Buffer): void {
-    this.#set(rowKey, bytes, this.#placeOf(rowKey))
+    this.#set(rowKey, bytes, this.#slotOf(rowKey))
   }
 
-  /** As `set`, where the row is here or a part of the block has never been taken: nothing has to make room for it. */
+  /** Like `set`, but evicts nothing for a row that is not cached yet. */
   setIfRoom(rowKey: Buffer, bytes: Buffer): void {
-    const known = this.#placeOf(rowKey)
+    const known = this.#slotOf(rowKey)
     const end = this.#head + roomFor(rowKey, bytes)
     const hasRoom = this.#oldestEnd === alignment && end <= this.#ring.length
     if (known >= 0 || hasRoom) this.#set(rowKey, bytes, known)
@@ -80,7 +73,7 @@ export class RowCache {
       const at = this.#entryAt(known)
       const needed = headBytes + rowKey.length + bytes.length
       if (needed <= this.#lengthAt(at)) return this.#writeBytes(at, rowKey.length, bytes)
-      this.#places[known] = free
+      this.#slots[known] = free
     }
     const length = roomFor(rowKey, bytes)
     if (length > Math.min(entryBytesMax, this.#ring.length - alignment)) return
@@ -89,23 +82,23 @@ export class RowCache {
     this.#ring.writeUInt16LE(rowKey.length, at + 4)
     rowKey.copy(this.#ring, at + headBytes)
     this.#writeBytes(at, rowKey.length, bytes)
-    this.#places[this.#freePlace(rowKey)] = at / alignment
+    this.#slots[this.#freeSlot(rowKey)] = at / alignment
   }
 
   delete(rowKey: Buffer): void {
-    const place = this.#placeOf(rowKey)
-    if (place >= 0) this.#places[place] = free
+    const slot = this.#slotOf(rowKey)
+    if (slot >= 0) this.#slots[slot] = free
   }
 
   clear(): void {
-    this.#places.fill(free)
+    this.#slots.fill(free)
     this.#head = alignment
     this.#oldest = alignment
     this.#oldestEnd = alignment
   }
 
-  #entryAt(place: number): number {
-    return (this.#places[place] ?? free) * alignment
+  #entryAt(slot: number): number {
+    return (this.#slots[slot] ?? free) * alignment
   }
 
   #writeBytes(at: number, keyLength: number, bytes: Buffer): void {
@@ -113,20 +106,20 @@ export class RowCache {
     bytes.copy(this.#ring, at + headBytes + keyLength)
   }
 
-  /** -1 where the row is not here. */
-  #placeOf(rowKey: Buffer): number {
-    const first = this.#firstPlace(rowKey, 0)
-    for (let place = first; place < first + ways; place++) {
-      const at = this.#entryAt(place)
-      if (at !== free && this.#isOf(at, rowKey)) return place
+  /** -1 if the row is not cached. */
+  #slotOf(rowKey: Buffer): number {
+    const first = this.#firstSlot(rowKey, 0)
+    for (let slot = first; slot < first + ways; slot++) {
+      const at = this.#entryAt(slot)
+      if (at !== free && this.#isOf(at, rowKey)) return slot
     }
     return -1
   }
 
-  #freePlace(rowKey: Buffer): number {
-    const first = this.#firstPlace(rowKey, 0)
-    for (let place = first; place < first + ways; place++) {
-      if (this.#places[place] === free) return place
+  #freeSlot(rowKey: Buffer): number {
+    const first = this.#firstSlot(rowKey, 0)
+    for (let slot = first; slot < first + ways; slot++) {
+      if (this.#slots[slot] === free) return slot
     }
     return first + (Math.floor(hashOfRowKey(rowKey) / this.#sets) % ways)
   }
@@ -139,8 +132,7 @@ export class RowCache {
     return true
   }
 
-  /** `start`: where in `bytes` the key of the row begins. */
-  #firstPlace(bytes: Buffer, start: number): number {
+  #firstSlot(bytes: Buffer, start: number): number {
     return (hashOfRowKey(bytes, start) % this.#sets) * ways
   }
 
@@ -167,31 +159,31 @@ export class RowCache {
     this.#head = alignment
   }
 
-  /** Forgets the oldest entry, or takes it along where it is in use and that is allowed; answers with whether it did so. */
+  /** Evicts the oldest entry or gives it a second chance. Returns whether it was kept. */
   #passOldest(mayMove: boolean): boolean {
     const at = this.#oldest
     const isInUse = ((this.#ring[at] ?? 0) & inUse) !== 0
     const length = this.#lengthAt(at)
     this.#oldest += length
-    const place = this.#placeOfEntry(at)
-    if (place < 0) return false
+    const slot = this.#slotOfEntry(at)
+    if (slot < 0) return false
     if (!isInUse || !mayMove) {
-      this.#places[place] = free
+      this.#slots[slot] = free
       return false
     }
-    // The next entry never goes beyond the oldest, so there is room, if only that of the entry itself.
+    // The head never passes the oldest entry, so the entry fits.
     this.#ring.copyWithin(this.#head, at, at + length)
     this.#ring.writeUInt32LE(length, this.#head)
-    this.#places[place] = this.#head / alignment
+    this.#slots[slot] = this.#head / alignment
     this.#head += length
     return true
   }
 
-  /** -1 where the entry was given up. */
-  #placeOfEntry(at: number): number {
-    const first = this.#firstPlace(this.#ring, at + headBytes)
-    for (let place = first; place < first + ways; place++) {
-      if (this.#entryAt(place) === at) return place
+  /** -1 if the entry is no longer indexed. */
+  #slotOfEntry(at: number): number {
+    const first = this.#firstSlot(this.#ring, at + headBytes)
+    for (let slot = first; slot < first + ways; slot++) {
+      if (this.#entryAt(slot) === at) return slot
     }
     return -1
   }

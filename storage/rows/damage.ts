@@ -2,10 +2,9 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Dot } from '../versions/version-vector.ts'
 import { sameDot } from '../versions/version-vector.ts'
 
-/** Everything of a key's row, or only these values that are kept apart. */
+/** The whole row, or the large values with these dots. */
 export type Damage = 'row' | readonly Dot[]
 
-/** A row that cannot be trusted. */
 export class DamagedRowError extends Error {
   override readonly name = 'DamagedRowError'
 }
@@ -58,10 +57,7 @@ export function throwIfTransient(thrown: unknown): void {
 
 const keysMax = 65_536
 
-/**
- * The damage that is known and not healed yet, by the id of the key. A damaged row counts as missing; each is reported
- * once, however often it is read. Bounded: what is forgotten is found again when it is read again.
- */
+/** Known damage by row id, so that each is reported once. A read finds evicted entries again. */
 export class DamageList {
   readonly #keys = new Map<string, Damage>()
 
@@ -73,13 +69,12 @@ export class DamageList {
     return this.#keys.get(id)
   }
 
-  /** Whether there is any of ids from `from` up to and without `to`. */
   hasIn(from: string, to: string): boolean {
     for (const id of this.#keys.keys()) if (id >= from && id < to) return true
     return false
   }
 
-  /** Answers whether this is news. */
+  /** Returns whether the damage is new. */
   addRow(id: string): boolean {
     if (this.#keys.get(id) === 'row') return false
     this.#set(id, 'row')
@@ -88,14 +83,14 @@ export class DamageList {
 
   addValue(id: string, dot: Dot): boolean {
     const known = this.#keys.get(id)
-    // A row whose values are read is one that can be read.
+    // If its values are being read, the row itself is readable again.
     const dots = known === undefined || known === 'row' ? [] : known
     if (dots.some((other) => sameDot(other, dot))) return false
     this.#set(id, [...dots, dot])
     return true
   }
 
-  /** The next ones in turn, so that those that cannot be healed now do not keep the others waiting. */
+  /** Returns ids round-robin, so that rows that cannot be healed do not starve the others. */
   take(countMax: number): string[] {
     const ids = [...this.#keys.keys()].slice(0, countMax)
     for (const id of ids) {

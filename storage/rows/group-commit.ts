@@ -3,21 +3,19 @@ import type { Timers } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk, isPassing } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 
-/** What one batch was and what it cost, for metrics. */
 export interface BatchReport {
   readonly operations: number
   readonly bytes: number
 }
 
 export interface GroupCommitOptions {
-  /** `sync`: somebody who has added to the batch wants it, and all before it, on disk whatever the setting. */
   readonly write: (operations: DatabaseOperation[], sync: boolean) => Promise<void>
   readonly timers: Timers
   /** Bytes that may wait to be written before further writes are refused. */
   readonly pendingBytesMax: number
-  /** Called right after a batch was written, before anybody else learns of it. */
+  /** Called after a batch is written, before its promise resolves. */
   readonly onBatch: (report: BatchReport) => void
-  /** Called once. What was not written is lost, and nobody may be told otherwise. */
+  /** Called once. All unwritten operations are lost. */
   readonly onFailure: (error: AnnealError) => void
 }
 
@@ -29,9 +27,9 @@ interface Batch {
 }
 
 /**
- * Group commit: operations gather while the previous batch is being written, and then go out as one. A batch that
- * fails is never tried again: after a failed fsync the kernel may have dropped the dirty pages and call the next one
- * a success (Rebello et al., "Can applications recover from fsync failures?", 2020).
+ * Gathers operations while the previous batch is being written. A failed batch is never retried: the kernel may have
+ * dropped the dirty pages and report the next fsync as a success (Rebello et al., "Can applications recover from fsync
+ * failures?", 2020).
  */
 export class GroupCommit {
   readonly #options: GroupCommitOptions
@@ -52,7 +50,7 @@ export class GroupCommit {
     return this.#failure
   }
 
-  /** Errors: `overloaded` where too much waits already; the failure, once a batch has failed. */
+  /** Errors: `overloaded` if too many bytes are pending; the failure of an earlier batch. */
   checkRoom(): void {
     if (this.#failure !== null) throw this.#failure
     if (this.#pendingBytes >= this.#options.pendingBytesMax) {
@@ -60,10 +58,7 @@ export class GroupCommit {
     }
   }
 
-  /**
-   * Adds to the batch that is gathering. Resolves when that batch is written; rejects when it failed. All that goes
-   * into one batch is given the same promise.
-   */
+  /** Adds to the open batch and returns that batch's promise. `sync` makes it a write barrier. */
   add(operations: readonly DatabaseOperation[], sync = false): Promise<void> {
     if (this.#failure !== null) throw this.#failure
     const batch = this.#open ?? this.#openBatch()
@@ -77,14 +72,13 @@ export class GroupCommit {
     return batch.durable.promise
   }
 
-  /** Resolves when everything added before the call is written; rejects when it failed. */
+  /** Resolves when everything added so far is written. */
   written(): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure)
-    // Batches are written in order.
     return (this.#open ?? this.#writing)?.durable.promise ?? Promise.resolve()
   }
 
-  /** Resolves when nothing waits any more, what was added meanwhile included; rejects when it failed. */
+  /** Like `written`, but also waits for operations added meanwhile. */
   async drained(): Promise<void> {
     while (this.#open !== null || this.#writing !== null) {
       await (this.#open ?? this.#writing)?.durable.promise

@@ -4,20 +4,21 @@ import type { Dot } from '../versions/version-vector.ts'
 import { incarnationLength } from '../versions/version-vector.ts'
 
 /**
- * The layout of the database. Tokens come first, so that a partition, and within it a leaf, is one range of keys. What every
- * node writes now and then stands before the objects: a replica that is empty is given these in the order of their keys, and
- * tables that overlap with none before them LevelDB need not merge.
+ * The layout of the database. The token comes first, so a partition or leaf is one key range.
+ * Frequently written system rows sort before the objects: an empty replica receives objects in
+ * key order, and LevelDB need not compact tables that overlap no others.
  *
  *   b | name                                                                    the properties of a bucket
  *   o | token 8 | bucket length 2 | bucket | key                                an object
- *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a value kept apart
+ *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
  *   t | token 8 | bucket length 2 | bucket | key                                the object has a tombstone or an expiry
  *   c | partition 2                                                             the checkpoint of a hash tree
  *   d | partition 2 | leaf 2                                                    the leaf has changed since then
  *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
- *   k | …                                                                       what is proven, see watermark-store.ts
- *   m | name                                                                    what the node knows of itself
- *   p, u                                                                        nothing: see `fenceRowKeys`
+ *   k | …                                                                       proofs, see watermark-store.ts
+ *   m | name                                                                    a record of this node
+ *   q | id 16                                                                   a quarantined version
+ *   p, u                                                                        see `fenceRowKeys`
  */
 const objectPrefix = 0x6f
 const valuePrefix = 0x76
@@ -35,15 +36,13 @@ const bucketOffset = bucketLengthOffset + 2
 const dotLength = incarnationLength + 6 + 6
 
 /**
- * Rows that are always there: one behind all objects, one behind the index of tombstones. An iterator of LevelDB knows no end
- * and goes past deleted rows until it meets one that is there, so that a walk to the end would read all large values that were
- * deleted, each time.
+ * Permanent rows after the objects and after the tombstone index. LevelDB skips deleted rows until it finds a live one,
+ * so a scan would otherwise read all deleted large values.
  */
 export const fenceRowKeys: readonly Buffer[] = [objectPrefix, tombstonePrefix].map((prefix) =>
   Buffer.of(prefix + 1)
 )
 
-/** What an object is stored and replicated under. */
 export interface ObjectKey {
   readonly bucket: Uint8Array
   readonly key: Uint8Array
@@ -51,7 +50,7 @@ export interface ObjectKey {
   readonly token: Uint8Array
   /** The key of the object's row. */
   readonly row: Buffer
-  /** `row` as a string of characters below 256, for maps. */
+  /** `row` as a latin1 string, for maps. */
   readonly id: string
 }
 
@@ -65,7 +64,7 @@ export function makeObjectKey(token: Uint8Array, bucket: Uint8Array, key: Uint8A
   return new RowKey(bucket, key, row, token)
 }
 
-/** Of the many keys that a walk comes by, few are looked up, and hardly a token is asked for. */
+/** Computes `token` and `id` lazily, because scans rarely need them. */
 class RowKey implements ObjectKey {
   readonly bucket: Uint8Array
   readonly key: Uint8Array
@@ -95,7 +94,6 @@ export function isObjectRowKey(row: Uint8Array): boolean {
   return row[0] === objectPrefix
 }
 
-/** Errors: DecodeError where `row` is no object's key. */
 export function parseObjectKey(row: Uint8Array): ObjectKey {
   if (!isObjectRowKey(row)) throw new DecodeError('not the key of an object')
   const reader = new ByteReader(row, bucketLengthOffset)
@@ -114,31 +112,29 @@ export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
   return row
 }
 
-/** The object whose value a row is, or was. Errors: DecodeError where it is none's. */
+/** Returns the object that a large value belongs to. */
 export function parseValueRowKey(rowKey: Uint8Array): ObjectKey {
   if (rowKey[0] !== valuePrefix) throw new DecodeError('not the key of a value')
   return parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(0, -dotLength)))
 }
 
-/** The values of one object; those of keys that begin with its own may be among them. */
+/** The large values of an object. May include those of keys that start with its key. */
 export function valuesOfKey(key: ObjectKey): RowRange {
   const from = withPrefix(valuePrefix, key.row)
   return { from, to: Buffer.concat([from, Buffer.alloc(dotLength, 0xff)]) }
 }
 
-/** The values of the objects whose rows are in the range. */
+/** The large values of a range of objects. */
 export function valuesOfRange({ from, to }: RowRange): RowRange {
   const [first, end] = [Buffer.from(from), Buffer.from(to)]
   for (const row of [first, end]) row[0] = (row[0] ?? 0) + valuePrefix - objectPrefix
   return { from: first, to: end }
 }
 
-/** Of the row that stands in the tombstone index for the object's. */
 export function tombstoneRowKey(key: ObjectKey): Buffer {
   return withPrefix(tombstonePrefix, key.row)
 }
 
-/** The object that a row of the tombstone index stands for. Errors: DecodeError where it is none. */
 export function parseTombstoneRowKey(rowKey: Uint8Array): ObjectKey {
   if (rowKey[0] !== tombstonePrefix) throw new DecodeError('not a key of the tombstone index')
   return parseObjectKey(withPrefix(objectPrefix, rowKey))
@@ -171,7 +167,7 @@ export function partitionRange(partition: number, partitionCount: number): RowRa
   return tokenRange(objectPrefix, partition, partition + 1, partitionCount)
 }
 
-/** The partitions of which objects may be in the range. */
+/** The partitions that overlap a range. */
 export function partitionsIn({ from, to }: RowRange, partitionCount: number): number[] {
   return Array.from({ length: partitionCount }, (_, partition) => partition).filter((partition) => {
     const own = partitionRange(partition, partitionCount)
@@ -184,7 +180,7 @@ export function tombstoneRange(partition: number, partitionCount: number): RowRa
   return tokenRange(tombstonePrefix, partition, partition + 1, partitionCount)
 }
 
-/** All objects of the leaves from `first` up to and without `end` of a partition; all counts are powers of two. */
+/** The objects in the leaves [first, end). Both counts are powers of two. */
 export function leafRange(
   place: { readonly partition: number; readonly first: number; readonly end: number },
   partitionCount: number,
@@ -195,31 +191,24 @@ export function leafRange(
   return tokenRange(objectPrefix, base + place.first, base + place.end, slots)
 }
 
-/**
- * 32 bits of the token, which is a hash: others than those that say where on the ring the object belongs. `start`: where in
- * `bytes` the key of the object's row begins.
- */
+/** The low 32 bits of the token in the row key that begins at `start`. */
 export function hashOfRowKey(bytes: Buffer, start = 0): number {
   return bytes.readUInt32LE(start + tokenOffset + 4)
 }
 
 export const objectsRange: RowRange = kindRange(objectPrefix)
 export const bucketsRange: RowRange = kindRange(bucketPrefix)
-/** All checkpoints, in the order of their partitions, and all dirty marks. */
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)
 
-/**
- * Where an object belongs when the ring is cut into `2 ** bits` equal pieces, at most 2 ** 32: the first bits of its
- * token. Partitions are such pieces, and with more bits the leaves of all partitions.
- */
+/** The first `bits` bits of the token, at most 32: the object's partition or leaf. */
 export function pieceOf(objectRow: Buffer, bits: number): number {
   const first = objectRow.readUInt32BE(tokenOffset)
-  // Two shifts, because a single one by all 32 bits, which one piece asks for, would shift by none.
+  // Two shifts, because JavaScript treats a shift by 32 as a shift by 0.
   return bits === 32 ? first : (first >>> 1) >>> (31 - bits)
 }
 
-/** The pieces from `first` up to and without `end`, of `count` equal ones. */
+/** The pieces [first, end) of a ring of `count` equal pieces. */
 function tokenRange(prefix: number, first: number, end: number, count: number): RowRange {
   const width = 0x1_0000_0000 / count
   return { from: boundary(prefix, first * width), to: boundary(prefix, end * width) }
@@ -243,7 +232,7 @@ function boundary(prefix: number, tokenHigh: number): Buffer {
   return row
 }
 
-/** Whether nothing here writes such a key, nor could read it: bits of it have flipped. Most flips cannot be told from it. */
+/** Whether bit flips have made a key unparsable. */
 export function isMalformed(row: Buffer): boolean {
   const kind = row[0]
   if (kind === objectPrefix || kind === tombstonePrefix) return !endsWithNames(row, tokenOffset)
@@ -255,20 +244,19 @@ export function isMalformed(row: Buffer): boolean {
 const checkpointLength = 3
 const dirtyLength = 5
 
-/** Whether token, bucket and key can be from there on. */
 function endsWithNames(row: Buffer, offset: number): boolean {
   const head = offset + tokenLength + 2
   return row.length >= head && row.length >= head + row.readUInt16BE(head - 2)
 }
 
-/** Whether rows of data, which may be large, go with the operation: a tombstone takes the place of a value. */
+/** Whether the operation may leave space to reclaim. */
 export function isDeletion(type: 'put' | 'del', key: Buffer): boolean {
   const [kind] = key
   if (kind === tombstonePrefix) return true
   return type === 'del' && (kind === objectPrefix || kind === valuePrefix || kind === hintPrefix)
 }
 
-/** The smallest key after `row`: where a walk resumes. */
+/** The smallest key after `row`. */
 export function rowAfter(row: Uint8Array): Buffer {
   return Buffer.concat([row, Buffer.of(0)])
 }

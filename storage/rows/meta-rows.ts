@@ -13,7 +13,7 @@ export interface MetaRowOptions {
 
 export const identityKey = metaRowKey('identity')
 
-/** What this node has written down of itself; null where there is nothing that can be read. */
+/** Null if the identity is missing or damaged. */
 export function readIdentity(options: MetaRowOptions): Identity | null {
   const content = readMetaRow(options, identityKey)
   if (content === null) return null
@@ -25,7 +25,7 @@ export function readIdentity(options: MetaRowOptions): Identity | null {
   }
 }
 
-/** Null where there is no such row, and, logged, where it is damaged. Errors: `overloaded` where no file can be opened now. */
+/** Null if the row is missing or damaged. Errors: `overloaded` for a transient read error. */
 export function readMetaRow(options: MetaRowOptions, key: Buffer): Buffer | null {
   try {
     const bytes = options.database.getSync(key)

@@ -11,8 +11,7 @@ import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
 /**
- * Versions that came up again although all other replicas had done away with them. They are no part of the data any
- * more, and kept until an operator restores or drops them.
+ * Resurrected versions stay in quarantine until an operator restores or drops them.
  *
  *   q | id 16   ->   format 1 | since 6 | key of the object's row | reason | from | object of the one version, whole
  */
@@ -20,13 +19,13 @@ const prefix = 0x71
 const format = 1
 
 export interface Quarantined {
-  /** 32 hexadecimal digits, the same on every node that has the version in quarantine. */
+  /** 32 hexadecimal digits, the same on every node. */
   readonly id: string
   readonly key: ObjectKey
-  /** With its value, except in a list. */
+  /** `list` omits the value. */
   readonly version: Version
   readonly reason: string
-  /** The node that still had it, which may be this one; empty where that is not known. */
+  /** The node that held the version, or empty if unknown. */
   readonly from: string
   readonly sinceMs: number
 }
@@ -39,11 +38,10 @@ export function quarantineId(key: ObjectKey, dot: Dot): string {
   return toHex(hash128(key.row, writer.finish()))
 }
 
-/** Bounded by bytes: what does not fit is refused, for now, by whoever wanted to put it here; nothing is ever dropped. */
+/** Never evicts. If a version does not fit, ingest refuses it and the sender retries. */
 export class QuarantineStore {
   readonly #store: Store
   readonly #bytesMax: number
-  /** The size of each entry. */
   readonly #sizes = new Map<string, number>()
   #bytes = 0
   #loaded = false
@@ -61,7 +59,7 @@ export class QuarantineStore {
     return this.#bytes
   }
 
-  /** Finds out what there is; before it has ended nothing fits. */
+  /** Reads the sizes of all entries. Nothing fits until then. */
   async load(): Promise<void> {
     for await (const { key, content } of this.#store.systemRowsIn({ from: start, to: end })) {
       const id = toHex(key.subarray(1))
@@ -71,7 +69,6 @@ export class QuarantineStore {
     this.#loaded = true
   }
 
-  /** Whether all of these can be set aside, or are already. */
   fits(key: ObjectKey, versions: readonly Version[]): boolean {
     const missing = versions.filter(({ dot }) => !this.#sizes.has(quarantineId(key, dot)))
     let bytes = this.#bytes
@@ -80,10 +77,7 @@ export class QuarantineStore {
     return this.#loaded && (missing.length === 0 || bytes <= this.#bytesMax)
   }
 
-  /**
-   * The rows that set these aside, to go into the batch that takes them out of, or keeps them from, the object's row.
-   * The caller writes them in the same turn. One that is there already stays as it is.
-   */
+  /** Returns the rows for new entries. The caller stages them in one batch with the object. */
   add(entries: readonly ToQuarantine[]): SystemRowChange[] {
     return entries.flatMap((entry) => {
       const id = quarantineId(entry.key, entry.version.dot)
@@ -94,17 +88,14 @@ export class QuarantineStore {
     })
   }
 
-  /** Null where there is none by that id, or it is damaged. */
+  /** Null if the entry is missing or damaged. */
   get(id: string): Quarantined | null {
     if (!idPattern.test(id)) return null
     const content = this.#store.aside(rowKeyOf(id))
     return content === null ? null : decodeEntry(id, content)
   }
 
-  /**
-   * Up to `limit` of them, in the order of their ids, from the one after `after` on; fewer only where there are no more. Their
-   * values are left out, as all of them together may be large.
-   */
+  /** Lists up to `limit` entries after the id `after`, without their values. */
   async list(limit: number, after = ''): Promise<readonly Quarantined[]> {
     const listed: Quarantined[] = []
     const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : start
@@ -118,7 +109,7 @@ export class QuarantineStore {
     return listed
   }
 
-  /** Resolves once it is gone for good; false where there was none. */
+  /** Resolves once the deletion is durable, with false if there was no such entry. */
   async drop(id: string): Promise<boolean> {
     const size = this.#sizes.get(id)
     if (size === undefined) return false
@@ -128,7 +119,7 @@ export class QuarantineStore {
     return true
   }
 
-  // Nobody could restore it, nor see its id to drop it, and each start would find the same damage.
+  // An operator can neither see nor restore a damaged entry.
   #dropDamaged(id: string): void {
     void this.drop(id).catch(() => {})
   }

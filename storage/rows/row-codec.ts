@@ -6,12 +6,12 @@ import type { Versions } from '../versions/version.ts'
 import type { Actor } from '../versions/version-vector.ts'
 import { decodeActor } from '../versions/version-vector.ts'
 
-/** An object as this node keeps it. */
+/** An object as this node stores it. */
 export interface Row {
   readonly versions: Versions
   /**
-   * The actor since which this node knows of all that it has minted on this row; null where the row came from elsewhere.
-   * Neither replicated nor hashed, since it is true of this node alone.
+   * Since this actor's epoch, the row knows every dot that this node generated for it. Null if the row came from
+   * another node. Neither replicated nor hashed.
    */
   readonly localActor: Actor | null
   /** `hashObject(versions)`. */
@@ -23,7 +23,7 @@ export interface Row {
 const format = 1
 const localActorFlag = 1
 
-/** checksum 8 | format | flags | [mint actor 14] | object hash 16 | object. The checksum covers the row's key too. */
+/** checksum 8 | format | flags | [local actor 14] | object hash 16 | object */
 export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
   const actorBytes = row.localActor?.length ?? 0
   const headBytes = checksumBytes + 2 + actorBytes + row.objectHash.length
@@ -35,22 +35,21 @@ export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
   return seal(rowKey, writer.finish())
 }
 
-/** Errors: DecodeError where the bytes are not what was written under this key. */
+/** Errors: DecodeError if the row is damaged. The checksum covers the key too. */
 export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
   return new LazyRow(open(rowKey, bytes)).decoded()
 }
 
-/** As `decodeRow`, for many rows of which most are passed on as they are: those are decoded when somebody looks into them. */
+/** Like `decodeRow`, but decodes a plain object lazily. Scans mostly pass it on unchanged. */
 export function decodePassedRow(rowKey: Uint8Array, bytes: Buffer): Row {
   const row = new LazyRow(open(rowKey, bytes))
   return isPlainObject(row.objectBytes) ? row : row.decoded()
 }
 
-/** Most rows are read to be replaced: what nobody asks for is not even made a view of. */
 class LazyRow implements Row {
   readonly localActor: Actor | null
   readonly objectHash: Buffer
-  /** At the object. */
+  /** Positioned at the object. */
   readonly #reader: ByteReader
   #objectBytes: Buffer | null = null
   #versions: Versions | null = null
@@ -75,14 +74,14 @@ class LazyRow implements Row {
     return this.#versions
   }
 
-  /** The row itself, whose versions have been looked at. Errors: DecodeError where they cannot be. */
+  /** Decodes the versions now, so that a DecodeError is thrown here. */
   decoded(): this {
     this.#versions ??= this.versions
     return this
   }
 }
 
-/** For rows that are bytes to everybody but their owner: values kept apart, what a node knows of itself. */
+/** Prepends a checksum to a large value or a system row. */
 export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
   return seal(rowKey, Buffer.concat([Buffer.alloc(checksumBytes), content]))
 }

@@ -13,26 +13,25 @@ import type { Row } from './row-codec.ts'
 import { encodeRow, encodeSealed } from './row-codec.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
-/** What a mutation makes of a row. Empty versions remove it. */
+/** The result of a mutation. Empty `versions` delete the row. */
 export interface NewRow {
   readonly versions: Versions
   readonly localActor: Actor | null
-  /** `encodeObject(versions, 'row')`, where it is at hand. */
+  /** `encodeObject(versions, 'row')`, if the caller has it. */
   readonly objectBytes?: Buffer | null
 }
 
-/** What a row is before a mutation, 'damaged' where nobody knows. */
 export type StoredRow = Row | null | 'damaged'
 
-/** What is left of a row of which some values were lost, with all its values. */
+/** A row that has lost some large values. `versions` are the others, with their values. */
 export interface IntactVersions {
   readonly versions: Versions
   readonly lost: Versions
 }
 
 /**
- * The siblings of a value that was lost stay where the value comes back, or something that has replaced it. Without it their
- * pasts may cover what it alone had replaced, and would delete that elsewhere.
+ * Keeps the siblings of a lost value only if that value or a successor returns. Otherwise their causal contexts could
+ * cover versions that only the lost one superseded, and delete them on other replicas.
  */
 export function withIntact(next: NewRow, { versions, lost }: IntactVersions): NewRow {
   const isKnown = ({ dot }: Version) =>
@@ -43,7 +42,6 @@ export function withIntact(next: NewRow, { versions, lost }: IntactVersions): Ne
   return { versions: merge(next.versions, versions, 'siblings'), localActor: null }
 }
 
-/** Null where no version is left. */
 export function makeRow(next: NewRow): Row | null {
   if (next.versions.length === 0) return null
   return {
@@ -54,7 +52,7 @@ export function makeRow(next: NewRow): Row | null {
   }
 }
 
-/** Writes the row and the values that are kept apart from it, and takes away those that it holds no more. */
+/** Writes the row and its new large values, and deletes the superseded ones. */
 export function rowOperations(
   key: ObjectKey,
   current: Row | null,
@@ -80,13 +78,13 @@ function largeOnlyIn(row: Row | null, other: Row | null): Versions {
   return (row?.versions ?? []).filter((one) => isKeptApart(one) && !hasDot(others, one.dot))
 }
 
-/** Of the values that are known to be damaged, which the row may hold no more. */
+/** Deletes the large values that are known to be damaged. */
 export function removalsOfDamage(key: ObjectKey, damage: Damage | undefined): DatabaseOperation[] {
   if (damage === undefined || damage === 'row') return []
   return damage.map((dot) => ({ type: 'del', key: valueRowKey(key, dot) }))
 }
 
-/** What a mutation does to the tombstone index. */
+/** Updates the tombstone index. */
 export function indexChanges(
   key: ObjectKey,
   stored: StoredRow,
@@ -100,7 +98,7 @@ export function indexChanges(
 
 const noChanges: SystemRowChange[] = []
 
-/** Whether time or proof may let go of a version of the row some day: it has a row in the tombstone index. */
+/** Whether the row belongs in the tombstone index. */
 export function isIndexed(row: Row | null): boolean {
   return row?.versions.some((version) => version.tombstone || version.expiresAtMs > 0) === true
 }

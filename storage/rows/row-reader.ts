@@ -12,7 +12,7 @@ import { decodePassedRow, decodeRow, decodeSealed } from './row-codec.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
-/** One row of a walk; a damaged one has a null row. */
+/** `row` is null if it is damaged. */
 export interface ScannedRow {
   readonly key: ObjectKey
   readonly row: Row | null
@@ -30,11 +30,11 @@ export interface RowReaderOptions {
   readonly damage: DamageList
   /** Called once for a damaged row, and once for each damaged value. */
   readonly onDamage: (key: ObjectKey, reason: string) => void
-  /** A row that was damaged when it was read before is not now: the error has passed. */
+  /** A row that was considered damaged is readable again. */
   readonly onReadable: (key: ObjectKey) => void
 }
 
-/** Reads rows: what is staged, or else what the database holds and its checksum confirms. */
+/** Reads object rows, staged changes included, and verifies their checksums. */
 export class RowReader {
   readonly #options: RowReaderOptions
 
@@ -42,7 +42,7 @@ export class RowReader {
     this.#options = options
   }
 
-  /** Errors: DamagedRowError, also where only a large value is damaged. */
+  /** Errors: DamagedRowError if the row or one of its large values is damaged. */
   read(key: ObjectKey): Row | null {
     const damage = this.#options.damage.get(key.id)
     if (damage !== undefined && damage !== 'row') {
@@ -51,13 +51,13 @@ export class RowReader {
     return this.readStagedOrRow(key)
   }
 
-  /** As `read`, whatever is known of the values that are kept apart. */
+  /** Like `read`, but ignores damaged large values. */
   readStagedOrRow(key: ObjectKey): Row | null {
     const staged = this.#options.staged.get(key.id)
     return staged === undefined ? this.#readRow(key) : staged.row
   }
 
-  /** What is stored, and what of it a mutation may start from: nothing where the row or one of its values is damaged. */
+  /** Reads the row for a mutation. `current` is null if any part of it is damaged. */
   readForChange(key: ObjectKey): RowForChange {
     try {
       const stored = this.readStagedOrRow(key)
@@ -129,7 +129,7 @@ export class RowReader {
     return value
   }
 
-  /** Each value is tried once more: the error may have passed. */
+  /** Retries each value, because the error may have been transient. */
   #damagedValues(key: ObjectKey, row: Row): Versions {
     const { damage, onReadable } = this.#options
     const known = damage.get(key.id)

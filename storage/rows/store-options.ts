@@ -15,7 +15,7 @@ export interface StoreOptions {
   /** `fsync`: a write is durable once it is on disk. `os`: once the operating system has it. */
   readonly durability: 'fsync' | 'os'
   readonly pendingBytesMax: number
-  /** Where an object with these names belongs. */
+  /** Computes an object's key, to detect a damaged token. */
   readonly keyOf?: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
   readonly events: StoreEvents
   readonly trees?: RowWatcher
@@ -23,29 +23,27 @@ export interface StoreOptions {
 
 export interface StoreEvents {
   onBatch(report: BatchReport): void
-  /** A row whose bytes are not what was written. It counts as missing until another replica's copy heals it. */
+  /** The row counts as missing until a copy from another replica heals it. */
   onDamage(key: ObjectKey, reason: string): void
-  /** Part of the database, somewhere in the range, cannot be read; told once for each place where a slice came upon it. */
+  /** Some blocks in the range are unreadable. Reported once per slice position. */
   onUnreadable?(range: RowRange): void
-  /** A row that is no object is not what was written, and counts as none; told to whoever knows what it was. */
   onSystemRowDamage?(rowKey: Buffer, reason: string): void
   /** This node ended its incarnation while running. */
   onIncarnation(): void
-  /** The store has stopped for good. */
+  /** The store has failed permanently. */
   onFailure(error: AnnealError): void
 }
 
-/** Is told what becomes of objects, in the turn in which it happens; its answers go into the same batch. */
+/** Observes objects synchronously. The changes that it returns join the same batch. */
 export interface RowWatcher {
-  /** The object hashes of a row before and after; null: there is none, or it is damaged and so counts as none. */
+  /** Receives the row's object hashes. Null means missing or damaged. */
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[]
-  /** From now on the row counts as none, since it, or a value of it, is damaged; nobody knows what it was. */
+  /** The row is damaged, so its previous hash is unknown. */
   distrust(key: ObjectKey): SystemRowChange[]
   /** No later change can reach the disk without the changes staged so far. */
   noteBarrier(): void
 }
 
-/** What a mutation makes of a row, and tells whoever asked for it. */
 export interface Change<T> {
   /** Null leaves the row as it is. */
   readonly next: NewRow | null
@@ -54,8 +52,8 @@ export interface Change<T> {
 
 export interface Mutation<T> {
   readonly result: T
-  /** The row after the mutation; null where there is none. */
+  /** The row after the mutation. */
   readonly row: Row | null
-  /** Resolves once all that the row now says, and what went alongside, is durable. */
+  /** Resolves once the row and the accompanying system rows are durable. */
   readonly durable: Promise<void>
 }

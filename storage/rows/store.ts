@@ -39,10 +39,11 @@ export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './
 const written = Promise.resolve()
 
 /**
- * The one place through which rows are read and changed. A mutation reads the current row, merges and stages without
- * an `await` in between, so no two writers start from the same old row; staged rows shadow the database until their
- * batch is written. Batches reach the disk in the order in which they were staged, whole or not at all. Reads verify the
- * row's checksum every time, because LevelDB here does not.
+ * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
+ * the same row. Batches are atomic and written in order; `write-order.ts` covers power cuts. Every read verifies a
+ * checksum, because LevelDB does not.
+ *
+ * Methods throw `not_ready` once the store is closing, and its failure once a batch has failed.
  */
 export class Store {
   readonly #options: StoreOptions
@@ -55,10 +56,9 @@ export class Store {
   readonly dotGenerator: DotGenerator
   readonly #onUnreadable: (range: RowRange, reason: string) => void
   #writtenIncarnation = ''
-  /** Whether there were no rows at all when the database was opened, so that none can have been lost. */
+  /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
   #closing = false
-  /** Ends when no stray values are looked for. */
   #sweeping: Promise<void> = written
 
   private constructor(options: StoreOptions, last: Identity | null, isNew: boolean) {
@@ -86,7 +86,7 @@ export class Store {
     this.#onUnreadable = response.onUnreadable
   }
 
-  /** Begins a new incarnation and writes it down, synced, before anything is served. */
+  /** Opens the store under a new incarnation. */
   static async open(options: StoreOptions): Promise<Store> {
     const last = readIdentity(options)
     const isNew = last === null && (await isEmpty(options.database))
@@ -101,41 +101,39 @@ export class Store {
     return store
   }
 
-  /** Errors: DamagedRowError; the store's failure once it has failed; `not_ready` once it is closing. */
+  /** Errors: DamagedRowError. */
   read(key: ObjectKey): Row | null {
     this.#checkOpen()
     return this.#reader.read(key)
   }
 
-  /** Keys whose rows are known to be damaged, the next ones in turn. */
+  /** Returns the keys of damaged rows, round-robin. */
   damagedKeys(countMax: number): ObjectKey[] {
     return this.#damage.take(countMax).map((id) => parseObjectKey(Buffer.from(id, 'latin1')))
   }
 
-  /** Whether rows of the range are known to be damaged. */
   hasDamage({ from, to }: RowRange): boolean {
     return this.#damage.hasIn(from.toString('latin1'), to.toString('latin1'))
   }
 
-  /** Fills in the values that are kept apart. Errors: DamagedRowError where one is missing or damaged. */
+  /** Fills in the large values. Errors: DamagedRowError. */
   withValues(key: ObjectKey, versions: Versions): Versions {
     if (!versions.some(lacksValue)) return versions
     this.#checkOpen()
     return this.#reader.withValues(key, versions)
   }
 
-  /** The row's object with all values, as it goes to other nodes. */
+  /** Encodes the object with all its values, for other nodes. */
   wholeObject(key: ObjectKey, row: Row): Buffer {
     if (isPlainObject(row.objectBytes) || !row.versions.some(isKeptApart)) return row.objectBytes
     return encodeObject(this.withValues(key, row.versions), 'whole')
   }
 
   /**
-   * Replaces a row by what `change` makes of it; null leaves it as it is. A damaged row counts as none. `change` is
-   * called once, synchronously; what it throws is thrown here and nothing has changed. What `alongside` makes of the
-   * outcome, also of one that leaves the row as it is, goes into the same batch as the row.
+   * Replaces a row by the result of `change`, which runs once and synchronously. A damaged row counts as missing. The
+   * changes from `alongside` join the same batch, even if the row stays.
    *
-   * Errors: `overloaded` where too much waits to be written; the store's failure once it has failed.
+   * Errors: `overloaded`; any error of `change`. Nothing has changed then.
    */
   mutate<T>(
     key: ObjectKey,
@@ -154,14 +152,14 @@ export class Store {
     }
     const row = makeRow(intact === null ? next : withIntact(next, intact))
     const changes = alongside?.({ row, result }) ?? []
-    // First of all, as the row's own operations may put the same values anew.
+    // These go first, because the row may write the same values again.
     const removals = removalsOfDamage(key, this.#damage.get(key.id))
     const operations = [...removals, ...rowOperations(key, current, row)]
     if (stored === 'damaged') this.deleteStrayValues(valuesOfKey(key))
     return { result, row, durable: this.#stage(key, stored, row, operations, changes) }
   }
 
-  /** What the node keeps of itself under a name. A damaged row counts as none, and is logged. */
+  /** Reads a named record of this node. Null if it is missing or damaged. */
   readMeta(name: string): Buffer | null {
     return readMetaRow(this.#options, metaRowKey(name))
   }
@@ -170,21 +168,15 @@ export class Store {
     return this.changeSystemRows([{ type: 'put', key: metaRowKey(name), content }])
   }
 
-  /**
-   * A row that is no object, as it is now, staged changes included: between this and a `changeSystemRows` without an `await`
-   * in between nobody else changes it. A damaged row counts as none; it is logged, and ends the incarnation.
-   */
+  /** Reads a system row, staged changes included. Null if it is missing or damaged. */
   aside(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
     return this.#systemRows.read(rowKey)
   }
 
   /**
-   * Changes rows that are no objects, all in one batch, behind everything staged before. Resolves once it is durable as
-   * `durability` has it; what must survive a power failure under `os` too waits for `sync` afterwards. Asks for no room,
-   * since bookkeeping has to go on while writes are refused: who takes in data from outside calls `checkRoom` first.
-   *
-   * Errors: throws the store's failure once it has failed, `not_ready` once it is closing.
+   * Changes system rows atomically. `isBarrier` syncs all earlier batches first. Bookkeeping must continue under
+   * overload, so callers that store user data call `checkRoom` first.
    */
   changeSystemRows(changes: readonly SystemRowChange[], isBarrier = false): Promise<void> {
     this.#checkOpen()
@@ -225,10 +217,7 @@ export class Store {
     return this.#slice(range, sliceRowsMax, decode)
   }
 
-  /**
-   * Deletes, soon, the values in the range that belong to no row: one that has rotted or vanished took none of them along. One
-   * range after the other, as thousands of rows may rot at once.
-   */
+  /** Deletes, in the background, the large values that a damaged or lost row has left behind. */
   deleteStrayValues(range: RowRange): void {
     const deleteIn = ({ rows, next }: Slice<FoundRow>) => {
       const stray = rows.map(([key]) => key).filter((key) => this.#reader.isStrayValue(key))
@@ -242,7 +231,7 @@ export class Store {
     this.#sweeping = this.#sweeping.then(sweep).catch(() => {})
   }
 
-  /** Draws a new incarnation, which is written down in one batch with the next write. What is on disk is in doubt. */
+  /** Starts a new incarnation, because the data on disk is in doubt. */
   renewIncarnation(reason: string): void {
     this.#database.forgetCached?.()
     this.dotGenerator.renew()
@@ -250,34 +239,28 @@ export class Store {
     this.#options.log.warn({ reason }, 'this node takes a new incarnation')
   }
 
-  /**
-   * Of what was written something is lost or old. That ends the incarnation only where it has minted: every incarnation
-   * is remembered for good, by all nodes, and thousands of rows may rot at once.
-   */
+  /** Reacts to lost or reverted rows. An incarnation that has generated no dot can continue. */
   noteLoss(reason: string): void {
     if (this.dotGenerator.counter > 0) this.renewIncarnation(reason)
     else this.#database.forgetCached?.()
   }
 
-  /** Errors: `overloaded` where too much waits to be written; the store's failure once it has failed. */
+  /** Errors: `overloaded` if too many bytes wait to be written. */
   checkRoom(): void {
     this.#commit.checkRoom()
   }
 
-  /** Resolves when all that was staged before the call is written. */
+  /** Resolves when everything staged so far is written. */
   written(): Promise<void> {
     return this.#commit.written()
   }
 
-  /** Resolves when nothing that was staged waits any more, what is staged meanwhile included. */
+  /** Like `written`, but also waits for changes staged meanwhile. */
   drained(): Promise<void> {
     return this.#commit.drained()
   }
 
-  /**
-   * Resolves when all that was staged before the call is on disk and outlives a power failure, whatever `durability`
-   * says. Calls in one turn share their costs.
-   */
+  /** Resolves when everything staged so far would survive a power cut, with any `durability`. */
   sync(): Promise<void> {
     this.#checkOpen()
     if (this.#options.durability === 'fsync') return this.#commit.written()
@@ -288,7 +271,7 @@ export class Store {
     return this.#commit.pendingBytes
   }
 
-  /** Takes no more changes, writes everything out, leaves the mark of a clean stop, and closes the database. */
+  /** Writes all staged changes, records the clean stop, and closes the database. */
   async close(): Promise<void> {
     this.#closing = true
     try {
@@ -330,7 +313,7 @@ export class Store {
     operations: DatabaseOperation[],
     alongside: readonly SystemRowChange[]
   ): Promise<void> {
-    // A row whose values are damaged counts as none, like one that is damaged itself.
+    // A row with a damaged value counts as missing.
     const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...indexChanges(key, known, row), ...alongside]
     const before = known === 'damaged' ? null : known
@@ -368,7 +351,7 @@ export class Store {
   }
 }
 
-/** Whether there are no rows but the fences, nor were any that cannot be read. */
+/** Whether the database is readable and holds only the fences. */
 async function isEmpty(database: Database): Promise<boolean> {
   try {
     const rows = await database.slice(Buffer.of(0), Buffer.of(0xff), fenceRowKeys.length + 1)

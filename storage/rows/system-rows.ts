@@ -4,17 +4,14 @@ import type { Database, DatabaseOperation } from './database.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
-/**
- * A change of a row that is no object: hints, indexes, marks, proofs. Its owner chooses the key (first byte: the kind,
- * see `keys.ts`) and the content, which is sealed with a checksum over both.
- */
+/** System rows are all rows but objects and their values: hints, indexes, marks, proofs. */
 export type SystemRowChange =
   | { readonly type: 'put'; readonly key: Buffer; readonly content: Uint8Array }
   | { readonly type: 'del'; readonly key: Buffer }
 
 export interface SystemRow {
   readonly key: Buffer
-  /** Null where the row is damaged: something was there, and nobody knows any more what. */
+  /** Null if the row is damaged. */
   readonly content: Buffer | null
 }
 

@@ -1,16 +1,14 @@
-/** Count, and four lanes of the digests' sums. */
+/** The row count and four 32-bit sums. */
 const lanes = 5
 
-// Snapshots of all trees are taken for every exchange, so their bytes are turned around all at once.
 const isLittleEndian = new Uint8Array(Uint32Array.of(1).buffer)[0] === 1
 
-/** Bytes of one leaf where it is hashed, compared or written down. */
 export const leafBytes = lanes * 4
 
 /**
- * The leaves of a hash tree: for each the number of its rows and the sum of their digests, lane by lane and modulo
- * 2^32, so that a row is added and taken away again in any order (Bellare and Micciancio, "A new paradigm for
- * collision-free hashing", 1997: adding is enough as long as nobody else can compute the digests, hence the key).
+ * For each leaf, the number of rows and the lane-wise sum of their digests modulo 2^32. Rows can be added and removed
+ * in any order. Addition is safe because the digests are keyed (Bellare and Micciancio, "A new paradigm for
+ * collision-free hashing", 1997).
  */
 export class LeafSums {
   readonly #lanes: Uint32Array
@@ -33,7 +31,7 @@ export class LeafSums {
     if (added !== null) this.#add(leaf, added, 1)
   }
 
-  /** Below zero where rows were taken away before the leaf was counted. */
+  /** Negative if rows were deleted before the leaf was counted. */
   count(leaf: number): number {
     return (this.#lanes[leaf * lanes] ?? 0) | 0
   }
@@ -45,7 +43,7 @@ export class LeafSums {
     return true
   }
 
-  /** The sums of each `width` leaves in a row. */
+  /** Sums each `width` adjacent leaves. */
   addedUp(width: number): LeafSums {
     const sums = new LeafSums(this.#lanes.length / lanes / width)
     const to = sums.#lanes
@@ -60,13 +58,12 @@ export class LeafSums {
     return sums
   }
 
-  /** Makes the leaf what another one is. */
   set(leaf: number, other: LeafSums, otherLeaf: number): void {
     const from = otherLeaf * lanes
     this.#lanes.set(other.#lanes.subarray(from, from + lanes), leaf * lanes)
   }
 
-  /** The bytes of the leaves from `first` up to and without `end`: each the count and the lanes, big-endian. */
+  /** Encodes the leaves [first, end), big-endian. */
   toBytes(first = 0, end = this.#lanes.length / lanes): Buffer {
     const bytes = Buffer.from(this.#lanes.slice(first * lanes, end * lanes).buffer)
     return isLittleEndian ? bytes.swap32() : bytes

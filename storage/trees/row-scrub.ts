@@ -11,13 +11,9 @@ import { lacksValue } from '../versions/version.ts'
 import type { Dot } from '../versions/version-vector.ts'
 import { sameDot } from '../versions/version-vector.ts'
 
-/** Reading of one turn of the event loop, after which everybody else has one. */
 const tickMsMax = 2
 
-/**
- * Looks at what a count of the rows does not: reads the values that are kept apart, whose checksums are verified by the
- * reading, and puts back what is missing in the tombstone index.
- */
+/** Extends a recount: verifies large values and restores missing entries of the tombstone index. */
 export class RowScrub {
   readonly #store: Store
   readonly #clock: Clock
@@ -45,7 +41,7 @@ export class RowScrub {
     if (missing.length > 0) void this.#store.changeSystemRows(missing)
   }
 
-  /** Values can be large, or slow to come, so that other work is let in whenever reading has lasted for a turn. */
+  /** Reads the slice's large values, yielding to the event loop every `tickMsMax`. */
   async afterSlice(): Promise<void> {
     const values = this.#values
     this.#values = []

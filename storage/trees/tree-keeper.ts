@@ -14,7 +14,7 @@ import { TreeRestorer } from './tree-restorer.ts'
 
 export interface TreeKeeperOptions {
   readonly store: Store
-  /** The ones that the store was opened with. */
+  /** The trees that the store was opened with. */
   readonly trees: HashTrees
   readonly clock: Clock
   readonly timers: Timers
@@ -29,7 +29,7 @@ const checkpointsPerRound = 5
 /** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
 const firstCheckpointsEveryMs = 60_000
 
-/** Keeps hash trees true to the rows over crashes, damage and stops, and finds out where they are not. */
+/** Keeps the hash trees consistent with the rows across restarts, crashes and damage. */
 export class TreeKeeper {
   readonly checkpoints: TreeCheckpoints
   readonly #options: TreeKeeperOptions
@@ -56,12 +56,7 @@ export class TreeKeeper {
     this.#restorer = new TreeRestorer({ ...options, ...this.#context })
   }
 
-  /**
-   * Reads the checkpoints. Leaves that were dirty, and partitions whose checkpoint is missing, damaged or of another
-   * key, are counted in the background: see `ready`.
-   *
-   * Errors: what the database throws; the store's failure.
-   */
+  /** Loads the checkpoints and starts to recount the leaves that they do not cover. */
   static async open(options: TreeKeeperOptions): Promise<TreeKeeper> {
     const keeper = new TreeKeeper(options)
     await keeper.checkpoints.load(options.log)
@@ -72,12 +67,12 @@ export class TreeKeeper {
     return this.#trees.isTrusted(partition)
   }
 
-  /** Resolves when the partition's tree is known to be what its rows add up to. Errors: `not_ready` once closed, `internal` where rows cannot be read. */
+  /** Resolves when all leaves are trusted. Errors: `not_ready`; `internal` for unreadable rows. */
   ready(partition: number): Promise<void> {
     return this.#restorer.ready(partition)
   }
 
-  /** As `list`, for leaves in rising order. */
+  /** Lists ascending leaves. Recounts and reports a leaf that does not match its rows. */
   async listAll(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]> {
     while (!this.isReady(partition)) await this.ready(partition)
     const listings: LeafListing[] = []
@@ -86,7 +81,6 @@ export class TreeKeeper {
       for (const listing of await listLeaves(this.#store, this.#trees, partition, group)) {
         listings.push(listing)
         const { leaf, agrees } = listing
-        // The count that follows finds the difference and tells of it.
         if (agrees || this.#trees.of(partition).distrusted.has(leaf)) continue
         await recountLeaves(this.#context, { partition, first: leaf, end: leaf + 1 })
       }
@@ -95,11 +89,8 @@ export class TreeKeeper {
   }
 
   /**
-   * Whether the tree can know of all rows that there should be around the key. Where those that are there are not what it says
-   * the leaf is counted anew, and `onLeafMismatch` told. A leaf that should have none lacks none, and is not read: LevelDB would
-   * go past all that was deleted there and behind it.
-   *
-   * Errors: as `ready`.
+   * Checks the key's leaf against its rows, and returns whether the leaf is confirmed. An empty leaf is not read,
+   * because LevelDB would have to skip all deleted rows after it.
    */
   async check(key: ObjectKey): Promise<boolean> {
     const { partition, leaf } = this.#trees.leafOf(key)
@@ -109,13 +100,7 @@ export class TreeKeeper {
     return !tree.unconfirmed.has(leaf)
   }
 
-  /**
-   * Counts all of a partition anew and reads every value. Answers with the leaves that differed from the tree or held a
-   * damaged row; the tree is right now. Whoever asks while a partition is being verified is given what comes of that:
-   * those who ask again since it takes them too long do not make it take longer.
-   *
-   * Errors: as `ready`.
-   */
+  /** Scrubs a whole partition, corrects its tree, and returns the faulty leaves. Concurrent calls share the result. */
   verify(partition: number): Promise<readonly number[]> {
     const running = this.#verifying.get(partition)
     if (running !== undefined) return running
@@ -124,10 +109,7 @@ export class TreeKeeper {
     return begun
   }
 
-  /**
-   * Reads about `rowsMax` rows, and all their values, and checks them against the tree; the next call goes on from there,
-   * round and round.
-   */
+  /** Scrubs about `rowsMax` rows and their values. The next call continues from there. */
   async scrubSome(
     rowsMax: number
   ): Promise<{ rows: number; differing: number; finishedRound: boolean }> {
@@ -157,12 +139,11 @@ export class TreeKeeper {
     await this.checkpoints.write('first')
   }
 
-  /** Counts nothing any more; whoever waits for that is told so. */
   stopCounting(): Promise<void> {
     return this.#restorer.stop()
   }
 
-  /** Stops counting and writes checkpoints, after which a start counts nothing. The store stays open. */
+  /** Stops recounting and writes all checkpoints. The store stays open. */
   async close(): Promise<void> {
     await this.#restorer.stop()
     await this.checkpoints.write('all')
@@ -185,7 +166,7 @@ export class TreeKeeper {
       { partition, leaves: leaves.slice(0, 16), count: leaves.length },
       'rows do not match the hash tree; fetching them from the other replicas'
     )
-    // What has vanished may be what this node had minted.
+    // The lost rows may have held this node's dots.
     this.#store.noteLoss('rows do not match the hash tree')
     for (const leaf of leaves) {
       this.#options.events.onLeafMismatch(partition, leaf)

@@ -1,14 +1,12 @@
 import { toHex } from '../../core/bytes.ts'
 
-/** What the report needs of the trees that this node keeps. */
 export interface TreesSource {
-  /** The partitions that this node is a replica of, in order. */
+  /** The partitions that this node replicates, in order. */
   readonly partitions: readonly number[]
-  /** Resolves once the tree is loaded and says what the rows say. */
   ready(partition: number): Promise<void>
   keysIn(partition: number): number
   root(partition: number): Uint8Array
-  /** Recomputes from the rows; answers the leaves that differed, and corrects them. */
+  /** See `TreeKeeper.verify`. */
   verify(partition: number): Promise<readonly number[]>
 }
 
@@ -16,13 +14,13 @@ export interface TreeReport {
   readonly partition: number
   readonly keys: number
   readonly root: string
-  /** Only where it was recomputed. */
+  /** Present only with `verify`. */
   readonly verified?: boolean
-  /** The leaves that differed, where any did. */
+  /** The faulty leaves, if any. */
   readonly leaves?: readonly number[]
 }
 
-/** The trees one by one; with `verify` each is recomputed first. */
+/** Describes each tree. With `verify`, recomputes it from the rows first. */
 export async function treesReport(
   source: TreesSource,
   verify: boolean

@@ -29,36 +29,36 @@ import {
   without
 } from './version-vector.ts'
 
-/** A client's write, as the coordinator meets it. */
+/** A client's put or delete. */
 export interface Write {
-  /** Null: a tombstone, which has no content type, meta or expiry whatever is said here. */
+  /** Null writes a tombstone, which ignores content type, meta and expiry. */
   readonly value: Uint8Array | null
   readonly contentType: string
   readonly meta: Meta
   /** 0: never expires. */
   readonly ttlMs: number
-  /** What the writer had seen, and the latest time among it. */
+  /** The client's causal context. `contextTimeMs` is the latest time in it. */
   readonly context: VersionVector
   /** See `CausalContext`. */
   readonly headsOnly?: boolean
   readonly contextTimeMs: number
-  /** A delete without a context covers all that the coordinator holds. */
+  /** A delete without a context supersedes all versions that the coordinator holds. */
   readonly coversAllHeld: boolean
 }
 
 export interface Coordinated {
   readonly versions: Versions
   readonly localActor: Actor
-  /** The version that was minted. */
+  /** The new version. */
   readonly version: Version
-  /** What the writer has seen from now on: its context, and its own write. */
+  /** The client's next causal context, which includes this write. */
   readonly context: VersionVector
   /** See `CausalContext`. */
   readonly headsOnly: boolean
   readonly contextTimeMs: number
 }
 
-/** What the coordinator holds for the key: its row, or nothing. */
+/** The coordinator's row before the write. */
 export interface Held {
   readonly versions: Versions
   readonly localActor: Actor | null
@@ -67,27 +67,22 @@ export interface Held {
 export interface CoordinateRules {
   readonly mode: ConflictMode
   readonly siblingsMax: number
-  /** Of the context that the writer is handed. */
   readonly contextEntriesMax: number
-  /** Of all values together. */
   readonly objectBytesMax: number
   readonly nowMs: number
-  /** What has expired is gone for good once it is written over, so the clock of this node alone must not decide it. */
+  /** A conservative time for expiry. Superseding is final, so one clock must not decide it. */
   readonly expiryMs: () => number
 }
 
-const howToSettle = 'read it, merge the values, and write the result with the context of that read'
+const howToResolve = 'read it, merge the values, and write the result with the context of that read'
 const nothing: Held = { versions: [], localActor: null }
 
 /**
- * Mints a version and merges it into what this node holds. It is the merged object that goes to the other replicas, not
- * the new version alone: whoever sees this actor at the new counter should have all below it as well.
+ * Creates a version and merges it into the row. The caller replicates the merged object, because a replica that sees
+ * the new counter must also have the lower ones. Every write supersedes tombstones and expired versions, which no
+ * client could see and resolve.
  *
- * What is dead here, tombstones and what has expired, gives way to every write: nobody is shown it, so no reader could
- * settle it, and what it has overwritten stays so by the past of the new version. A row thus grows by live siblings only.
- *
- * Errors: `too_many_siblings`, and `stale` where the row does not know the heads that the context has; then nothing has
- * changed but a counter that stays unused.
+ * Errors: `too_many_siblings`; `stale` if the row does not know the heads of the context.
  */
 export function coordinate(
   key: ObjectKey,
@@ -121,7 +116,7 @@ export function coordinate(
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
     throw new AnnealError(
       'bad_request',
-      'the time of the write, or its expiry, is beyond all dates'
+      'the time or expiry of the write is out of range'
     )
   }
   const version: Version = {
@@ -135,7 +130,7 @@ export function coordinate(
   if (merged.length > rules.siblingsMax && merged.length > versions.length) {
     throw new AnnealError(
       'too_many_siblings',
-      `the key has ${versions.length} siblings and may have ${rules.siblingsMax}: ${howToSettle}`,
+      `the key has ${versions.length} siblings and may have ${rules.siblingsMax}: ${howToResolve}`,
       { siblings: versions.length, siblingsMax: rules.siblingsMax }
     )
   }
@@ -150,10 +145,7 @@ export function coordinate(
   }
 }
 
-/**
- * Heads name writes without what these had seen. A row that knows them has replaced all of that, or holds what did; on any
- * other row it would come back beside the new version.
- */
+/** On a row that does not know the heads, the versions that they superseded would survive. */
 function checkHeads(known: VersionVector, { context, headsOnly }: Write, mode: ConflictMode): void {
   if (headsOnly !== true || mode === 'lww' || descends(known, context)) return
   throw staleContext()
@@ -162,20 +154,19 @@ function checkHeads(known: VersionVector, { context, headsOnly }: Write, mode: C
 export function staleContext(): AnnealError {
   return new AnnealError(
     'stale',
-    'no replica that can be reached holds what the given Causal-Context has seen, and nothing was written: try again, or read the key and write with the Causal-Context of that answer'
+    'no reachable replica has the writes in this Causal-Context, and nothing was written: try again, or read the key and use its new Causal-Context'
   )
 }
 
 /**
- * The versions that stay beside the new one: they are live, and its writer has not seen them. A key that has no room left is
- * not to wait for a clock that is far behind: there the one of this node decides what has expired.
+ * The live versions that the client has not seen, which stay as siblings. If the key is full, this node's clock alone
+ * decides what has expired.
  */
 function unseenBy(
   { value, context, coversAllHeld }: Write,
   versions: Versions,
   { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: CoordinateRules
 ): Versions {
-  // Where the latest write wins it replaces all that is there.
   if (coversAllHeld || mode === 'lww') return []
   const unseen = versions.filter(({ dot }) => !covers(context, dot))
   if (unseen.every((version) => isLive(version, nowMs))) return unseen
@@ -188,9 +179,8 @@ function unseenBy(
 }
 
 /**
- * What the writer has seen from now on. Where its version is alone in the row, that is all that the row knows. Otherwise the
- * past of the version has more: what was replaced by siblings that the writer has not seen. In a context it would delete
- * that on replicas which have not got those siblings yet, and may never get them.
+ * The client's next context. It must exclude versions that only unseen siblings superseded: it would delete them on
+ * replicas that may never receive those siblings.
  */
 function contextOfWriter(
   { context, headsOnly }: Write,
@@ -211,17 +201,14 @@ function contextOfWriter(
   return { context: new Map([[own.actor, own.counter]]), headsOnly: true }
 }
 
-/**
- * Every read of the key holds them all, and every write sends them to every replica. What settles the key leaves one
- * version, and what covers as much as it adds makes nothing worse: neither is refused, whatever came from elsewhere.
- */
+/** Limits the total size of siblings. A write that does not increase it is always allowed. */
 function checkBytes(held: Versions, merged: Versions, objectBytesMax: number): void {
   if (merged.length < 2) return
   const objectBytes = valueBytesOf(merged)
   if (objectBytes <= objectBytesMax || objectBytes <= valueBytesOf(held)) return
   throw new AnnealError(
     'too_many_siblings',
-    `with this write the ${merged.length} siblings of the key would have ${objectBytes} bytes together, and they may have ${objectBytesMax}: ${howToSettle}`,
+    `with this write the ${merged.length} siblings of the key would have ${objectBytes} bytes together, and they may have ${objectBytesMax}: ${howToResolve}`,
     { siblings: held.length, objectBytes, objectBytesMax }
   )
 }
@@ -230,7 +217,7 @@ function valueBytesOf(versions: Versions): number {
   return versions.reduce((sum, { size }) => sum + size, 0)
 }
 
-/** Times of versions keep to the order of causes, also where some clock was ahead; an expiry counts from now. */
+/** `timeMs` follows causality and may be ahead of the clock. The expiry counts from `nowMs`. */
 function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
   const { value, contentType, meta, ttlMs } = write
   if (value === null) {

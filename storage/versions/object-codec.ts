@@ -12,11 +12,10 @@ import { hashContent, lacksValue, timeMsMax } from './version.ts'
 import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /**
- * Objects as bytes, in rows and between nodes. Canonical: the same versions always give the same bytes. `row` leaves
- * out the values that are kept apart (size above `inlineValueBytesMax`); `whole` has everything.
+ * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
  *   format 1 | count | version*           a version: flags | dot | past | time | [expiry] | [content type] | [meta]
- *                                                     | content hash | [size | value, unless kept apart]
+ *                                                     | content hash | [size | value, unless omitted]
  */
 export type ObjectForm = 'row' | 'whole'
 
@@ -32,10 +31,7 @@ export function isKeptApart(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
 }
 
-/**
- * Whether an object is one value that is in place, not deleted and not to expire, as nearly all are: then its bytes are the
- * same in both forms, and nothing in them need be looked at by who passes it on.
- */
+/** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
   const flags = bytes[2] ?? knownFlags
   return bytes[1] === 1 && (flags & (tombstoneFlag | apartFlag | expiryFlag)) === 0
@@ -81,11 +77,7 @@ function encodeMeta(writer: ByteWriter, meta: Meta): void {
   for (const [name, value] of meta) writer.string(name).string(value)
 }
 
-/**
- * Reads either form; values share memory with the bytes. `objectHash`: that of the object, where it is known.
- *
- * Errors: DecodeError for anything that `encodeObject` does not write.
- */
+/** Decodes either form; values share memory with the input. Errors: DecodeError. */
 export function decodeObject(
   object: Uint8Array | ByteReader,
   objectHash: Buffer | null = null
@@ -108,15 +100,15 @@ export function decodeObject(
   return versions
 }
 
-// Such an object would have two encodings, and in neither form the bytes that it came in.
+// A mixed object would not encode back to the same bytes.
 function refuseMixedForms(versions: Versions): void {
   const large = versions.filter(isKeptApart)
   if (new Set(large.map(({ value }) => value === null)).size > 1) {
-    throw new DecodeError('large values both kept apart and not')
+    throw new DecodeError('only some large values are omitted')
   }
 }
 
-/** As `decodeObject`, for bytes of another node: whole, and every content hash computed anew. */
+/** Decodes a whole object from a peer and verifies its content hashes. */
 export function decodeForeignObject(bytes: Uint8Array): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
@@ -128,7 +120,7 @@ export function decodeForeignObject(bytes: Uint8Array): Versions {
   return versions
 }
 
-/** Of a write that another node asks for. Errors: DecodeError where nobody could read the version that it would make. */
+/** Throws DecodeError if a forwarded write would produce a version that cannot be decoded. */
 export function checkForeignContent({
   contentType,
   meta
@@ -141,7 +133,6 @@ export function checkForeignContent({
   decodeMeta(new ByteReader(writer.finish()))
 }
 
-/** `knownHash`: the content hash, where there is a view of it already. */
 function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const flags = reader.uint8()
   if (flags > knownFlags) throw new DecodeError(`unknown version flags ${flags}`)
@@ -157,7 +148,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
   const size = tombstone ? 0 : reader.varint()
-  if (apart && !isKeptApart({ size })) throw new DecodeError('a small value kept apart')
+  if (apart && !isKeptApart({ size })) throw new DecodeError('a small value is omitted')
   const value = tombstone || apart ? null : reader.bytes(size)
   return {
     dot,
@@ -177,7 +168,7 @@ const noMeta: Meta = []
 
 function decodeTime(reader: ByteReader): number {
   const timeMs = reader.varint()
-  if (timeMs > timeMsMax) throw new DecodeError(`a time of ${timeMs}, beyond all dates`)
+  if (timeMs > timeMsMax) throw new DecodeError(`a time of ${timeMs} is out of range`)
   return timeMs
 }
 

@@ -5,12 +5,11 @@ const tagOffset = 0
 const placeOffset = 4
 
 /**
- * What this process minted last on each row, for the rows that it minted on lately: the counter, or, where the latest write
- * wins, the time. A row that does not know of it any more has turned into what it was before, with a checksum that is right:
- * on such a row an actor must not go on, since its vectors would claim what is gone from here, and delete it elsewhere.
+ * Remembers the last counter (with `lww`, the time) that this process wrote to recent rows. It detects a row that has
+ * reverted on disk with a valid checksum. An actor must not continue on such a row: its vectors would cover the lost
+ * versions and delete them on other replicas.
  *
- * A row has one place, by its token, which is a hash, and takes it from whichever row had it. Of rows that are not here
- * nothing is known: the scrub finds those. 1.5 MiB, unless there are fewer places.
+ * A direct-mapped table of 1.5 MiB. The scrub checks the rows that it has evicted.
  */
 export class RecentDots {
   readonly #tags: Uint32Array
@@ -21,7 +20,7 @@ export class RecentDots {
     this.#lasts = new Float64Array(places)
   }
 
-  /** 0 where it is not known. */
+  /** 0 if unknown. */
   last({ token }: ObjectKey): number {
     const place = this.#placeOf(token)
     return this.#tags[place] === tagOf(token) ? (this.#lasts[place] ?? 0) : 0
@@ -42,7 +41,7 @@ function tagOf(token: Uint8Array): number {
   return uint32At(token, tagOffset)
 }
 
-// Byte by byte, since V8 moves the bytes of a fresh digest out of its heap before anybody gets another view of them.
+// A DataView would force V8 to move a fresh digest off its heap.
 function uint32At(bytes: Uint8Array, at: number): number {
   const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8)
   const high = (bytes[at + 2] ?? 0) | ((bytes[at + 3] ?? 0) << 8)

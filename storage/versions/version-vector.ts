@@ -2,36 +2,35 @@ import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
 /**
- * Who mints dots: one incarnation of one node, since one of its counters, which is called the epoch. Kept as a string of
- * 14 characters below 256 (8 bytes of incarnation, 6 bytes of epoch, big-endian), so that it is a map key, compares as its
- * bytes do, and costs no parsing.
+ * An incarnation (8 bytes) and an epoch (6 bytes, big-endian) as a latin1 string, which serves as a map key and sorts
+ * like its bytes.
  */
 export type Actor = string
 
-/** 8 random bytes as a string of characters below 256; drawn anew whenever a node may have forgotten something. */
+/** 8 random bytes as a latin1 string. A node draws a new one whenever it may have lost data. */
 export type Incarnation = string
 
 export const incarnationLength = 8
 const actorLength = incarnationLength + 6
 
-/** Counters have 6 bytes where they are part of a key. */
+/** Row keys store a counter in 6 bytes. */
 export const counterMax = 2 ** 48 - 1
 
-/** One write: unique for ever, because an actor's counter never repeats. */
+/** Identifies one write. An incarnation never reuses a counter. */
 export interface Dot {
   readonly actor: Actor
   readonly counter: number
 }
 
 /**
- * What somebody knows of a key. Each entry is a run of counters: known is everything that the actor's incarnation has
- * minted on the key from the epoch on up to the entry's counter, under whatever epoch.
+ * The known writes of a key. An entry is an interval: it covers every write of the actor's incarnation from the epoch
+ * to the entry's counter.
  */
 export type VersionVector = ReadonlyMap<Actor, number>
 
 export const emptyVector: VersionVector = new Map()
 
-/** The epoch is a counter of the same incarnation, and no dot of the actor has a lower one. */
+/** The epoch is the lowest counter that the actor's dots can have. */
 export function makeActor(incarnation: Incarnation, epoch: number): Actor {
   const bytes = Buffer.allocUnsafe(6)
   bytes.writeUIntBE(epoch, 0, 6)
@@ -48,7 +47,6 @@ export function epochOf(actor: Actor): number {
   return epoch
 }
 
-/** Whether the actor's incarnation is the given one, without cutting strings apart. */
 export function isOfIncarnation(actor: Actor, incarnation: string): boolean {
   return actor.startsWith(incarnation)
 }
@@ -72,7 +70,7 @@ export function covers(vector: VersionVector, { actor, counter }: Dot): boolean 
   return (known !== undefined && known >= counter) || hasInterval(vector, actor, counter, counter)
 }
 
-/** Whether one entry covers all counters of the actor's incarnation from `first` to `last`. */
+/** Whether one entry covers the counters [first, last] of the actor's incarnation. */
 function hasInterval(vector: VersionVector, actor: Actor, first: number, last: number): boolean {
   for (const [other, counter] of vector) {
     if (counter < last || epochOf(other) > first) continue
@@ -81,7 +79,7 @@ function hasInterval(vector: VersionVector, actor: Actor, first: number, last: n
   return false
 }
 
-/** The entries that cover one of the dots, so many at the most. */
+/** Up to `entriesMax` entries that cover one of the dots. */
 export function entriesCovering(
   vector: VersionVector,
   dots: readonly Dot[],
@@ -101,25 +99,25 @@ function sameIncarnation(a: Actor, b: Actor): boolean {
   return true
 }
 
-/** Whether `a` knows all that `b` knows. */
+/** Whether `a` covers all of `b`. */
 export function descends(a: VersionVector, b: VersionVector): boolean {
   return missingFrom(a, b).length === 0
 }
 
-/** The last write of each entry of `b` that `a` does not know all of. */
+/** The last dot of each entry of `b` that `a` does not fully cover. */
 export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
   const missing: Dot[] = []
   let whole: VersionVector | null = null
   for (const [actor, counter] of b) {
     if ((a.get(actor) ?? 0) >= counter) continue
-    // Only where intervals that follow each other are one does a run of `b` lie in one of them.
+    // An interval of `b` may span adjacent intervals of `a`.
     whole ??= condensed(a)
     if (!hasInterval(whole, actor, epochOf(actor), counter)) missing.push({ actor, counter })
   }
   return missing
 }
 
-/** The same knowledge in as few entries as possible, those of one incarnation in the order of their counters. */
+/** Joins adjacent and overlapping intervals. */
 export function condensed(vector: VersionVector): VersionVector {
   if (isCondensed(vector)) return vector
   const intervals = new Map<Actor, number>()
@@ -134,7 +132,6 @@ export function condensed(vector: VersionVector): VersionVector {
   return intervals
 }
 
-/** As what was read is, and nearly always still is once a write was added to it. */
 function isInOrder(vector: VersionVector): boolean {
   let previous = ''
   for (const actor of vector.keys()) {
@@ -158,7 +155,7 @@ function sortedEntries(vector: VersionVector): Iterable<readonly [Actor, number]
   return isInOrder(vector) ? vector : [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** One entry after the other: `new Map(vector)` takes twice as long. */
+/** Twice as fast as `new Map(vector)`. */
 export function copyOf(vector: VersionVector): Map<Actor, number> {
   const copy = new Map<Actor, number>()
   for (const [actor, counter] of vector) copy.set(actor, counter)
@@ -175,7 +172,7 @@ export function addVector(vector: Map<Actor, number>, other: VersionVector): voi
   }
 }
 
-/** The same knowledge without these writes: an entry that covers one of them is split around it. */
+/** Removes dots by splitting the intervals that cover them. */
 export function without(vector: VersionVector, dots: readonly Dot[]): VersionVector {
   if (dots.length === 0) return vector
   const inOrder = dots.toSorted((a, b) => a.counter - b.counter)
@@ -205,7 +202,7 @@ export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
   for (const [actor, counter] of sortedEntries(vector)) writer.latin1(actor).varint(counter)
 }
 
-/** Errors: DecodeError, also where the entries are not in canonical order. */
+/** Errors: DecodeError, also for entries out of order. */
 export function decodeVector(reader: ByteReader): VersionVector {
   const size = reader.varint()
   if (size === 0) return emptyVector

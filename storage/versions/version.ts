@@ -21,34 +21,34 @@ export type ConflictMode = 'siblings' | 'lww'
 /** Names in lower case, ordered by name, each name once. */
 export type Meta = readonly (readonly [name: string, value: string])[]
 
-/** Milliseconds since 1970 beyond which there are no dates: no version is that late. */
+/** The latest time that a Date can represent. */
 export const timeMsMax = 8.64e15
 
-/** What a writer said, and when. A tombstone has no content type, no meta and no value. */
+/** The content of a write. A tombstone has no content type, meta or value. */
 export interface Payload {
   readonly tombstone: boolean
   readonly contentType: string
   readonly meta: Meta
-  /** Milliseconds since 1970, later than the time of everything that the writer had seen. */
+  /** Milliseconds since 1970. Later than every version that the client had seen. */
   readonly timeMs: number
   /** 0: never. */
   readonly expiresAtMs: number
   /** Bytes of the value. */
   readonly size: number
-  /** Null where the value is kept in a row of its own and was not read, and for tombstones. */
+  /** Null for a tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
 }
 
-/** One write as a replica holds it. Immutable; the same dot means the same payload, for ever and everywhere. */
+/** One write. A dot always has the same payload, on every node. */
 export interface Version extends Payload {
   readonly dot: Dot
-  /** What its writer had seen. */
+  /** The writes that this version supersedes. */
   readonly causalContext: VersionVector
-  /** 16 bytes over dot and payload, computed once, by the coordinator that minted the dot. */
+  /** 16 bytes over dot and payload, computed by the coordinator. */
   readonly contentHash: Uint8Array
 }
 
-/** What a replica holds for a key: versions ordered by dot, none covered by the past of another. */
+/** An object: versions ordered by dot, none of which supersedes another. */
 export type Versions = readonly Version[]
 
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
@@ -68,10 +68,10 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   return hash128(writer.finish(), payload.value)
 }
 
-// Never seen by anyone else: it is filled and hashed within one call.
+// Reused by `hashContent`.
 const hashed = new ByteWriter(1024)
 
-/** 16 bytes that are equal exactly where two replicas hold the same versions. Pasts do not take part. */
+/** Equal if and only if two objects have the same versions. Ignores causal contexts. */
 export function hashObject(versions: Versions): Uint8Array {
   const [first] = versions
   if (first !== undefined && versions.length === 1) return first.contentHash
@@ -79,17 +79,14 @@ export function hashObject(versions: Versions): Uint8Array {
 }
 
 /**
- * The union by dot, less every version whose dot is covered by the past of another (dotted version vectors, Preguiça
- * et al. 2010). Commutative, associative, idempotent.
- *
- * Errors: AnnealError `internal` where one dot comes with two payloads, which no correct node can produce.
+ * The union by dot, without superseded versions (dotted version vectors, Preguiça et al. 2010). Commutative,
+ * associative and idempotent. Errors: `internal` if a dot has two payloads.
  */
 export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   const [left] = a
   const [right] = b
   if (right === undefined) return mode === 'lww' ? greatest(a) : a
   if (left === undefined) return mode === 'lww' ? greatest(b) : b
-  // Nearly always, and no union has to be made.
   if (mode === 'lww' && a.length === 1 && b.length === 1) return [greaterOf(left, right)]
   const union = unionByDot(a, b)
   if (mode === 'lww') return greatest(union)
@@ -100,7 +97,7 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   )
 }
 
-/** Of so few versions each is compared with each, which is faster. */
+/** Up to this many versions, comparing all pairs is faster. */
 const comparedEachMax = 16
 
 /** Filters in O(n log n): a version stays if no interval but its own contains its dot. Positions sort like actors. */
@@ -131,10 +128,7 @@ function notSuperseded(versions: Versions): Versions {
   })
 }
 
-/**
- * In an `lww` bucket only the greatest (time, dot) is kept. A version's time is above the time of everything that its
- * writer had seen, so this order contains the causal one, and keeping a maximum needs no pasts to be associative.
- */
+/** Keeps the greatest (time, dot). Times follow causality, so `lww` needs no causal contexts. */
 function greatest(versions: Versions): Versions {
   if (versions.length < 2) return versions
   return [versions.reduce((a, b) => greaterOf(a, b))]
@@ -145,13 +139,13 @@ function greaterOf(a: Version, b: Version): Version {
   return isLater(b, a) ? b : a
 }
 
-/** A write by which it is told whether it wins. Where its time was not told, it counts as the earliest. */
+/** An unknown time counts as the earliest. */
 export interface Timed {
   readonly dot: Dot
   readonly timeMs: number | null
 }
 
-/** The order in which the latest write wins: merging and repair must go by the same. */
+/** The order of `lww`. Merge and anti-entropy must both use it. */
 export function isLater(a: Timed, b: Timed): boolean {
   const aMs = a.timeMs ?? 0
   const bMs = b.timeMs ?? 0
@@ -182,7 +176,7 @@ function sameVersion(a: Version, b: Version): Version {
   return a.value === null && b.value !== null ? b : a
 }
 
-/** The join of the pasts and dots of what somebody is shown: what that somebody may overwrite from now on. */
+/** Joins the dots and causal contexts of the versions. */
 export function contextOf(versions: Versions): Map<Actor, number> {
   const context = new Map<Actor, number>()
   for (const version of versions) {
@@ -198,24 +192,21 @@ export function latestTimeOf(versions: Versions): number {
   return latest
 }
 
-/** Neither a tombstone nor expired, which counts as one. */
+/** Neither a tombstone nor expired. */
 export function isLive(version: Version, nowMs: number): boolean {
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
 }
 
 /**
- * For how long the version has been dead by then; below zero where it is not. A time that is still to come, from a clock that
- * was ahead, counts: were it forgotten, the next write would be earlier, and lose to this one wherever it is still held.
+ * The time since the version was deleted or expired; negative before that. A future timestamp delays it: once
+ * collected, the version would beat the next write on replicas that still hold it.
  */
 export function deadForMs({ tombstone, timeMs, expiresAtMs }: Version, nowMs: number): number {
   if (!tombstone && expiresAtMs === 0) return Number.NEGATIVE_INFINITY
   return nowMs - Math.max(timeMs, expiresAtMs)
 }
 
-/**
- * What is left of a row once those of its versions go that may; the row as it is where none may. Where the latest write wins
- * by now, what has lost to it goes along: it would be left over, and come to light, when the one that won goes.
- */
+/** Removes collectable versions. With `lww` the losers go too, or they would reappear. */
 export function withoutThose(
   versions: Versions,
   mode: ConflictMode,

@@ -1,20 +1,18 @@
 import type { ConflictMode, Versions } from './version.ts'
 import { hasDot, merge } from './version.ts'
 
-/** What a write asks of a disk. Deletes make room in the end, and are taken where there is none left for values. */
+/** A nearly full disk refuses values but accepts deletes, which free space. */
 export type WriteKind = 'value' | 'delete'
 
-/** Of what a client asks for. */
 export function kindOfWrite({ value }: { readonly value: Uint8Array | null }): WriteKind {
   return value === null ? 'delete' : 'value'
 }
 
-/** Of an object that is stored as it is. */
 export function kindOfObject(versions: Versions): WriteKind {
   return versions.every(({ tombstone }) => tombstone) ? 'delete' : 'value'
 }
 
-/** Of an object that is merged into what is held: a value where that would have to store one that it does not have yet. */
+/** A merge counts as a value only if it adds one to the row. */
 export function kindOfIngest(held: Versions, arriving: Versions, mode: ConflictMode): WriteKind {
   return kindOfObject(merge(held, arriving, mode).filter(({ dot }) => !hasDot(held, dot)))
 }

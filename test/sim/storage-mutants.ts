@@ -17,8 +17,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/leveldb/salvage/salvaged-rows.ts',
-        find: 'return !knowledge.some(({ from }) => from[0] === rowKey[0])',
-        replace: 'return !knowledge.some(({ from }) => from.length === 0)'
+        find: 'return !derivedRows.some(({ from }) => from[0] === rowKey[0])',
+        replace: 'return !derivedRows.some(({ from }) => from.length === 0)'
       }
     ]
   },

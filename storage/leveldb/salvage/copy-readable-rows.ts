@@ -10,20 +10,12 @@ import { survivesSalvage } from './salvaged-rows.ts'
 
 const rowsAtOnce = 256
 
-/**
- * How the rows of a damaged database are reached: by way of its own list of tables, which is fast, or from all tables that
- * are there, whatever the list says of them.
- */
+/** `levels` trusts the manifest and is fast. `tables` reads every table in the directory. */
 export type SalvageWay = 'levels' | 'tables'
 
 /**
- * Copies all rows that can be read of a database whose files are damaged, and which nobody has open, into a new one. The
- * old one stays, but for what LevelDB does to it when it opens it (`levels`). Answers with how many rows were copied.
- * `leftOut`: files that are passed over, for `tables` only.
- *
- * Files in which keys are out of order, or worse, may bring LevelDB to end the process without a word: it is a process
- * of its own that should do this. Errors: what LevelDB throws where it cannot make anything of the files; what writing
- * the new database throws.
+ * Copies the readable rows of a closed database into a new one, and returns their number. `tables` skips the files in
+ * `leftOut`. LevelDB may abort, so run this in a child process.
  */
 export async function salvageLevel(
   directory: string,
@@ -50,10 +42,10 @@ export async function salvageLevel(
   }
 }
 
-/** All tables in one level of a database of its own, which LevelDB reads, but cannot merge. */
+/** Builds a database of all tables that LevelDB can read but not compact. */
 async function gatherTables(from: string, to: string, leftOut: readonly string[]): Promise<void> {
   await mkdir(to, { recursive: true })
-  // Files are replaced there, and never changed.
+  // Hard links are safe, because LevelDB never modifies these files.
   const entries = await readdir(from, { withFileTypes: true })
   const unwanted = new Set(['LOCK', ...leftOut])
   const files = entries.filter((entry) => entry.isFile() && !unwanted.has(entry.name))
@@ -61,7 +53,7 @@ async function gatherTables(from: string, to: string, leftOut: readonly string[]
   for (const { name } of files) await link(join(from, name), join(to, name))
   assert('repair' in Level && typeof Level.repair === 'function', 'level is classic-level')
   await Level.repair(to)
-  // Merging is where keys out of order end the process. Where its tables would go there are directories.
+  // A compaction aborts on unordered keys. Block its output names with directories.
   const numbers = (await readdir(to)).map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
   const last = Math.max(0, ...numbers.filter(Number.isInteger))
   for (let number = last + 1; number <= last + blockedTableNames; number++) {
@@ -69,7 +61,7 @@ async function gatherTables(from: string, to: string, leftOut: readonly string[]
   }
 }
 
-// LevelDB gives up at the first one that it cannot write.
+// LevelDB stops compacting at the first table that it cannot write.
 const blockedTableNames = 64
 
 async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
@@ -77,7 +69,7 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
   for await (const entries of readableEntries(source)) {
     const batch = target.batch()
     for (const [key, shown] of entries) {
-      // Where the first key of a table is not what it was, it is only an iterator that finds its rows.
+      // If a table's first key is damaged, only an iterator finds its rows.
       const value = survivesSalvage(key) ? newestOf(source, key, shown) : null
       if (value === null) continue
       batch.put(key, value)
@@ -90,8 +82,8 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
 }
 
 /**
- * All rows, in pieces. An iterator goes past blocks that it cannot read, and only at its end says so, instead of the last
- * rows: those are read once more, one by one.
+ * Yields all readable rows. An iterator skips unreadable blocks and fails its last read, so the tail is read again row
+ * by row.
  */
 export async function* readableEntries(
   level: LevelDb
