@@ -222,7 +222,6 @@ export class ByteReader {
     return this.bytes(this.varint())
   }
 
-
   /** Returns a reader of the next length-prefixed field. */
   prefixedPart(): ByteReader {
     const length = this.varint()

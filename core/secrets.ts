@@ -1,7 +1,6 @@
 import { hkdf } from '@noble/hashes/hkdf.js'
 import { sha256 } from '@noble/hashes/sha2.js'
-import type { Hasher } from './hash.ts'
-import { createHasher, digestBytes } from './hash.ts'
+import { createHasher, digestBytes, type Hasher } from './hash.ts'
 
 /** The keyed hashers derived from the cluster secret. */
 export interface ClusterKeys {

@@ -1,12 +1,8 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import {
-  hashObject,
-  type Version,
-  type Versions,
-  withoutThose
-} from '../../storage/versions/version.ts'
+import { withoutCollectable } from '../../storage/versions/merge.ts'
+import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
 import type { AbsenceRule, LeafListing, ListedRow, RangeSide } from './range-side.ts'
 
 export const keyDigestBytes = 5
@@ -32,7 +28,7 @@ export function presentVersions(
 ): Versions {
   const isAbsent = (version: Version) =>
     (version.tombstone || version.expiresAtMs > 0) && side.collectable(partition, version, rule)
-  return withoutThose(versions, side.modeOf(key), isAbsent)
+  return withoutCollectable(versions, side.modeOf(key), isAbsent)
 }
 
 export function contentOf(side: RangeSide, listing: LeafListing, rule: AbsenceRule): LeafContent {

@@ -1,9 +1,5 @@
-import {
-  type ConflictMode,
-  isLater,
-  type Version,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { isLater } from '../../storage/versions/merge.ts'
+import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
 import { compareDots, covers, type Dot } from '../../storage/versions/version-vector.ts'
 import type { VersionHeader } from './row-headers.ts'
 

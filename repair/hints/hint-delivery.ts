@@ -222,7 +222,7 @@ export class HintDelivery {
     course.expiryLookMs = clock.monotonic() + expiryLookEveryMs
     course.beganMs = clock.monotonic()
     do {
-      const slice = await hints.walk(target, course.from, sliceHints)
+      const slice = await hints.scan(target, course.from, sliceHints)
       for (const hint of slice.hints) {
         await this.#giveWay(course)
         await this.#handle(hint, course, found)

@@ -1,7 +1,7 @@
+import { isLater } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   deadForMs,
-  isLater,
   isLive,
   type Version,
   type Versions

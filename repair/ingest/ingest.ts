@@ -12,13 +12,9 @@ import {
   type Store
 } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
-import { isKeptApart } from '../../storage/versions/object-codec.ts'
-import {
-  type ConflictMode,
-  merge,
-  sameVersions,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { merge } from '../../storage/versions/merge.ts'
+import { isLargeValue } from '../../storage/versions/object-codec.ts'
+import { type ConflictMode, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
 import type { FirstHearing } from '../tombstones/startup-read-gate.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
@@ -379,7 +375,7 @@ interface Arriving {
 /** What arrived is all that is held from now on, nearly always: then its bytes are those of the row. */
 function bytesOf(versions: Versions, { versions: arriving, bytes }: Arriving): Buffer | null {
   if (bytes === null || versions.length !== arriving.length) return null
-  const isSame = versions.every((version, i) => version === arriving[i] && !isKeptApart(version))
+  const isSame = versions.every((version, i) => version === arriving[i] && !isLargeValue(version))
   return isSame ? asBuffer(bytes) : null
 }
 

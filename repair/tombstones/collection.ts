@@ -5,12 +5,12 @@ import {
   tombstoneRange
 } from '../../storage/rows/keys.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
+import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   deadForMs,
   isLive,
-  type Version,
-  withoutThose
+  type Version
 } from '../../storage/versions/version.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -147,7 +147,7 @@ export class Collection {
         const verdicts = row.versions.map((version) => this.#judge(partition, version, nowMs))
         if (!verdicts.includes('collect')) return { next: null, result: verdicts }
         const mayGo = (version: Version) => verdicts[row.versions.indexOf(version)] === 'collect'
-        const versions = withoutThose(row.versions, modeOf(objectKey), mayGo)
+        const versions = withoutCollectable(row.versions, modeOf(objectKey), mayGo)
         // Once what was minted in between is gone, a run across it would claim what nobody had seen.
         return { next: { versions, localActor: null }, result: verdicts }
       },

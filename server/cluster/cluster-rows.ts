@@ -52,7 +52,7 @@ export function documentRow(key: Buffer, metadata: ClusterMetadata): SystemRowCh
 }
 
 export function readDocumentRow(store: Store, key: Buffer): ClusterMetadata | null {
-  const content = store.aside(key)
+  const content = store.readSystemRow(key)
   return content === null ? null : decodeMetadata(fromBinary(ClusterMetadataSchema, content))
 }
 

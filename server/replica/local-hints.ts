@@ -4,7 +4,7 @@ import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
-import { type CoordinateRules, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { applyWrite, type Write, type WriteRules } from '../../storage/versions/apply-write.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { beforeIngest, type LocalStore, type StagedWrite } from './local-replica.ts'
@@ -64,14 +64,14 @@ export class LocalHints {
   applyWrite(
     key: ObjectKey,
     write: Write,
-    rules: CoordinateRules,
+    rules: WriteRules,
     targets: readonly string[]
   ): StagedWrite {
     const { store, hints, beforeWrite } = this.#options
     beforeWrite()
     store.checkRoom()
     const held = { versions: hints.heldFor(key), localActor: null }
-    const result = coordinate(key, held, write, store.dotGenerator, rules)
+    const result = applyWrite(key, held, write, store.dotGenerator, rules)
     const changes = this.changes(targets, key, result.versions)
     if (changes.length === 0) throw this.#limitReached(targets)
     const durable = this.#announce(targets, key, store.changeSystemRows(changes))

@@ -7,10 +7,10 @@ import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
-  type Coordinated,
-  type CoordinateRules,
-  coordinate,
-  type Write
+  type AppliedWrite,
+  applyWrite,
+  type Write,
+  type WriteRules
 } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
@@ -31,7 +31,7 @@ interface LocalReplicaOptions extends LocalStore {
 
 /** A client's write that its coordinator has applied and queued for the disk. */
 export interface StagedWrite {
-  readonly result: Coordinated
+  readonly result: AppliedWrite
   /** The merged object for the other replicas. The new version alone would cover unseen siblings. */
   readonly object: Buffer
   readonly durable: Promise<void>
@@ -53,7 +53,7 @@ export class LocalReplica {
   applyWrite(
     key: ObjectKey,
     write: Write,
-    rules: CoordinateRules,
+    rules: WriteRules,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
     const { store, beforeWrite } = this.#options
@@ -64,7 +64,7 @@ export class LocalReplica {
         versions: store.withValues(key, row.versions),
         localActor: row.localActor
       }
-      const result = coordinate(key, held, write, store.dotGenerator, rules)
+      const result = applyWrite(key, held, write, store.dotGenerator, rules)
       return { next: { versions: result.versions, localActor: result.localActor }, result }
     }
     const { result, row, durable } = retryOnDamage(() =>

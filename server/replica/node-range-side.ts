@@ -110,7 +110,7 @@ export class NodeRangeSide implements RangeSide {
     // The peer names the place to go on at, and must not be able to name one of another partition.
     if (compareBytes(from, range.from) < 0) from = range.from
     while (compareBytes(from, range.to) < 0) {
-      const found = await store.walk({ from, to: range.to }, Math.min(limit, sliceRowsMax))
+      const found = await store.scan({ from, to: range.to }, Math.min(limit, sliceRowsMax))
       const before = { rows: rows.length, bytes }
       for (const walked of found.rows) {
         const row = this.#present(partition, walked, absence)

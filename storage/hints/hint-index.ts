@@ -1,6 +1,5 @@
 import type { Versions } from '../versions/version.ts'
-import type { Incarnation } from '../versions/version-vector.ts'
-import { incarnationOf } from '../versions/version-vector.ts'
+import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
 import { MinimumTracker } from './minimum-tracker.ts'
 

@@ -1,10 +1,8 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import type { ObjectKey, RowRange } from '../rows/keys.ts'
-import { hintPrefix, makeObjectKey } from '../rows/keys.ts'
+import { hintPrefix, makeObjectKey, type ObjectKey, type RowRange } from '../rows/keys.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
-import type { Versions } from '../versions/version.ts'
-import { lacksValue } from '../versions/version.ts'
+import { lacksValue, type Versions } from '../versions/version.ts'
 
 /**
  * Hints sort by target, then by token:

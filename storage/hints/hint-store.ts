@@ -7,18 +7,18 @@ import type { ObjectKey, RowRange } from '../rows/keys.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
-import type { ConflictMode, Versions } from '../versions/version.ts'
-import { hashObject, merge } from '../versions/version.ts'
+import { merge } from '../versions/merge.ts'
+import { type ConflictMode, hashObject, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
-import type { HintBacklog, IndexedHint } from './hint-index.ts'
-import { HintIndex } from './hint-index.ts'
+import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
 import { groupOf, HintPlaces } from './hint-places.ts'
-import type { HintContent, HintKey } from './hint-row.ts'
 import {
   afterTarget,
   allHints,
   decodeHint,
   encodeHint,
+  type HintContent,
+  type HintKey,
   hintRowKey,
   hintsOf,
   hintsWithin,
@@ -28,7 +28,7 @@ import {
 } from './hint-row.ts'
 
 export interface HintStoreOptions {
-  readonly store: Pick<Store, 'aside' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'>
+  readonly store: Pick<Store, 'readSystemRow' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'>
   readonly clock: Clock
   readonly log: Log
   /** Includes the row keys. */
@@ -138,7 +138,7 @@ export class HintStore {
   /** Null if the hint is missing or damaged. */
   get(target: string, key: ObjectKey): Hint | null {
     const row = hintRowKey(target, key)
-    const content = this.#options.store.aside(row)
+    const content = this.#options.store.readSystemRow(row)
     return content === null ? null : this.#decode({ target, key }, row, content)
   }
 
@@ -175,7 +175,7 @@ export class HintStore {
   }
 
   /** Reads one slice of a target's hints, in token order. */
-  async walk(
+  async scan(
     target: string,
     from: Buffer | null,
     limit: number
@@ -187,7 +187,7 @@ export class HintStore {
   }
 
   /** Reads one slice of a target's hinted keys. `range` and `next` are object row keys. */
-  async walkKeys(
+  async scanKeys(
     target: string,
     range: RowRange,
     limit: number

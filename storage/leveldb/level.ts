@@ -6,10 +6,8 @@ import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
-import type { Database } from '../rows/database.ts'
-import { bytesOf, isCutShort, sliceBytesMax } from '../rows/database.ts'
-import type { RowRange } from '../rows/keys.ts'
-import { fenceRowKeys } from '../rows/keys.ts'
+import { bytesOf, type Database, isCutShort, sliceBytesMax } from '../rows/database.ts'
+import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 /** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */

@@ -1,8 +1,7 @@
 import type { Clock } from '../../core/ports.ts'
 import { allHints, isHintRowKey } from '../hints/hint-row.ts'
 import type { Database, DatabaseOperation } from '../rows/database.ts'
-import type { RowRange } from '../rows/keys.ts'
-import { isDeletion, leafRange, pieceOf, valuesOfRange } from '../rows/keys.ts'
+import { isDeletion, leafRange, pieceOf, type RowRange, valuesOfRange } from '../rows/keys.ts'
 
 /** The ring in so many equal pieces. */
 const pieceBits = 10

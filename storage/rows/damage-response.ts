@@ -2,8 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import type { DamageList } from './damage.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
 import type { StoreOptions } from './store-options.ts'
-import type { SystemRowChange } from './system-rows.ts'
-import { deletionsOf } from './system-rows.ts'
+import { deletionsOf, type SystemRowChange } from './system-rows.ts'
 
 const unreadablePlacesMax = 4096
 const keysLoggedMax = 16

@@ -1,6 +1,5 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
-import type { Dot } from '../versions/version-vector.ts'
-import { sameDot } from '../versions/version-vector.ts'
+import { type Dot, sameDot } from '../versions/version-vector.ts'
 
 /** The whole row, or the large values with these dots. */
 export type Damage = 'row' | readonly Dot[]
@@ -31,7 +30,7 @@ export function rootMessage(thrown: unknown): string {
 const matches = (pattern: RegExp) => (thrown: unknown) => pattern.test(rootMessage(thrown))
 
 /** The process ran out of file descriptors or memory. A retry may succeed. */
-export const isPassing = matches(
+export const isTransient = matches(
   /IO error: .*(Too many open files|Cannot allocate memory)|^E[MN]FILE/
 )
 
@@ -45,12 +44,12 @@ export const areFilesDamaged = matches(
 
 /** Blocks or whole files are unreadable. */
 export function isDamage(thrown: unknown): boolean {
-  return /corrupt|IO error|\.ldb: /i.test(rootMessage(thrown)) && !isPassing(thrown)
+  return /corrupt|IO error|\.ldb: /i.test(rootMessage(thrown)) && !isTransient(thrown)
 }
 
 /** Throws `overloaded` for a transient error. Call it before treating an unreadable row as lost. */
 export function throwIfTransient(thrown: unknown): void {
-  if (!isPassing(thrown)) return
+  if (!isTransient(thrown)) return
   const message = `the database cannot open its files now: ${rootMessage(thrown)}`
   throw new AnnealError('overloaded', message, {}, thrown)
 }

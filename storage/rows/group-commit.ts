@@ -1,6 +1,6 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
-import { areFilesDamaged, hasMetFullDisk, isPassing } from './damage.ts'
+import { areFilesDamaged, hasMetFullDisk, isTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 
 export interface BatchReport {
@@ -134,7 +134,7 @@ function whatToDo(error: unknown): string {
   if (hasMetFullDisk(error)) {
     return 'The disk was full: the node reopens its database. If it does not come back, free some space and start it again.'
   }
-  return isPassing(error)
+  return isTransient(error)
     ? 'The process ran out of file descriptors: raise the limit (`ulimit -n`, LimitNOFILE=), then start the node again.'
     : 'Check the disk (space, permissions, kernel log), then start the node again.'
 }

@@ -1,7 +1,6 @@
 import { asBuffer, ByteReader, compareBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import type { Dot } from '../versions/version-vector.ts'
-import { incarnationLength } from '../versions/version-vector.ts'
+import { type Dot, incarnationLength } from '../versions/version-vector.ts'
 
 /**
  * The layout of the database. The token comes first, so a partition or leaf is one key range.

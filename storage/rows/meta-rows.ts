@@ -1,6 +1,5 @@
 import type { Log } from '../../core/ports.ts'
-import type { Identity } from '../versions/dot-generator.ts'
-import { decodeIdentity } from '../versions/dot-generator.ts'
+import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { throwIfTransient } from './damage.ts'
 import type { Database } from './database.ts'
 import { metaRowKey } from './keys.ts'

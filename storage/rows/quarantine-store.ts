@@ -3,10 +3,8 @@ import { DecodeError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
-import type { Dot } from '../versions/version-vector.ts'
-import { encodeDot } from '../versions/version-vector.ts'
-import type { ObjectKey } from './keys.ts'
-import { parseObjectKey, rowAfter } from './keys.ts'
+import { type Dot, encodeDot } from '../versions/version-vector.ts'
+import { type ObjectKey, parseObjectKey, rowAfter } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
@@ -91,7 +89,7 @@ export class QuarantineStore {
   /** Null if the entry is missing or damaged. */
   get(id: string): Quarantined | null {
     if (!idPattern.test(id)) return null
-    const content = this.#store.aside(rowKeyOf(id))
+    const content = this.#store.readSystemRow(rowKeyOf(id))
     return content === null ? null : decodeEntry(id, content)
   }
 

@@ -3,8 +3,7 @@ import { DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes, digestBytes } from '../../core/hash.ts'
 import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
 import type { Versions } from '../versions/version.ts'
-import type { Actor } from '../versions/version-vector.ts'
-import { decodeActor } from '../versions/version-vector.ts'
+import { type Actor, decodeActor } from '../versions/version-vector.ts'
 
 /** An object as this node stores it. */
 export interface Row {
@@ -41,7 +40,7 @@ export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
 }
 
 /** Like `decodeRow`, but decodes a plain object lazily. Scans mostly pass it on unchanged. */
-export function decodePassedRow(rowKey: Uint8Array, bytes: Buffer): Row {
+export function decodeRowLazily(rowKey: Uint8Array, bytes: Buffer): Row {
   const row = new LazyRow(open(rowKey, bytes))
   return isPlainObject(row.objectBytes) ? row : row.decoded()
 }

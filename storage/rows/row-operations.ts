@@ -1,16 +1,13 @@
 import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { encodeObject, isKeptApart } from '../versions/object-codec.ts'
-import type { Version, Versions } from '../versions/version.ts'
-import { hasDot, hashObject, merge } from '../versions/version.ts'
-import type { Actor } from '../versions/version-vector.ts'
-import { compareDots, covers } from '../versions/version-vector.ts'
+import { merge } from '../versions/merge.ts'
+import { encodeObject, isLargeValue } from '../versions/object-codec.ts'
+import { hasDot, hashObject, type Version, type Versions } from '../versions/version.ts'
+import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
-import type { ObjectKey } from './keys.ts'
-import { tombstoneRowKey, valueRowKey } from './keys.ts'
-import type { Row } from './row-codec.ts'
-import { encodeRow, encodeSealed } from './row-codec.ts'
+import { type ObjectKey, tombstoneRowKey, valueRowKey } from './keys.ts'
+import { encodeRow, encodeSealed, type Row } from './row-codec.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
 /** The result of a mutation. Empty `versions` delete the row. */
@@ -75,7 +72,7 @@ export function rowOperations(
 
 function largeOnlyIn(row: Row | null, other: Row | null): Versions {
   const others = other?.versions ?? []
-  return (row?.versions ?? []).filter((one) => isKeptApart(one) && !hasDot(others, one.dot))
+  return (row?.versions ?? []).filter((one) => isLargeValue(one) && !hasDot(others, one.dot))
 }
 
 /** Deletes the large values that are known to be damaged. */

@@ -1,14 +1,11 @@
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
-import { isKeptApart } from '../versions/object-codec.ts'
-import type { Version, Versions } from '../versions/version.ts'
-import { hasDot, lacksValue } from '../versions/version.ts'
+import { isLargeValue } from '../versions/object-codec.ts'
+import { hasDot, lacksValue, type Version, type Versions } from '../versions/version.ts'
 import { sameDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient } from './damage.ts'
 import type { Database } from './database.ts'
-import type { ObjectKey } from './keys.ts'
-import { parseObjectKey, parseValueRowKey, valueRowKey } from './keys.ts'
-import type { Row } from './row-codec.ts'
-import { decodePassedRow, decodeRow, decodeSealed } from './row-codec.ts'
+import { type ObjectKey, parseObjectKey, parseValueRowKey, valueRowKey } from './keys.ts'
+import { decodeRow, decodeRowLazily, decodeSealed, type Row } from './row-codec.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
@@ -113,7 +110,7 @@ export class RowReader {
     try {
       const key = parseValueRowKey(rowKey)
       const versions = this.readStagedOrRow(key)?.versions ?? []
-      return !versions.some((one) => isKeptApart(one) && valueRowKey(key, one.dot).equals(rowKey))
+      return !versions.some((one) => isLargeValue(one) && valueRowKey(key, one.dot).equals(rowKey))
     } catch (thrown) {
       if (thrown instanceof DamagedRowError || thrown instanceof DecodeError) return false
       throw thrown
@@ -167,7 +164,7 @@ export class RowReader {
   /** Decodes the bytes that a scan has read, or else reads them. */
   #decode(key: ObjectKey, scanned: Buffer | null): Row | null {
     try {
-      if (scanned !== null) return decodePassedRow(key.row, scanned)
+      if (scanned !== null) return decodeRowLazily(key.row, scanned)
       const bytes = this.#options.database.getSync(key.row)
       return bytes === undefined ? null : decodeRow(key.row, bytes)
     } catch (thrown) {
@@ -176,9 +173,9 @@ export class RowReader {
     }
   }
 
-  #damaged(key: ObjectKey, thrown: unknown, isNews: boolean): DamagedRowError {
+  #damaged(key: ObjectKey, thrown: unknown, isNew: boolean): DamagedRowError {
     const reason = messageOf(thrown)
-    if (isNews) this.#options.onDamage(key, reason)
+    if (isNew) this.#options.onDamage(key, reason)
     return new DamagedRowError(reason)
   }
 }

@@ -1,10 +1,8 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { isDamage } from './damage.ts'
-import type { Database } from './database.ts'
-import { isCutShort } from './database.ts'
-import type { RowRange } from './keys.ts'
-import { isMalformed, rowAfter } from './keys.ts'
+import { type Database, isCutShort } from './database.ts'
+import { isMalformed, type RowRange, rowAfter } from './keys.ts'
 import type { Row } from './row-codec.ts'
 /** One step of a scan. The following slice begins at `next`, which is null at the end. */
 export interface Slice<T> {

@@ -1,34 +1,40 @@
 import { AnnealError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
-import type { Identity } from '../versions/dot-generator.ts'
-import { DotGenerator, encodeIdentity } from '../versions/dot-generator.ts'
-import { encodeObject, isKeptApart, isPlainObject } from '../versions/object-codec.ts'
-import type { Versions } from '../versions/version.ts'
-import { lacksValue } from '../versions/version.ts'
+import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
+import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
+import { lacksValue, type Versions } from '../versions/version.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import { GroupCommit } from './group-commit.ts'
-import type { ObjectKey, RowRange } from './keys.ts'
-import { fenceRowKeys, metaRowKey, parseObjectKey, valuesOfKey } from './keys.ts'
+import {
+  fenceRowKeys,
+  metaRowKey,
+  type ObjectKey,
+  parseObjectKey,
+  type RowRange,
+  valuesOfKey
+} from './keys.ts'
 import { identityKey, readIdentity, readMetaRow } from './meta-rows.ts'
-import type { Row } from './row-codec.ts'
-import { encodeSealed } from './row-codec.ts'
-import type { StoredRow } from './row-operations.ts'
+import { encodeSealed, type Row } from './row-codec.ts'
 import {
   indexChanges,
   makeRow,
   removalsOfDamage,
   rowOperations,
+  type StoredRow,
   withIntact
 } from './row-operations.ts'
-import type { ScannedRow } from './row-reader.ts'
-import { RowReader } from './row-reader.ts'
-import type { FoundRow, Slice } from './staged-rows.ts'
-import { StagedRows } from './staged-rows.ts'
+import { RowReader, type ScannedRow } from './row-reader.ts'
+import { type FoundRow, type Slice, StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreOptions } from './store-options.ts'
-import type { SystemRow, SystemRowChange } from './system-rows.ts'
-import { deletionsOf, SystemRows, systemRowOperation } from './system-rows.ts'
+import {
+  deletionsOf,
+  type SystemRow,
+  type SystemRowChange,
+  SystemRows,
+  systemRowOperation
+} from './system-rows.ts'
 import { keepsLargeValue, needsBarrier } from './write-order.ts'
 
 export { DamagedRowError } from './damage.ts'
@@ -125,7 +131,7 @@ export class Store {
 
   /** Encodes the object with all its values, for other nodes. */
   wholeObject(key: ObjectKey, row: Row): Buffer {
-    if (isPlainObject(row.objectBytes) || !row.versions.some(isKeptApart)) return row.objectBytes
+    if (isPlainObject(row.objectBytes) || !row.versions.some(isLargeValue)) return row.objectBytes
     return encodeObject(this.withValues(key, row.versions), 'whole')
   }
 
@@ -169,7 +175,7 @@ export class Store {
   }
 
   /** Reads a system row, staged changes included. Null if it is missing or damaged. */
-  aside(rowKey: Buffer): Buffer | null {
+  readSystemRow(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
     return this.#systemRows.read(rowKey)
   }
@@ -203,7 +209,7 @@ export class Store {
   }
 
   /** Reads one slice of objects in key order, staged changes included. */
-  walk(range: RowRange, limit: number): Promise<Slice<ScannedRow>> {
+  scan(range: RowRange, limit: number): Promise<Slice<ScannedRow>> {
     return this.#slice(range, limit, (found) => this.#reader.decodeSlice(found))
   }
 

@@ -66,7 +66,7 @@ export class WatermarkStore {
       contents.set(name, content)
     }
     for await (const [key, content] of this.#rows(listKind)) this.#loadChunk(key, content)
-    return { table: this.#store.aside(tableKey), contents, lists: this.#lists }
+    return { table: this.#store.readSystemRow(tableKey), contents, lists: this.#lists }
   }
 
   saveTable(table: Uint8Array): void {

@@ -1,7 +1,6 @@
 import { leavesPerMark, leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from './leaf-sums.ts'
-import type { TreeLevels } from './tree-snapshot.ts'
-import { levelsOf } from './tree-snapshot.ts'
+import { levelsOf, type TreeLevels } from './tree-snapshot.ts'
 
 /** A set of the leaves of one partition. */
 class LeafSet {

@@ -1,15 +1,13 @@
 import { noBytes } from '../../core/bytes.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { unlessDamaged } from '../rows/damage.ts'
-import type { ObjectKey } from '../rows/keys.ts'
-import { tombstoneRowKey } from '../rows/keys.ts'
+import { type ObjectKey, tombstoneRowKey } from '../rows/keys.ts'
 import { isIndexed } from '../rows/row-operations.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { lacksValue } from '../versions/version.ts'
-import type { Dot } from '../versions/version-vector.ts'
-import { sameDot } from '../versions/version-vector.ts'
+import { type Dot, sameDot } from '../versions/version-vector.ts'
 
 const tickMsMax = 2
 
@@ -35,7 +33,7 @@ export class RowScrub {
       }
       if (!isIndexed(row)) continue
       const indexKey = tombstoneRowKey(key)
-      if (this.#store.aside(indexKey) !== null) continue
+      if (this.#store.readSystemRow(indexKey) !== null) continue
       missing.push({ type: 'put', key: indexKey, content: noBytes })
     }
     if (missing.length > 0) void this.#store.changeSystemRows(missing)

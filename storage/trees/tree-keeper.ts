@@ -1,13 +1,10 @@
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
-import type { ObjectKey } from '../rows/keys.ts'
-import { valuesOfRange } from '../rows/keys.ts'
+import { type ObjectKey, valuesOfRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import type { HashTrees } from './hash-trees.ts'
-import type { LeafListing } from './leaf-listing.ts'
-import { groupNearbyLeaves, listLeaves } from './leaf-listing.ts'
-import type { RecountContext, RecountResult } from './leaf-recount.ts'
-import { recountLeaves } from './leaf-recount.ts'
+import { groupNearbyLeaves, type LeafListing, listLeaves } from './leaf-listing.ts'
+import { type RecountContext, type RecountResult, recountLeaves } from './leaf-recount.ts'
 import { RowScrub } from './row-scrub.ts'
 import { TreeCheckpoints } from './tree-checkpoint.ts'
 import { TreeRestorer } from './tree-restorer.ts'
@@ -120,10 +117,10 @@ export class TreeKeeper {
       const part = await this.#scrub(partition, leaf, rowsMax - rows)
       rows += part.rows
       differing += part.faulty.size
-      const isEnd = part.end === leavesPerPartition
-      const following = isEnd ? (partition + 1) % this.#trees.partitions : partition
-      this.#scrubAt = { partition: following, leaf: isEnd ? 0 : part.end }
-      if (isEnd && following === 0) return { rows, differing, finishedRound: true }
+      const isLast = part.end === leavesPerPartition
+      const following = isLast ? (partition + 1) % this.#trees.partitions : partition
+      this.#scrubAt = { partition: following, leaf: isLast ? 0 : part.end }
+      if (isLast && following === 0) return { rows, differing, finishedRound: true }
     }
     return { rows, differing, finishedRound: false }
   }

@@ -1,8 +1,7 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Log, Timers } from '../../core/ports.ts'
-import { isPassing } from '../rows/damage.ts'
-import type { RecountContext } from './leaf-recount.ts'
-import { recountLeaves } from './leaf-recount.ts'
+import { isTransient } from '../rows/damage.ts'
+import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 
 const retryMs = 1000
 
@@ -63,7 +62,7 @@ export class TreeRestorer {
   }
 
   async #failed(partition: number, error: unknown): Promise<void> {
-    if (isPassing(error)) {
+    if (isTransient(error)) {
       return new Promise((resolve) => {
         this.#endPause = resolve
         this.#context.timers.set(resolve, retryMs)

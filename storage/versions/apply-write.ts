@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import { type CausalContext, contextOfShown } from './causal-context.ts'
 import type { DotGenerator } from './dot-generator.ts'
+import { merge } from './merge.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -9,7 +10,6 @@ import {
   isLive,
   latestTimeOf,
   type Meta,
-  merge,
   type Payload,
   timeMsMax,
   type Version,
@@ -46,7 +46,7 @@ export interface Write {
   readonly coversAllHeld: boolean
 }
 
-export interface Coordinated {
+export interface AppliedWrite {
   readonly versions: Versions
   readonly localActor: Actor
   /** The new version. */
@@ -64,7 +64,7 @@ export interface Held {
   readonly localActor: Actor | null
 }
 
-export interface CoordinateRules {
+export interface WriteRules {
   readonly mode: ConflictMode
   readonly siblingsMax: number
   readonly contextEntriesMax: number
@@ -84,13 +84,13 @@ const nothing: Held = { versions: [], localActor: null }
  *
  * Errors: `too_many_siblings`; `stale` if the row does not know the heads of the context.
  */
-export function coordinate(
+export function applyWrite(
   key: ObjectKey,
   held: Held | null,
   write: Write,
   dotGenerator: DotGenerator,
-  rules: CoordinateRules
-): Coordinated {
+  rules: WriteRules
+): AppliedWrite {
   const { versions, localActor } = held ?? nothing
   const { mode } = rules
   const known = contextOf(versions)
@@ -114,10 +114,7 @@ export function coordinate(
   const timeMs = Math.max(rules.nowMs, write.contextTimeMs + 1, rowTimeMs + 1)
   const payload = payloadOf(write, timeMs, rules.nowMs)
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
-    throw new AnnealError(
-      'bad_request',
-      'the time or expiry of the write is out of range'
-    )
+    throw new AnnealError('bad_request', 'the time or expiry of the write is out of range')
   }
   const version: Version = {
     ...payload,
@@ -165,7 +162,7 @@ export function staleContext(): AnnealError {
 function unseenBy(
   { value, context, coversAllHeld }: Write,
   versions: Versions,
-  { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: CoordinateRules
+  { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: WriteRules
 ): Versions {
   if (coversAllHeld || mode === 'lww') return []
   const unseen = versions.filter(({ dot }) => !covers(context, dot))

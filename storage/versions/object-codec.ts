@@ -7,8 +7,14 @@ import {
   metaEntriesMax,
   storedMetaBytesMax
 } from '../../core/limits.ts'
-import type { Meta, Version, Versions } from './version.ts'
-import { hashContent, lacksValue, timeMsMax } from './version.ts'
+import {
+  hashContent,
+  lacksValue,
+  type Meta,
+  timeMsMax,
+  type Version,
+  type Versions
+} from './version.ts'
 import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /**
@@ -21,20 +27,20 @@ export type ObjectForm = 'row' | 'whole'
 
 const format = 1
 const tombstoneFlag = 1
-const apartFlag = 2
+const omittedFlag = 2
 const expiryFlag = 4
 const contentTypeFlag = 8
 const metaFlag = 16
 const knownFlags = 31
 
-export function isKeptApart(version: { readonly size: number }): boolean {
+export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
 }
 
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
   const flags = bytes[2] ?? knownFlags
-  return bytes[1] === 1 && (flags & (tombstoneFlag | apartFlag | expiryFlag)) === 0
+  return bytes[1] === 1 && (flags & (tombstoneFlag | omittedFlag | expiryFlag)) === 0
 }
 
 export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
@@ -50,10 +56,10 @@ export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
 }
 
 function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): void {
-  const apart = form === 'row' && isKeptApart(version)
+  const omitted = form === 'row' && isLargeValue(version)
   writer.uint8(
     (version.tombstone ? tombstoneFlag : 0) |
-      (apart ? apartFlag : 0) |
+      (omitted ? omittedFlag : 0) |
       (version.expiresAtMs > 0 ? expiryFlag : 0) |
       (version.contentType !== '' ? contentTypeFlag : 0) |
       (version.meta.length > 0 ? metaFlag : 0)
@@ -67,7 +73,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   writer.bytes(version.contentHash)
   if (version.tombstone) return
   writer.varint(version.size)
-  if (apart) return
+  if (omitted) return
   if (version.value === null) throw new DecodeError('a value was not read before it was encoded')
   writer.bytes(version.value)
 }
@@ -102,7 +108,7 @@ export function decodeObject(
 
 // A mixed object would not encode back to the same bytes.
 function refuseMixedForms(versions: Versions): void {
-  const large = versions.filter(isKeptApart)
+  const large = versions.filter(isLargeValue)
   if (new Set(large.map(({ value }) => value === null)).size > 1) {
     throw new DecodeError('only some large values are omitted')
   }
@@ -137,7 +143,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const flags = reader.uint8()
   if (flags > knownFlags) throw new DecodeError(`unknown version flags ${flags}`)
   const tombstone = (flags & tombstoneFlag) !== 0
-  const apart = (flags & apartFlag) !== 0
+  const omitted = (flags & omittedFlag) !== 0
   if (tombstone && flags !== tombstoneFlag) throw new DecodeError('a tombstone with content')
   const dot = decodeDot(reader)
   const causalContext = decodeVector(reader)
@@ -148,8 +154,8 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
   const size = tombstone ? 0 : reader.varint()
-  if (apart && !isKeptApart({ size })) throw new DecodeError('a small value is omitted')
-  const value = tombstone || apart ? null : reader.bytes(size)
+  if (omitted && !isLargeValue({ size })) throw new DecodeError('a small value is omitted')
+  const value = tombstone || omitted ? null : reader.bytes(size)
   return {
     dot,
     causalContext,

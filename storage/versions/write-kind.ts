@@ -1,5 +1,5 @@
-import type { ConflictMode, Versions } from './version.ts'
-import { hasDot, merge } from './version.ts'
+import { merge } from './merge.ts'
+import { type ConflictMode, hasDot, type Versions } from './version.ts'
 
 /** A nearly full disk refuses values but accepts deletes, which free space. */
 export type WriteKind = 'value' | 'delete'

@@ -6,6 +6,7 @@ import {
   decodeIdentity,
   encodeIdentity
 } from '../../storage/versions/dot-generator.ts'
+import { merge } from '../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   decodeObject,
@@ -17,7 +18,6 @@ import {
   hashContent,
   hashObject,
   latestTimeOf,
-  merge,
   type Versions
 } from '../../storage/versions/version.ts'
 import {

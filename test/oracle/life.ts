@@ -1,12 +1,12 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { type CausalContext, contextOfShown } from '../../storage/versions/causal-context.ts'
+import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
   contextOf,
   latestTimeOf,
-  merge,
   type Versions
 } from '../../storage/versions/version.ts'
 import { type Rules, soundRules } from './mutants.ts'

@@ -1,19 +1,18 @@
 import { isKnown } from '../../repair/ingest/ingest-rule.ts'
-import type { ReportTable } from '../../repair/tombstones/report-table.ts'
-import { mergeTables, vectorAt } from '../../repair/tombstones/report-table.ts'
+import { mergeTables, type ReportTable, vectorAt } from '../../repair/tombstones/report-table.ts'
 import {
   coversVersion,
   isAtOrBelow,
   joinWatermarks
 } from '../../repair/tombstones/watermark-vector.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
+import { merge } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   contextOf,
   deadForMs,
   isLive,
   latestTimeOf,
-  merge,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'

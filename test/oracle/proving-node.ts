@@ -13,7 +13,7 @@ import { makeObjectKey } from '../../storage/rows/keys.ts'
 import { type Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
-import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import {
   type ConflictMode,
@@ -124,7 +124,7 @@ export class ProvingNode {
     return row === null ? [] : store.withValues(key, row.versions)
   }
 
-  coordinate(write: Write): Coordinated {
+  coordinate(write: Write): AppliedWrite {
     const { store } = this.#session
     const rules = {
       mode: this.#life.mode,
@@ -135,7 +135,7 @@ export class ProvingNode {
       expiryMs: () => this.#life.nowMs()
     }
     return store.mutate(key, (row) => {
-      const made = coordinate(key, row, write, store.dotGenerator, rules)
+      const made = applyWrite(key, row, write, store.dotGenerator, rules)
       return { next: made, result: made }
     }).result
   }

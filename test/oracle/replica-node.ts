@@ -3,12 +3,12 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
 import { DamagedRowError, Store } from '../../storage/rows/store.ts'
-import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
+import { merge } from '../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
   isLive,
-  merge,
   sameVersions,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -28,7 +28,7 @@ export interface NodeOptions {
 }
 
 /** A write as its coordinator leaves it. */
-export interface Generated extends Coordinated {
+export interface Generated extends AppliedWrite {
   readonly id: WriteId
   /** What the writer has been shown from now on, its own write included. */
   readonly seen: ReadonlySet<WriteId>
@@ -97,7 +97,7 @@ export class ReplicaNode {
         isOf(last, dotGenerator.incarnation) ? last : null
       )
       const wide = { siblingsMax: 1000, contextEntriesMax: entriesMax, objectBytesMax: 1e9 }
-      const made = coordinate(key, row, write, lent, {
+      const made = applyWrite(key, row, write, lent, {
         mode,
         ...wide,
         nowMs,

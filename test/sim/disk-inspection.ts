@@ -7,7 +7,7 @@ import {
   valueRowKey
 } from '../../storage/rows/keys.ts'
 import { decodeRow, decodeSealed } from '../../storage/rows/row-codec.ts'
-import { isKeptApart } from '../../storage/versions/object-codec.ts'
+import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import type { WriteId } from './key-history.ts'
 import type { SimDisk } from './sim-disk.ts'
@@ -121,7 +121,7 @@ export function versionsInUse(disk: SimDisk, rowId: string): readonly Version[] 
   if (isMalformed(rowKey)) return []
   const key = parseObjectKey(rowKey)
   return versionsOf(rowKey, bytes).filter((version) => {
-    if (!isKeptApart(version)) return true
+    if (!isLargeValue(version)) return true
     const row = valueRowKey(key, version.dot)
     return opened(row, disk.look(row.toString('latin1'))) !== null
   })

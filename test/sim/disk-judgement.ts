@@ -1,5 +1,5 @@
 import { parseObjectKey, valueRowKey } from '../../storage/rows/keys.ts'
-import { isKeptApart } from '../../storage/versions/object-codec.ts'
+import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
 import { versionsOnDisk } from './disk-inspection.ts'
 import type { SimDisk } from './sim-disk.ts'
@@ -33,7 +33,7 @@ export function valuesOfNothing(nodes: readonly Owned[]): string[] {
     for (const rowId of disk.rowsOf('o')) {
       const key = parseObjectKey(Buffer.from(rowId, 'latin1'))
       for (const version of versionsOnDisk(disk, rowId)) {
-        if (isKeptApart(version)) owned.add(valueRowKey(key, version.dot).toString('latin1'))
+        if (isLargeValue(version)) owned.add(valueRowKey(key, version.dot).toString('latin1'))
       }
     }
     const left = disk.rowsOf('v').filter((rowId) => !owned.has(rowId))

@@ -2,8 +2,9 @@ import type { Mutant } from './mutant.ts'
 import { forgottenRows, oldKeys, oldRows, salvagedDisks } from './situations.ts'
 
 const dotGenerator = 'storage/versions/dot-generator.ts'
-const coordinate = 'storage/versions/apply-write.ts'
+const applyWrite = 'storage/versions/apply-write.ts'
 const version = 'storage/versions/version.ts'
+const merge = 'storage/versions/merge.ts'
 const store = 'storage/rows/store.ts'
 const groupCommit = 'storage/rows/group-commit.ts'
 const ingest = 'repair/ingest/ingest.ts'
@@ -118,7 +119,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'The past of a version has what its row has replaced, and no sibling that its writer has not seen.',
     edits: [
       {
-        file: coordinate,
+        file: applyWrite,
         find: 'unseen.map((version) => version.dot)',
         replace: 'unseen.slice(1).map((version) => version.dot)'
       }
@@ -130,7 +131,7 @@ export const storageMutants: readonly Mutant[] = [
     test: 'test/storage/versions/apply-write.test.ts',
     edits: [
       {
-        file: coordinate,
+        file: applyWrite,
         find: 'copyOf(isWhole ? context : causalContext)',
         replace: 'copyOf(isWhole ? causalContext : causalContext)'
       }
@@ -142,7 +143,7 @@ export const storageMutants: readonly Mutant[] = [
     situation: oldKeys,
     edits: [
       {
-        file: coordinate,
+        file: applyWrite,
         find: 'if (headsOnly !== true ||',
         replace: 'if (headsOnly !== false ||'
       }
@@ -163,7 +164,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'receipt-without-dot',
     rule: 'A writer has seen its own write.',
-    edits: [{ file: coordinate, find: '    addDot(seen, own)\n', replace: '' }]
+    edits: [{ file: applyWrite, find: '    addDot(seen, own)\n', replace: '' }]
   },
   {
     name: 'context-without-dot',
@@ -175,7 +176,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A write overwrites what its writer has seen and what nobody is shown, and nothing else.',
     edits: [
       {
-        file: coordinate,
+        file: applyWrite,
         find: "if (coversAllHeld || mode === 'lww') return []",
         replace: 'if (coversAllHeld || mode) return []'
       }
@@ -186,7 +187,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'The time of a write is later than the time of all that its writer had seen.',
     edits: [
       {
-        file: coordinate,
+        file: applyWrite,
         find: 'const timeMs = Math.max(rules.nowMs, write.contextTimeMs + 1, rowTimeMs + 1)',
         replace: 'const timeMs = rules.nowMs || rowTimeMs'
       }
@@ -197,7 +198,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A merge drops the versions that another one has seen.',
     edits: [
       {
-        file: version,
+        file: merge,
         find: '(version) => !union.some((other) => other !== version && covers(other.causalContext, version.dot))',
         replace: '(version) => !union.some((other) => other !== version && !version)'
       }
@@ -208,7 +209,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'A merge keeps versions that have not seen each other.',
     edits: [
       {
-        file: version,
+        file: merge,
         find: "if (mode === 'lww') return greatest(union)",
         replace: 'if (mode) return greatest(union)'
       }
@@ -219,7 +220,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'Where the latest write wins, it is the latest by time, not by arrival.',
     edits: [
       {
-        file: version,
+        file: merge,
         find: "if (mode === 'lww') return greatest(union)",
         replace: "if (mode === 'lww') return greatest(b)"
       }

@@ -32,7 +32,7 @@ export const writeOrderMutants: readonly Mutant[] = [
     rule: 'A row reaches the disk after the large values that it refers to.',
     test: 'test/storage/rows/write-order.test.ts',
     edits: [
-      { file: 'storage/rows/write-order.ts', find: 'isKeptApart(old) &&', replace: 'false &&' }
+      { file: 'storage/rows/write-order.ts', find: 'isLargeValue(old) &&', replace: 'false &&' }
     ]
   },
   {

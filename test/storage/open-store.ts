@@ -7,9 +7,10 @@ import type { Database } from '../../storage/rows/database.ts'
 import type { BatchReport } from '../../storage/rows/group-commit.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { type Mutation, Store, type StoreOptions } from '../../storage/rows/store.ts'
-import { type Coordinated, coordinate, type Write } from '../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import type { GeneratedOn } from '../../storage/versions/dot-generator.ts'
-import { merge, type Versions } from '../../storage/versions/version.ts'
+import { merge } from '../../storage/versions/merge.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { seededRandom } from '../oracle/seeded-random.ts'
 
@@ -117,7 +118,7 @@ export function put(
   siblingsMax = 64,
   nowMs = 1_000_000,
   expiryMs = nowMs
-): Mutation<Coordinated> {
+): Mutation<AppliedWrite> {
   return store.mutate(key, (row) => {
     const rules = {
       mode: 'siblings',
@@ -127,7 +128,7 @@ export function put(
       nowMs,
       expiryMs: () => expiryMs
     } as const
-    const made = coordinate(key, row, write, store.dotGenerator, rules)
+    const made = applyWrite(key, row, write, store.dotGenerator, rules)
     return { next: made, result: made }
   })
 }

@@ -1,7 +1,7 @@
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
-import { isPassing } from '../../../storage/rows/damage.ts'
+import { isTransient } from '../../../storage/rows/damage.ts'
 import { isLive } from '../../../storage/versions/version.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/wire/frames.ts'
@@ -212,7 +212,7 @@ export class KeyScan {
     try {
       return await Promise.race([scanLocal(this.#context, request, null), timeout.promise])
     } catch (thrown) {
-      if (thrown instanceof AnnealError || isPassing(thrown)) return 'failed'
+      if (thrown instanceof AnnealError || isTransient(thrown)) return 'failed'
       throw thrown
     } finally {
       timers.clear(timer)

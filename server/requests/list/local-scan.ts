@@ -2,7 +2,8 @@ import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
-import { isLive, merge } from '../../../storage/versions/version.ts'
+import { merge } from '../../../storage/versions/merge.ts'
+import { isLive } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/wire/frames.ts'
 import { behindError } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -45,7 +46,7 @@ export async function scanLocal(
 }
 
 async function readSlice(context: CoordinatorContext, hintsFor: string, range: RowRange) {
-  if (hintsFor === '') return context.store.walk(range, sliceRowsMax)
-  const { keys, next } = await context.hintStore.walkKeys(hintsFor, range, sliceRowsMax)
+  if (hintsFor === '') return context.store.scan(range, sliceRowsMax)
+  const { keys, next } = await context.hintStore.scanKeys(hintsFor, range, sliceRowsMax)
   return { rows: keys.map((key) => ({ key, row: null })), next }
 }

@@ -5,13 +5,13 @@ import type { Conclusions } from '../../../repair/ingest/ingest-rule.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   contextOf,
   hashObject,
   isLive,
   latestTimeOf,
-  merge,
   type Versions
 } from '../../../storage/versions/version.ts'
 import {

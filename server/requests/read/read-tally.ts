@@ -1,8 +1,8 @@
 import { equalBytes } from '../../../core/bytes.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   hashObject,
-  merge,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'

@@ -1,10 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import {
-  type CoordinateRules,
-  staleContext,
-  type Write
-} from '../../../storage/versions/apply-write.ts'
+import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { contextOf } from '../../../storage/versions/version.ts'
 import { descends } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
@@ -127,7 +123,7 @@ export class WriteCoordinator {
   /** Creates the new version and stages it, in one batch with the hints that this node keeps. */
   #stage({ key, options, asFallback, handoff }: WritePlan, write: Write): StagedWrite {
     const { local, hints, peers, selfId, config, clock, contextEntries, expiryMsOf } = this.#context
-    const rules: CoordinateRules = {
+    const rules: WriteRules = {
       mode: this.#context.modeOf(key),
       siblingsMax: config.limits.maxSiblings,
       contextEntriesMax: options.wholeContext ? Number.POSITIVE_INFINITY : contextEntries(),

@@ -3,7 +3,7 @@ import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import type { Coordinated } from '../../../storage/versions/apply-write.ts'
+import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
@@ -37,7 +37,7 @@ export interface WriteOptions {
   readonly wholeContext?: boolean
 }
 
-type WriterContext = Pick<Coordinated, 'context' | 'headsOnly' | 'contextTimeMs'>
+type WriterContext = Pick<AppliedWrite, 'context' | 'headsOnly' | 'contextTimeMs'>
 
 export interface WriteResult extends ReplicaCounts, WriterContext {
   readonly contentHash: Uint8Array

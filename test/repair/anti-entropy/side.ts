@@ -21,12 +21,12 @@ import type {
 import { tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
   hashContent,
   hashObject,
-  merge,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'

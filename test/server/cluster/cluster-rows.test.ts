@@ -54,7 +54,7 @@ test('buckets that release 0.1 has kept in the row of the document get rows of t
   const whole = toBinary(ClusterMetadataSchema, encodeMetadata(metadata))
   await settled(opened, store.writeMeta('cluster-document', whole))
   const reading = readCluster(store)
-  while (store.aside(bucketRowKey('bucket/999')) === null) await opened.settle()
+  while (store.readSystemRow(bucketRowKey('bucket/999')) === null) await opened.settle()
   await opened.settle()
   assert.deepEqual(await reading, metadata)
   assert.ok((store.readMeta('cluster-document')?.length ?? 0) < 100)

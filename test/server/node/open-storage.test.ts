@@ -69,7 +69,7 @@ test('damaged rows are counted, whether they are objects or what the node itself
   await store.changeSystemRows([{ type: 'put', key: row, content: Buffer.from('content') }])
   await store.written()
   await database.batch([{ type: 'put', key: row, value: Buffer.from('rotten') }], { sync: true })
-  assert.equal(store.aside(row), null)
+  assert.equal(store.readSystemRow(row), null)
   const { values } = await metrics.damagedRows.get()
   assert.deepEqual(
     values.map(({ value }) => value),

@@ -8,7 +8,8 @@ import { HintStore, type HintStoreOptions } from '../../../storage/hints/hint-st
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { hashObject, merge, type Versions } from '../../../storage/versions/version.ts'
+import { merge } from '../../../storage/versions/merge.ts'
+import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import { covers, formatDot, incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { HeldDatabase } from '../held-database.ts'
@@ -72,7 +73,7 @@ async function recount(hints: HintStore) {
   const places = new Set<string>()
   for (const target of targets) {
     for (let from: Buffer | null = null; ; ) {
-      const slice = await hints.walk(target, from, 2)
+      const slice = await hints.scan(target, from, 2)
       for (const { key, bytes, versions } of slice.hints) {
         const known = backlog.get(target) ?? { count: 0, bytes: 0 }
         backlog.set(target, { count: known.count + 1, bytes: known.bytes + bytes })
@@ -134,7 +135,7 @@ test('hints in files that cannot be read are told of, wherever they are met', as
   const corrupt = new Error('Corruption: bad entry in block')
   const hints = await HintStore.open({
     store: {
-      aside: (row) => store.aside(row),
+      readSystemRow: (row) => store.readSystemRow(row),
       changeSystemRows: (changes) => store.changeSystemRows(changes),
       checkRoom: () => {},
       scanSystemRows: (range, limit) =>
@@ -151,7 +152,7 @@ test('hints in files that cannot be read are told of, wherever they are met', as
   })
   await settle()
   isDamaged = true
-  await assert.rejects(hints.walk('n2', null, 10), corrupt)
+  await assert.rejects(hints.scan('n2', null, 10), corrupt)
   assert.deepEqual(unreadable, [corrupt])
 })
 
@@ -272,7 +273,7 @@ describe('hints', () => {
     let changed = false
     const options: HintStoreOptions = {
       store: {
-        aside: (row) => store.aside(row),
+        readSystemRow: (row) => store.readSystemRow(row),
         changeSystemRows: (changes) => store.changeSystemRows(changes),
         checkRoom: () => store.checkRoom(),
         scanSystemRows: async (range, limit) => {
@@ -449,7 +450,7 @@ describe('hints', () => {
     for (const name of names) at.hints.put(name, keyOf('a'), first)
     await at.settle()
     for (const name of names) {
-      const { hints, next } = await at.hints.walk(name, null, 10)
+      const { hints, next } = await at.hints.scan(name, null, 10)
       assert.deepEqual([hints.length, hints[0]?.target, next], [1, name, null])
     }
     const again = await open(disk)

@@ -63,7 +63,7 @@ test(`${overwrites} overwrites beside a walk: every read gives what was last wri
 
   /** One slice of a walk without end; what the database had for each row is checked against what the store says. */
   async function walkOneSlice(): Promise<void> {
-    const { rows, next } = await store.walk({ from, to: everything.to }, sliceRows)
+    const { rows, next } = await store.scan({ from, to: everything.to }, sliceRows)
     for (const { key, row } of rows) {
       const value = row?.versions[0]?.value ?? null
       walked++

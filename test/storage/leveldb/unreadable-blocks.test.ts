@@ -74,7 +74,7 @@ describe('blocks of a table that cannot be read', () => {
     const walked: { readonly id: string; readonly isWhole: boolean }[] = []
     let { from } = partitionRange(0, 1)
     for (;;) {
-      const { rows, next } = await store.walk({ ...partitionRange(0, 1), from }, sliceRowsMax)
+      const { rows, next } = await store.scan({ ...partitionRange(0, 1), from }, sliceRowsMax)
       for (const { key, row } of rows) walked.push({ id: key.id, isWhole: row !== null })
       if (next === null) break
       from = next

@@ -5,8 +5,8 @@ import { ByteReader, ByteWriter, equalBytes, toHex } from '../../../core/bytes.t
 import { DecodeError } from '../../../core/errors.ts'
 import { makeObjectKey, metaRowKey, parseObjectKey } from '../../../storage/rows/keys.ts'
 import {
-  decodePassedRow,
   decodeRow,
+  decodeRowLazily,
   decodeSealed,
   encodeRow,
   encodeSealed,
@@ -17,7 +17,7 @@ import {
   decodeForeignObject,
   decodeObject,
   encodeObject,
-  isKeptApart,
+  isLargeValue,
   isPlainObject
 } from '../../../storage/versions/object-codec.ts'
 import {
@@ -89,7 +89,7 @@ describe('what is encoded comes back', () => {
     fc.assert(
       fc.property(objects, (versions) => {
         const bytes = encodeObject(versions, 'row')
-        const kept = versions.map((v) => (isKeptApart(v) ? { ...v, value: null } : v))
+        const kept = versions.map((v) => (isLargeValue(v) ? { ...v, value: null } : v))
         assert.deepEqual(plain(decodeObject(bytes)), plain(kept))
         assert.deepEqual(encodeObject(decodeObject(bytes), 'row'), bytes)
       }),
@@ -101,7 +101,7 @@ describe('what is encoded comes back', () => {
     fc.assert(
       fc.property(objects, fc.option(actors), (versions, localActor) => {
         const row = rowOf(versions, localActor)
-        for (const decode of [decodeRow, decodePassedRow]) {
+        for (const decode of [decodeRow, decodeRowLazily]) {
           const decoded = decode(rowKey, encodeRow(rowKey, row))
           assert.equal(decoded.localActor, localActor)
           assert.ok(equalBytes(decoded.objectHash, row.objectHash))
@@ -119,7 +119,7 @@ describe('what is encoded comes back', () => {
         const bytes = encodeObject(versions, 'row')
         const [only] = versions
         const isPlain = versions.length === 1 && only?.tombstone === false && only.expiresAtMs === 0
-        assert.equal(isPlainObject(bytes), isPlain && !versions.some(isKeptApart))
+        assert.equal(isPlainObject(bytes), isPlain && !versions.some(isLargeValue))
         if (isPlainObject(bytes)) assert.deepEqual(encodeObject(versions, 'whole'), bytes)
       }),
       lawRuns(300)

@@ -114,14 +114,14 @@ describe('a key in which bits have flipped', () => {
     await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })
     const before = told.incarnations
     const range = { from: Buffer.from('o'), to: Buffer.from('p') }
-    const { rows } = await store.walk(range, 100)
+    const { rows } = await store.scan(range, 100)
     assert.deepEqual(
       rows.map(({ key }) => String(key.key)),
       ['minted']
     )
     assert.deepEqual(unreadable, [range])
     assert.equal(told.incarnations, before + 1)
-    await store.walk(range, 100)
+    await store.scan(range, 100)
     assert.equal(unreadable.length, 1, 'it is gone')
   })
 })

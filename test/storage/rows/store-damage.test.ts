@@ -62,7 +62,7 @@ describe('a damaged row', () => {
 
   test('shows up in a walk as a row that is not there to read', async () => {
     const { store } = await openDamaged()
-    const { rows } = await store.walk(partitionRange(0, 1), 10)
+    const { rows } = await store.scan(partitionRange(0, 1), 10)
     assert.deepEqual(
       rows.map(({ key: { id }, row }) => [id, row === null]),
       [

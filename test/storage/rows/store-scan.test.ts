@@ -25,7 +25,7 @@ async function walkAll(
   const names: string[] = []
   let { from } = everything
   while (true) {
-    const { rows, next } = await store.walk({ from, to: everything.to }, limit)
+    const { rows, next } = await store.scan({ from, to: everything.to }, limit)
     assert.ok(rows.length <= limit)
     for (const { key, row } of rows) {
       assert.ok(row !== null)
@@ -56,7 +56,7 @@ describe('a walk', () => {
     await settle()
     for (const partitions of [1, 2, 16, 256]) {
       for (let partition = 0; partition < partitions; partition += Math.ceil(partitions / 3)) {
-        const { rows } = await store.walk(partitionRange(partition, partitions), 1000)
+        const { rows } = await store.scan(partitionRange(partition, partitions), 1000)
         const width = 512 / partitions
         assert.deepEqual(
           rows.map(({ key }) => key.id),
@@ -75,7 +75,7 @@ describe('a walk', () => {
     put(store, numbered(1), writeOf('new'))
     remove(store, numbered(2))
     endTick()
-    const { rows } = await store.walk(everything, 10)
+    const { rows } = await store.scan(everything, 10)
     assert.deepEqual(
       rows.map(({ key, row }) => [nameOf(key), row?.versions.length]),
       [
@@ -162,7 +162,7 @@ test('a value kept apart is not read by a walk, and its row is none of the walk'
   const { store, settle } = await openStore(database)
   put(store, numbered(1), writeOf('x'.repeat(9000)))
   await settle()
-  const { rows } = await store.walk(everything, 10)
+  const { rows } = await store.scan(everything, 10)
   assert.equal(rows.length, 1)
   assert.equal(rows[0]?.row?.versions[0]?.value, null)
   assert.deepEqual(valuesOf(store, numbered(1)), ['x'.repeat(9000)])

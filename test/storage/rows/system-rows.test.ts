@@ -21,17 +21,17 @@ const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer |
 describe('a row that is no object', () => {
   test('is read back as it is staged, before and after it is written', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
-    assert.equal(store.aside(rowKey('a')), null)
+    assert.equal(store.readSystemRow(rowKey('a')), null)
     const content = Buffer.from('one')
     void store.changeSystemRows([{ type: 'put', key: rowKey('a'), content }])
     content.fill(0)
-    assert.equal(store.aside(rowKey('a'))?.toString(), 'one')
+    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'one')
     await settle()
-    assert.equal(store.aside(rowKey('a'))?.toString(), 'one')
+    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'one')
     void store.changeSystemRows([del('a')])
-    assert.equal(store.aside(rowKey('a')), null)
+    assert.equal(store.readSystemRow(rowKey('a')), null)
     await settle()
-    assert.equal(store.aside(rowKey('a')), null)
+    assert.equal(store.readSystemRow(rowKey('a')), null)
   })
 
   test('is compared and changed without anybody in between', async () => {
@@ -43,12 +43,12 @@ describe('a row that is no object', () => {
     const isWritten = store.changeSystemRows([putAside('a', 'new')])
     endTick()
     // The batch is under way: what it writes counts already.
-    assert.equal(store.aside(rowKey('a'))?.toString(), 'new')
+    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'new')
     assert.equal(database.getSync(rowKey('a'))?.toString().includes('old'), true)
     void store.changeSystemRows([putAside('a', 'newer')])
     await database.next().release()
     await isWritten
-    assert.equal(store.aside(rowKey('a'))?.toString(), 'newer')
+    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'newer')
   })
 
   test('goes into one batch with the row that it belongs to', async () => {
@@ -154,7 +154,7 @@ describe('a row that is no object', () => {
     bytes.writeUInt8(bytes.readUInt8(9) ^ 1, 9)
     await database.batch([{ type: 'put', key: rowKey('a'), value: bytes }], { sync: true })
     const before = told.incarnations
-    assert.equal(store.aside(rowKey('a')), null)
+    assert.equal(store.readSystemRow(rowKey('a')), null)
     assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
       ['xa', null],
       ['xb', 'two']
@@ -162,7 +162,7 @@ describe('a row that is no object', () => {
     assert.equal(told.incarnations, before + 1)
     void store.changeSystemRows([putAside('a', 'again')])
     await settle()
-    assert.equal(store.aside(rowKey('a'))?.toString(), 'again')
+    assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'again')
   })
 
   test('that is damaged is none of the keys to be looked up on other replicas', async () => {
@@ -174,7 +174,7 @@ describe('a row that is no object', () => {
     for (const row of [keyOf('a').row, tombstoneRowKey(keyOf('b'))]) {
       await database.batch([{ type: 'put', key: row, value: Buffer.alloc(20) }], { sync: true })
     }
-    assert.equal(store.aside(tombstoneRowKey(keyOf('b'))), null)
+    assert.equal(store.readSystemRow(tombstoneRowKey(keyOf('b'))), null)
     assert.throws(() => store.read(keyOf('a')))
     assert.deepEqual(store.damagedKeys(16), [keyOf('a')])
   })

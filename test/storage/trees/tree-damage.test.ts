@@ -158,7 +158,7 @@ describe('a scrub', () => {
     await atRest(world)
     await database.batch([{ type: 'del', key: tombstoneRowKey(key(9)) }], { sync: true })
     await scrubRound(world)
-    assert.notEqual(world.store.aside(tombstoneRowKey(key(9))), null)
+    assert.notEqual(world.store.readSystemRow(tombstoneRowKey(key(9))), null)
   })
 
   test('goes on where it stopped, also within a partition, and round and round', async () => {
@@ -184,7 +184,7 @@ describe('a scrub', () => {
       const world = await openWorld(await memoryDatabase())
       for (let i = 0; i < 60; i++) put(world.store, key(i / 4), writeOf('x'.repeat(5000)))
       await atRest(world)
-      const { rows } = await world.store.walk(partitionRange(0, 1), 256)
+      const { rows } = await world.store.scan(partitionRange(0, 1), 256)
       let [nowMs, looks, turns] = [0, 0, 0]
       const monotonic = () => {
         looks++

@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { tombstoneRange, tombstoneRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
 import { isIndexed } from '../../../storage/rows/row-operations.ts'
 import { DamagedRowError } from '../../../storage/rows/store.ts'
-import { isKeptApart } from '../../../storage/versions/object-codec.ts'
+import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { put, writeOf } from '../open-store.ts'
 import {
@@ -123,7 +123,7 @@ class Life {
     if (kind === 'loseRow') await this.#overwrite(key.row, 'lost')
     if (kind === 'flipRow') await this.#overwrite(key.row, 'flipped')
     if (kind === 'flipValue') {
-      const apart = (this.#read(i)?.versions ?? []).find(isKeptApart)
+      const apart = (this.#read(i)?.versions ?? []).find(isLargeValue)
       if (apart !== undefined) await this.#overwrite(valueRowKey(key, apart.dot), 'flipped')
     }
   }

@@ -59,7 +59,7 @@ export async function leavesOfRows(store: Store, trees: HashTrees): Promise<Map<
   let { from } = partitionRange(0, 1)
   const { to } = partitionRange(0, 1)
   for (;;) {
-    const { rows, next } = await store.walk({ from, to }, 100)
+    const { rows, next } = await store.scan({ from, to }, 100)
     for (const { key, row } of rows) {
       if (row === null) continue
       const bits = BigInt(Math.log2(trees.partitions * 1024))

@@ -3,8 +3,9 @@ import { describe, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import { contextEntriesMax } from '../../../core/limits.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { coordinate } from '../../../storage/versions/apply-write.ts'
+import { applyWrite } from '../../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../../storage/versions/causal-context.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   decodeObject,
@@ -14,7 +15,6 @@ import {
   contextOf,
   hashContent,
   isLive,
-  merge,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'
@@ -193,7 +193,7 @@ describe('the past of a key', () => {
           nowMs,
           expiryMs: () => nowMs
         } as const
-        const made = coordinate(key, row, writeOf('value', { context }), store.dotGenerator, rules)
+        const made = applyWrite(key, row, writeOf('value', { context }), store.dotGenerator, rules)
         return { next: made, result: made.versions }
       }).result
     let latest: Versions = []

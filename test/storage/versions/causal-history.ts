@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
-import { coordinate } from '../../../storage/versions/apply-write.ts'
+import { applyWrite } from '../../../storage/versions/apply-write.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { RecentDots } from '../../../storage/versions/recent-dots.ts'
 import {
   type ConflictMode,
   contextOf,
   isLive,
   latestTimeOf,
-  merge,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'
@@ -91,7 +91,7 @@ function write(
   const nowMs = 1_000_000 + (index % 4) * 400
   const covered = [...shown, ...node.versions.filter((version) => !isLive(version, nowMs))]
   const isPlain = index % 2 === 0 || kind === 'delete'
-  const made = coordinate(
+  const made = applyWrite(
     key,
     node,
     {

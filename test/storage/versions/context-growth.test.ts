@@ -3,11 +3,12 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { AnnealError } from '../../../core/errors.ts'
 import { contextEntriesMax } from '../../../core/limits.ts'
-import { type Coordinated, coordinate } from '../../../storage/versions/apply-write.ts'
+import { type AppliedWrite, applyWrite } from '../../../storage/versions/apply-write.ts'
 import { type CausalContext, contextOfShown } from '../../../storage/versions/causal-context.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { RecentDots } from '../../../storage/versions/recent-dots.ts'
-import { contextOf, merge, type Versions } from '../../../storage/versions/version.ts'
+import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import { type Actor, condensed, emptyVector } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
@@ -67,7 +68,7 @@ class Key {
     Object.assign(this.#at(node), this.#started(this.#at(node).versions))
   }
 
-  write(node: number, seen: CausalContext, reachesAll: boolean): Coordinated {
+  write(node: number, seen: CausalContext, reachesAll: boolean): AppliedWrite {
     const replica = this.#at(node)
     const made = this.#coordinated(replica, seen)
     Object.assign(replica, { versions: made.versions, localActor: made.localActor })
@@ -76,10 +77,10 @@ class Key {
   }
 
   /** A replica that does not know what the writer has seen fetches it from the others. */
-  #coordinated(replica: Replica, seen: CausalContext): Coordinated {
+  #coordinated(replica: Replica, seen: CausalContext): AppliedWrite {
     const rules = { contextEntriesMax, siblingsMax: 64, objectBytesMax: 1e9, nowMs: 1 }
     const attempt = () =>
-      coordinate(key, replica, writeOf('x', seen), replica.dotGenerator, {
+      applyWrite(key, replica, writeOf('x', seen), replica.dotGenerator, {
         ...rules,
         mode: 'siblings',
         expiryMs: () => 1

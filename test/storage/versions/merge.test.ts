@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { AnnealError } from '../../../core/errors.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
   hashContent,
   hashObject,
-  merge,
   type Version,
   type Versions
 } from '../../../storage/versions/version.ts'

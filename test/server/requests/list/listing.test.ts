@@ -176,9 +176,9 @@ describe('a listing in a simulated cluster', () => {
     const put = { contentType: 'text/plain', meta: [], w: 1, value: Buffer.from('v') } as const
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
     for (const key of keys) await cluster.settle(data.put('bucket', key, put))
-    const read = store.walk.bind(store)
+    const read = store.scan.bind(store)
     let last = Promise.resolve()
-    store.walk = (range, limit) => {
+    store.scan = (range, limit) => {
       last = last.then(() => new Promise((done) => void cluster.time.schedule(done, 400)))
       return last.then(() => read(range, limit))
     }
