@@ -8,7 +8,7 @@ import type { EventTexts } from './event-feed.ts'
 import type { PartitionsEvent, RingEvent, StateEvent } from './event-schemas.ts'
 import { MemberViews } from './member-views.ts'
 import { partitionStandings } from './partition-states.ts'
-import { RequestRates } from './request-figures.ts'
+import { RequestRates } from './request-rates.ts'
 
 const runsShown = 5
 /** Rarely changing and costly to look at. */

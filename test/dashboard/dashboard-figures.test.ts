@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
 import { partitionStandings } from '../../dashboard/partition-states.ts'
-import { RequestRates } from '../../dashboard/request-figures.ts'
+import { RequestRates } from '../../dashboard/request-rates.ts'
 import type { PairReport } from '../../server/node/repair-report.ts'
 
 test('rates and percentiles are those since the last look, over all operations', () => {
