@@ -1,7 +1,7 @@
-import { byId } from './elements.js'
+import { byId, show } from './elements.js'
 
 /**
- * What an operator is asked before something is done.
+ * An action that needs confirmation. `run` resolves with the success message.
  * @typedef {{ title: string, text: string, go: string, withModes?: boolean, run: (mode: string) => Promise<string> }} Question
  */
 
@@ -12,14 +12,14 @@ const go = /** @type {HTMLButtonElement} */ (byId('confirm-go'))
 let asked = null
 
 /**
- * Opens the dialog. What it does is only done once it was confirmed, and an error stays in the dialog.
+ * Opens the dialog. If the action fails, the dialog stays open and shows the error.
  * @param {Question} question
  */
 export function confirm(question) {
   asked = question
-  byId('confirm-title').textContent = question.title
-  byId('confirm-text').textContent = question.text
-  byId('confirm-error').textContent = ''
+  show('confirm-title', question.title)
+  show('confirm-text', question.text)
+  show('confirm-error', '')
   byId('confirm-options').hidden = question.withModes !== true
   go.textContent = question.go
   go.disabled = false
@@ -30,44 +30,41 @@ byId('confirm-cancel').addEventListener('click', () => dialog.close())
 
 dialog.addEventListener('submit', (event) => {
   event.preventDefault()
-  if (asked !== null) void carryOut(asked)
+  if (asked !== null) void submit(asked)
 })
 
 /** @param {Question} question */
-async function carryOut(question) {
-  const chosen = /** @type {HTMLInputElement | null} */ (
-    dialog.querySelector('input[name=mode]:checked')
-  )
+async function submit(question) {
+  const mode = dialog.querySelector('input:checked')?.getAttribute('value')
   go.disabled = true
   try {
-    const done = await question.run(chosen?.value ?? 'incremental')
+    const done = await question.run(mode ?? 'incremental')
     dialog.close()
-    say(done)
+    toast(done)
   } catch (thrown) {
-    byId('confirm-error').textContent = thrown instanceof Error ? thrown.message : String(thrown)
+    show('confirm-error', messageOf(thrown))
     go.disabled = false
   }
 }
+
+/** @param {unknown} thrown */
+export const messageOf = (thrown) => (thrown instanceof Error ? thrown.message : String(thrown))
 
 /** @type {number | undefined} */
 let toastTimer
 
 /** @param {string} text */
-function say(text) {
-  const toast = byId('toast')
-  toast.textContent = text
+function toast(text) {
+  show('toast', text)
   clearTimeout(toastTimer)
-  toastTimer = setTimeout(() => {
-    toast.textContent = ''
-  }, 6000)
+  toastTimer = setTimeout(() => show('toast'), 6000)
 }
 
 /**
- * One call of the node. Errors: with what the node says is wrong.
+ * Calls the node's API. Rejects with the `detail` of an error response.
  * @param {string} method
  * @param {string} path
  * @param {unknown} [body]
- * @returns {Promise<any>}
  */
 export async function call(method, path, body) {
   const init =
@@ -75,7 +72,7 @@ export async function call(method, path, body) {
       ? { method }
       : { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
   const answer = await fetch(path, init).catch(() => {
-    throw new Error('The node cannot be reached: nothing was done, as far as this page can tell.')
+    throw new Error('The node did not answer. Check that it is running, then try again.')
   })
   const text = await answer.text()
   const parsed = text === '' ? null : JSON.parse(text)
@@ -92,13 +89,13 @@ export function connectButtons(current) {
     const id = current()?.node.id ?? 'this node'
     confirm({
       title: 'Repair now?',
-      text: `${id} compares everything that it shares with members it can reach. It keeps to the limits of bandwidth and gives way to requests.`,
+      text: `${id} compares its partitions with all reachable replicas. Repair keeps to the rate limits and yields to client requests.`,
       go: 'Start',
       withModes: true,
       run: async (mode) => {
         const body = { mode: mode === 'full' ? 'full' : 'incremental', dryRun: mode === 'dry' }
         const { id: run } = await call('POST', '/admin/repair', body)
-        return `Repair ${run} has begun.`
+        return `Repair ${run} has started.`
       }
     })
   })
@@ -109,12 +106,12 @@ export function connectButtons(current) {
     confirm({
       title: isPaused ? 'Resume background repair?' : 'Pause background repair?',
       text: isPaused
-        ? `${id} goes on comparing itself with the others in the background.`
-        : `${id} begins no comparisons in the background until it is resumed, also after a restart. Replicas may drift apart meanwhile. Other nodes go on.`,
+        ? `${id} resumes its background anti-entropy sessions.`
+        : `${id} starts no background sessions until you resume it, even after a restart. Replicas may diverge meanwhile. Other nodes continue.`,
       go: isPaused ? 'Resume' : 'Pause',
       run: async () => {
         await call('POST', `/admin/repair/${isPaused ? 'resume' : 'pause'}`)
-        return isPaused ? 'Background repair goes on.' : 'Background repair is paused.'
+        return isPaused ? 'Background repair has resumed.' : 'Background repair is paused.'
       }
     })
   })

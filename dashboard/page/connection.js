@@ -9,9 +9,8 @@ const silentMs = 5000
 const retryMs = 1500
 
 /**
- * Follows the events of the node, and says whether what is shown is live. A connection that is lost, or silent, is opened
- * anew for as long as it takes; the node then tells everything again.
- *
+ * Follows the node's events and shows whether the page is live. Reopens a lost or silent
+ * connection, after which the node sends all events again.
  * @param {{ onSnapshot: (snapshot: Snapshot) => void, onLost: () => void }} listener
  */
 export function follow({ onSnapshot, onLost }) {
@@ -27,34 +26,33 @@ export function follow({ onSnapshot, onLost }) {
   const open = () => {
     source?.close()
     heardMs = performance.now()
-    const opened = new EventSource('/admin/events')
-    source = opened
-    opened.addEventListener('ring', ({ data }) => {
+    source = new EventSource('/admin/events')
+    source.addEventListener('ring', ({ data }) => {
       ring = JSON.parse(data)
     })
-    opened.addEventListener('partitions', ({ data }) => {
+    source.addEventListener('partitions', ({ data }) => {
       partitions = JSON.parse(data).partitions
     })
-    opened.addEventListener('state', ({ data }) => {
+    source.addEventListener('state', ({ data }) => {
       heardMs = performance.now()
       isLost = false
       if (ring === null) return
-      say('live', 'Live')
+      showStatus('live', 'Live')
       onSnapshot({ state: JSON.parse(data), ring, partitions })
     })
-    opened.addEventListener('error', lost)
+    source.addEventListener('error', lost)
   }
 
   const lost = () => {
     if (!isLost) onLost()
     isLost = true
-    say('lost', 'Connection lost. What is shown is old; trying again…')
+    showStatus('lost', 'Connection lost. Showing old data while reconnecting…')
   }
 
   open()
   setInterval(() => {
     const silence = performance.now() - heardMs
-    // A browser gives up for good on a refusal, and notices a dead network late.
+    // EventSource never retries after an error response, and is slow to notice a dead network.
     if (silence > silentMs || (source?.readyState === EventSource.CLOSED && silence > retryMs)) {
       lost()
       open()
@@ -66,7 +64,7 @@ export function follow({ onSnapshot, onLost }) {
  * @param {'live' | 'lost'} state
  * @param {string} text
  */
-function say(state, text) {
+function showStatus(state, text) {
   const pill = byId('connection')
   if (pill.dataset['state'] === state) return
   pill.dataset['state'] = state

@@ -1,117 +1,69 @@
-/** What pages are made of. Text only ever becomes text nodes, so that nothing a user has written is taken for markup. */
-
-/** @typedef {Node | string | null} Child */
+/** DOM builders. Strings always become text nodes, so user data is never parsed as markup. */
 
 /**
- * @template {keyof HTMLElementTagNameMap} Tag
- * @param {Tag} tag
- * @param {Readonly<Record<string, string | boolean | number | undefined>>} attributes
- * @param {...Child} children
- * @returns {HTMLElementTagNameMap[Tag]}
+ * @typedef {Node | string | null} Child
+ * @typedef {Readonly<Record<string, string | number>>} Attributes
+ * @typedef {(tag: string, attributes?: Attributes, ...children: Child[]) => Element} Builder
  */
-export function element(tag, attributes = {}, ...children) {
-  const made = document.createElement(tag)
-  setAttributes(made, attributes)
-  for (const child of children) if (child !== null) made.append(child)
-  return made
-}
 
-/**
- * @param {string} tag
- * @param {Readonly<Record<string, string | boolean | number | undefined>>} attributes
- * @param {...Child} children
- * @returns {SVGElement}
- */
-export function shape(tag, attributes = {}, ...children) {
-  const made = document.createElementNS('http://www.w3.org/2000/svg', tag)
-  setAttributes(made, attributes)
-  for (const child of children) if (child !== null) made.append(child)
-  return made
-}
-
-/**
- * @param {Element} target
- * @param {Readonly<Record<string, string | boolean | number | undefined>>} attributes
- */
-function setAttributes(target, attributes) {
-  for (const [name, value] of Object.entries(attributes)) {
-    if (value === undefined || value === false) continue
-    target.setAttribute(name, value === true ? '' : String(value))
+/** @type {(namespace: string) => Builder} */
+function builder(namespace) {
+  return (tag, attributes = {}, ...children) => {
+    const built = document.createElementNS(namespace, tag)
+    for (const [name, value] of Object.entries(attributes)) built.setAttribute(name, String(value))
+    built.append(...children.filter((child) => child !== null))
+    return built
   }
 }
 
-/**
- * @param {string} id
- * @returns {HTMLElement}
- */
+export const element = builder('http://www.w3.org/1999/xhtml')
+export const shape = builder('http://www.w3.org/2000/svg')
+
+/** @param {...Child} children */
+export const paragraph = (...children) => element('p', {}, ...children)
+/** @param {string} text */
+export const note = (text) => element('p', { class: 'quiet' }, text)
+/** @param {string} text */
+export const bold = (text) => element('b', {}, text)
+/** @param {string} colour A colour class of style.css. */
+export const swatch = (colour) => element('span', { class: `swatch ${colour}` })
+/** @param {number} index Of a node in the ring. style.css has eight colours for nodes. */
+export const nodeColour = (index) => (index < 0 ? 'elsewhere' : `node-${index % 8}`)
+
+/** @param {string} id */
 export function byId(id) {
   const found = document.getElementById(id)
   if (found === null) throw new Error(`the page has no #${id}`)
   return found
 }
 
-/** @type {WeakMap<Element, string>} */
-const shownIn = new WeakMap()
-
 /**
- * Puts new children in place, unless they say what is there already: whoever reads, selects or listens is not disturbed.
- * @param {Element} target
- * @param {...Child} children
+ * Replaces the content of an element if it differs, which preserves selections and keeps screen
+ * readers from repeating it.
+ * @type {(id: string, ...children: Child[]) => void}
  */
-export function show(target, ...children) {
-  const wrapper = document.createElement('div')
-  for (const child of children) if (child !== null) wrapper.append(child)
-  const html = wrapper.innerHTML
-  if (shownIn.get(target) === html) return
-  shownIn.set(target, html)
-  target.replaceChildren(...wrapper.childNodes)
+export function show(id, ...children) {
+  const content = element('div', {}, ...children)
+  if (byId(id).innerHTML !== content.innerHTML) byId(id).replaceChildren(...content.childNodes)
 }
 
-/**
- * A table with headings, its first column naming the rows.
- * @param {HTMLElement} target
- * @param {readonly string[]} head
- * @param {readonly (readonly Child[])[]} rows
- */
-export function showTable(target, head, rows) {
-  const heading = element(
-    'thead',
-    {},
-    element('tr', {}, ...head.map((text) => element('th', { scope: 'col' }, text)))
-  )
-  const body = rows.map((cells) =>
-    element(
-      'tr',
-      {},
-      ...cells.map((cell, i) =>
-        i === 0 ? element('th', { scope: 'row' }, cell) : element('td', {}, cell)
-      )
-    )
-  )
-  show(target, heading, element('tbody', {}, ...body))
+/** @type {(head: string[], rows: Child[][]) => Element} */
+export function table(head, rows) {
+  const headings = element('tr', {}, ...head.map((text) => element('th', { scope: 'col' }, text)))
+  const body = rows.map(([name = '', ...values]) => {
+    const cells = values.map((value) => element('td', {}, value))
+    return element('tr', {}, element('th', { scope: 'row' }, name), ...cells)
+  })
+  return element('table', {}, element('thead', {}, headings), element('tbody', {}, ...body))
 }
 
+const glyphs = { good: '✓', bad: '✕', warn: '!', idle: '·' }
+
 /**
- * A word with a mark before it, so that colour is never all there is.
- * @param {'good' | 'bad' | 'warn' | 'idle'} tone
- * @param {string} text
+ * A status with a glyph, so that it does not depend on colour alone.
+ * @type {(tone: keyof typeof glyphs, text: string) => Element}
  */
 export function mark(tone, text) {
-  const glyphs = { good: '✓', bad: '✕', warn: '!', idle: '·' }
-  return element(
-    'span',
-    { class: `mark ${tone}` },
-    element('span', { 'aria-hidden': 'true' }, glyphs[tone]),
-    ` ${text}`
-  )
-}
-
-/**
- * @param {number} fraction
- * @param {string} label
- */
-export function progressBar(fraction, label) {
-  const bar = element('progress', { max: 1, value: Math.min(1, Math.max(0, fraction)).toFixed(3) })
-  bar.setAttribute('aria-label', label)
-  return bar
+  const glyph = element('span', { 'aria-hidden': 'true' }, glyphs[tone])
+  return element('span', { class: `mark ${tone}` }, glyph, ` ${text}`)
 }

@@ -1,4 +1,7 @@
-/** Figures for people. */
+/** @param {...(string | false | null)} parts */
+export function list(...parts) {
+  return parts.filter(Boolean).join(', ')
+}
 
 /** @param {number} value */
 export function count(value) {

@@ -1,128 +1,84 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
 import { call } from './actions.js'
-import { byId, element, mark, show, showTable } from './elements.js'
-import { count, duration, plural, size } from './format.js'
+import { bold, element, mark, paragraph, show, table } from './elements.js'
+import { count, duration, list, plural, size } from './format.js'
 
 const quarantineShown = 20
+/** A write is normally proven within this many repair intervals. */
+const normalLagIntervals = 3
 
 /** @param {StateEvent} state */
 export function showHealth(state) {
-  showHints(state.hints)
-  showWatermarks(state.watermarks, state.repair.background.intervalSeconds)
-  void showQuarantine(state.quarantine)
-  showDamage(state.damage)
+  showHints(state)
+  showWatermarks(state)
+  void showQuarantine(state)
+  showDamage(state)
 }
 
-/** @param {StateEvent['hints']} hints */
-function showHints(hints) {
-  if (hints.length === 0) {
-    show(byId('hints'), element('p', {}, mark('good', 'None'), ' wait here.'))
-    return
-  }
-  const table = element('table')
-  showTable(
-    table,
-    ['Target', 'Objects', 'Size', 'Oldest'],
-    hints.map(({ target, count: number, bytes, oldestSeconds }) => [
-      target,
-      count(number),
-      size(bytes),
-      oldestSeconds === null ? '–' : duration(oldestSeconds)
-    ])
+/** @param {StateEvent} state */
+function showHints({ hints }) {
+  if (hints.length === 0) return show('hints', mark('good', 'None'))
+  const rows = hints.map(({ target, count: objects, bytes, oldestSeconds }) => [
+    target,
+    count(objects),
+    size(bytes),
+    oldestSeconds === null ? '–' : duration(oldestSeconds)
+  ])
+  show('hints', table(['Target', 'Objects', 'Size', 'Oldest'], rows))
+}
+
+/** @param {StateEvent} state */
+function showWatermarks({ watermarks, repair }) {
+  const { heldUp, pairs, membersUnheard, behind } = watermarks
+  const seconds = watermarks.oldestSeconds ?? 0
+  const partitions = plural(watermarks.partitions, 'partition')
+  const isNormal = seconds <= normalLagIntervals * repair.background.intervalSeconds
+  const current = paragraph(mark('good', 'Current'), `: all writes to ${partitions} are proven.`)
+  const lag = paragraph(
+    mark(isNormal ? 'idle' : 'warn', 'Lagging'),
+    ` in ${count(heldUp)} of ${partitions}, by up to ${duration(seconds)}.`,
+    isNormal ? ' This is normal after a start and during writes.' : null
   )
-  show(byId('hints'), table)
-}
-
-/** Rounds of repair within which what is written is usually proven. */
-const roundsUsual = 3
-
-/**
- * @param {StateEvent['watermarks']} watermarks
- * @param {number} intervalSeconds
- */
-function showWatermarks(
-  { partitions, heldUp, pairs, membersUnheard, oldestSeconds, behind },
-  intervalSeconds
-) {
-  const isUsual = (oldestSeconds ?? 0) <= roundsUsual * intervalSeconds
-  const current = partitions - heldUp
-  const summary =
-    heldUp === 0
-      ? element(
-          'p',
-          {},
-          mark('good', 'All proven'),
-          `: all that was written has reached every replica of ${plural(partitions, 'partition')}.`
-        )
-      : element(
-          'p',
-          {},
-          mark(isUsual ? 'idle' : 'warn', `${count(heldUp)} held up`),
-          `, ${count(current)} of ${plural(partitions, 'partition')} proven; for ${duration(oldestSeconds ?? 0)} at the most${isUsual ? ', which is usual after a start and while there are writes' : ''}.`
-        )
-  const reasons = pairs.map(({ nodes, unproven, notUpToDate }) => {
-    const parts = [
-      unproven === 0 ? '' : `nothing proven in ${count(unproven)}`,
-      notUpToDate === 0 ? '' : `not all proven in ${count(notUpToDate)}`
-    ].filter((part) => part !== '')
-    return element('li', {}, element('b', {}, nodes.join(' – ')), `: ${parts.join(', ')}`)
+  const causes = pairs.map(({ nodes, unproven, notUpToDate: late }) => {
+    const counts = list(unproven > 0 && `${unproven} unproven`, late > 0 && `${late} lagging`)
+    return paragraph(bold(nodes.join(' – ')), `: ${counts}`)
   })
-  const unheard = membersUnheard.map((id) =>
-    element('li', {}, element('b', {}, id), ' has never reported')
-  )
-  if (behind > 0)
-    unheard.push(
-      element('li', {}, `${plural(behind, 'partition')} older than what peers have proven`)
-    )
-  show(byId('watermarks'), summary, element('ul', {}, ...reasons, ...unheard))
+  for (const id of membersUnheard) causes.push(paragraph(bold(id), ' has never sent a report'))
+  if (behind > 0) causes.push(paragraph(`This node is behind in ${plural(behind, 'partition')}`))
+  show('watermarks', heldUp === 0 ? current : lag, ...causes)
 }
 
 let quarantinedBefore = -1
 
-/** @param {StateEvent['quarantine']} quarantine */
-async function showQuarantine({ count: number, bytes }) {
-  if (number === quarantinedBefore) return
-  quarantinedBefore = number
-  if (number === 0) {
-    show(byId('quarantine'), element('p', {}, mark('good', 'Empty')))
-    return
-  }
-  const heading = element(
-    'p',
-    {},
-    mark('bad', plural(number, 'version')),
-    `, ${size(bytes)}: they came up again after they were deleted everywhere. `,
-    element('code', {}, 'anneal quarantine'),
-    ' restores or drops them.'
+/** @param {StateEvent} state */
+async function showQuarantine({ quarantine }) {
+  if (quarantine.count === quarantinedBefore) return
+  quarantinedBefore = quarantine.count
+  if (quarantine.count === 0) return show('quarantine', mark('good', 'Empty'))
+  const heading = paragraph(
+    mark('bad', plural(quarantine.count, 'resurrected version')),
+    `, ${size(quarantine.bytes)}. Restore or drop them with `,
+    element('code', {}, 'anneal quarantine')
   )
   /** @type {readonly { bucket: string, key: string, from: string, since: string }[]} */
   const entries = await call('GET', `/admin/quarantine?limit=${quarantineShown}`).catch(() => [])
-  const table = element('table')
-  showTable(
-    table,
-    ['Key', 'From', 'Since'],
-    entries.map(({ bucket, key, from, since }) => [`${bucket}/${key}`, from, since])
-  )
-  show(byId('quarantine'), heading, element('div', { class: 'scroll' }, table))
+  const rows = entries.map(({ bucket, key, from, since }) => [`${bucket}/${key}`, from, since])
+  show('quarantine', heading, table(['Key', 'From', 'Since'], rows))
 }
 
-/** @param {StateEvent['damage']} damage */
-function showDamage({ isSalvaged, rows, unreadableSlices, leaves, scrubbedRows, scrubRounds }) {
-  const found = [
-    isSalvaged ? 'a database that had to be salvaged' : '',
-    rows === 0 ? '' : plural(rows, 'damaged row'),
-    unreadableSlices === 0 ? '' : plural(unreadableSlices, 'unreadable place'),
-    leaves === 0 ? '' : `${plural(leaves, 'leaf', 'leaves')} that did not add up`
-  ].filter((part) => part !== '')
-  const scrubbed = `${plural(scrubbedRows, 'row')} read again and checked since the start, ${plural(scrubRounds, 'whole round')}.`
+/** @param {StateEvent} state */
+function showDamage({ damage }) {
+  const { isSalvaged, rows, unreadableSlices, leaves, scrubbedRows, scrubRounds } = damage
+  const found = list(
+    isSalvaged && 'database salvaged',
+    rows > 0 && plural(rows, 'damaged row'),
+    unreadableSlices > 0 && plural(unreadableSlices, 'unreadable key range'),
+    leaves > 0 && plural(leaves, 'damaged leaf', 'damaged leaves')
+  )
   show(
-    byId('damage'),
-    element(
-      'p',
-      {},
-      found.length === 0 ? mark('good', 'None found') : mark('bad', found.join(', ')),
-      `; ${scrubbed}`
-    )
+    'damage',
+    found === '' ? mark('good', 'None found') : mark('bad', found),
+    `. The scrub has checked ${plural(scrubbedRows, 'row')} (${plural(scrubRounds, 'full round')}).`
   )
 }

@@ -1,5 +1,5 @@
-import { call, confirm } from './actions.js'
-import { byId, element, mark, show, showTable } from './elements.js'
+import { call, confirm, messageOf } from './actions.js'
+import { bold, byId, element, mark, paragraph, show, table } from './elements.js'
 import { plural, size } from './format.js'
 
 /**
@@ -12,9 +12,8 @@ const form = /** @type {HTMLFormElement} */ (byId('inspect'))
 const bucketInput = /** @type {HTMLInputElement} */ (byId('inspect-bucket'))
 const keyInput = /** @type {HTMLInputElement} */ (byId('inspect-key'))
 const repairButton = /** @type {HTMLButtonElement} */ (byId('repair-key'))
-const target = byId('inspected')
 
-/** What was inspected last, which is what gets repaired. */
+/** The key that was inspected last. The repair button acts on it. */
 let shown = { bucket: '', key: '' }
 
 form.addEventListener('submit', (event) => {
@@ -27,7 +26,7 @@ repairButton.addEventListener('click', () => {
   const name = shown
   confirm({
     title: 'Repair this key?',
-    text: `All replicas of ${name.bucket}/${name.key} that can be reached are read, and each is given what it lacks. Siblings stay siblings.`,
+    text: `This copies all versions of ${name.bucket}/${name.key} to every reachable replica. Siblings are kept.`,
     go: 'Repair',
     run: async () => {
       showInspected(name, await call('POST', `${pathOf(name)}/repair`))
@@ -40,9 +39,7 @@ repairButton.addEventListener('click', () => {
 function pathOf({ bucket, key }) {
   const unaddressable = [bucket, key].find((part) => part === '.' || part === '..')
   if (unaddressable !== undefined) {
-    throw new Error(
-      `No URL can have "${unaddressable}" in it: this key is only reached by a batch.`
-    )
+    throw new Error(`A URL cannot address "${unaddressable}". Use a batch request for this key.`)
   }
   return `/admin/keys/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`
 }
@@ -55,55 +52,35 @@ async function inspect(name) {
   } catch (thrown) {
     if (name !== shown) return
     repairButton.disabled = true
-    show(
-      target,
-      element('p', { class: 'error' }, thrown instanceof Error ? thrown.message : String(thrown))
-    )
+    show('inspected', element('p', { class: 'error' }, messageOf(thrown)))
   }
 }
 
 /**
- * Shows nothing where another key was asked for meanwhile.
+ * Ignores the result if the user has asked for another key since.
  * @param {{ bucket: string, key: string }} name
  * @param {Inspected} inspected
  */
 function showInspected(name, { partition, leaf, replicas }) {
   if (name !== shown) return
   const etags = [...new Set(replicas.flatMap(({ versions }) => versions.map(({ etag }) => etag)))]
-  const table = element('table')
-  showTable(
-    table,
-    ['Version', ...replicas.map(({ node }) => node)],
-    [
-      ['State', ...replicas.map(stateMark)],
-      ...etags
-        .sort()
-        .map((etag) => [
-          element('code', { title: etag }, etag.replaceAll('"', '').slice(0, 10)),
-          ...replicas.map((replica) => versionCell(replica, etag))
-        ])
-    ]
-  )
+  const rows = etags.sort().map((etag) => {
+    const label = element('code', { title: etag }, etag.replaceAll('"', '').slice(0, 10))
+    return [label, ...replicas.map((replica) => versionCell(replica, etag))]
+  })
+  const head = ['Version', ...replicas.map(({ node }) => node)]
+  const region = { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': 'Replicas' }
   show(
-    target,
-    element(
-      'p',
-      {},
-      element('b', {}, `${name.bucket}/${name.key}`),
-      ` · partition ${partition}, leaf ${leaf}`
-    ),
+    'inspected',
+    paragraph(bold(`${name.bucket}/${name.key}`), ` · partition ${partition}, leaf ${leaf}`),
     verdict(replicas),
-    element(
-      'div',
-      { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': 'Replicas side by side' },
-      table
-    )
+    element('div', region, table(head, [['State', ...replicas.map(stateMark)], ...rows]))
   )
 }
 
 /** @param {Replica} replica */
 function stateMark({ state, versions }) {
-  if (state === 'unreachable') return mark('idle', 'not reached')
+  if (state === 'unreachable') return mark('idle', 'unreachable')
   if (state !== 'ok') return mark('bad', state)
   const live = versions.filter(({ tombstone }) => !tombstone).length
   if (live > 1) return mark('warn', `${live} siblings`)
@@ -135,9 +112,9 @@ function verdict(replicas) {
   const others = missed === 0 ? '' : ` ${plural(missed, 'replica')} could not be reached.`
   const contents = new Set(reached.map(({ state, digest }) => `${state} ${digest ?? ''}`))
   if (reached.every(({ state }) => state === 'missing')) {
-    return element('p', {}, mark('idle', 'No replica holds the key.'), others)
+    return paragraph(mark('idle', 'No replica holds the key.'), others)
   }
-  if (contents.size > 1) return element('p', {}, mark('bad', 'The replicas differ.'), others)
-  const all = missed === 0 ? 'The replicas are equal.' : 'Those that were reached are equal.'
-  return element('p', {}, mark('good', all), others)
+  if (contents.size > 1) return paragraph(mark('bad', 'The replicas differ.'), others)
+  const all = missed === 0 ? 'The replicas are equal.' : 'The reachable replicas are equal.'
+  return paragraph(mark('good', all), others)
 }

@@ -1,82 +1,46 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
-import { byId, element, mark, showTable } from './elements.js'
+import { element, mark, nodeColour, show, swatch, table } from './elements.js'
 import { duration } from './format.js'
-import { nodeClass } from './palette.js'
 
-/**
- * Each row is a member, with a column for everybody who may see it.
- * @param {StateEvent} state
- * @param {readonly string[]} ringNodes
- */
+/** @typedef {StateEvent['members'][number]} Member */
+
+/** @type {(state: StateEvent, ringNodes: string[]) => void} */
 export function showMembers({ members, node }, ringNodes) {
-  const head = [
-    'Node',
-    'State',
-    ...members.map(({ id }) => `seen by ${id}`),
-    'Zone',
-    'Up for',
-    'Hints',
-    'Version'
-  ]
+  const observers = members.map(({ id }) => `seen by ${id}`)
+  const head = ['Node', 'State', ...observers, 'Zone', 'Uptime', 'Hints', 'Version']
   const rows = members.map((member) => {
-    const { id, view, zone, region, up } = member
-    const place = [region, zone].filter((part) => part !== '').join(' / ') || '–'
+    const { id, http, view, zone, region } = member
+    const name =
+      id === node.id
+        ? element('span', {}, id, element('small', {}, ' this node'))
+        : element('a', { href: `http://${http}/` }, id)
     return [
-      name(member, ringNodes.indexOf(id), id === node.id),
+      element('span', { class: 'node-name' }, swatch(nodeColour(ringNodes.indexOf(id))), name),
       memberState(member),
-      ...members.map((other) => opinion(id, other, node.id)),
-      place,
-      view === null || !up ? '–' : duration(view.uptimeSeconds),
-      view === null ? '–' : String(view.hints),
-      view === null ? '–' : view.release
+      ...members.map((observer) => seenBy(observer, id)),
+      [region, zone].filter(Boolean).join(' / ') || '–',
+      ...(view ? [duration(view.uptimeSeconds), String(view.hints), view.release] : ['–', '–', '–'])
     ]
   })
-  showTable(byId('members'), head, rows)
-  /** @type {Map<string, string[]>} */
-  const held = new Map()
-  for (const { id, view } of members) {
-    const why = view?.repairHeld ?? ''
-    if (why !== '') held.set(why, [...(held.get(why) ?? []), id])
-  }
-  byId('members-note').textContent = [...held]
-    .map(([why, ids]) => `Begins no comparisons by itself: ${ids.join(', ')} (${why}).`)
-    .join(' ')
+  show('members', table(head, rows))
+  const notes = members.map(({ id, view }) => view?.repairHeld && `${id}: ${view.repairHeld}`)
+  const paused = notes.filter(Boolean).join('; ')
+  show('members-note', paused && `No background repair on ${paused}.`)
 }
 
-/**
- * @param {StateEvent['members'][number]} member
- * @param {number} position
- * @param {boolean} isSelf
- */
-function name({ id, http }, position, isSelf) {
-  const swatch = element('span', {
-    class: `swatch ${position < 0 ? 'elsewhere' : nodeClass(position)}`,
-    'aria-hidden': 'true'
-  })
-  const text = isSelf
-    ? element('span', {}, id, element('small', {}, ' this node'))
-    : element('a', { href: `http://${http}/` }, id)
-  return element('span', { class: 'node-name' }, swatch, text)
-}
-
-/** @param {StateEvent['members'][number]} member */
+/** @param {Member} member */
 function memberState({ up, state, view }) {
   if (!up) return mark('bad', 'down')
   const word = view?.state ?? 'no answer'
   const text = state === 'normal' ? word : `${word}, ${state}`
-  return mark(word === 'ready' && state === 'normal' ? 'good' : 'warn', text)
+  return mark(text === 'ready' ? 'good' : 'warn', text)
 }
 
-/**
- * What `other` says about `id`.
- * @param {string} id
- * @param {StateEvent['members'][number]} other
- * @param {string} self
- */
-function opinion(id, other, self) {
-  if (id === other.id) return element('span', { class: 'quiet' }, 'itself')
-  if (other.view === null || (!other.up && other.id !== self)) return mark('idle', 'no answer')
-  if (other.view.up.includes(id)) return mark('good', 'up')
-  return other.view.down.includes(id) ? mark('bad', 'down') : mark('warn', 'unknown')
+/** @type {(observer: Member, id: string) => Element} */
+function seenBy(observer, id) {
+  if (id === observer.id) return element('span', { class: 'quiet' }, 'itself')
+  if (observer.view === null) return mark('idle', 'no answer')
+  if (observer.view.up.includes(id)) return mark('good', 'up')
+  return observer.view.down.includes(id) ? mark('bad', 'down') : mark('warn', 'unknown')
 }

@@ -1,135 +1,79 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
 import uPlot from '/dashboard/uplot.js'
-import { byId } from './elements.js'
+import { byId, show } from './elements.js'
 import { count, millis } from './format.js'
 
 const secondsShown = 300
 const height = 180
-const noColour = '#888888'
 
-/** Seconds since 1970. @type {number[]} */
-const times = []
-/** Reads, writes, p50, p99; null where nothing is known. @type {(number | null)[][]} */
-const series = [[], [], [], []]
+/** @type {[seconds: number, ...values: (number | null)[]][]} Values: reads, writes, p50, p99. */
+let samples = []
 
-/** @type {uPlot[]} */
-let plots = []
+const plots = [
+  createPlot('rate-plot', ['reads per second', 'writes per second'], count, 5),
+  createPlot('latency-plot', ['p50', 'p99'], millis, 1)
+]
 
 /** @param {StateEvent} state */
-export function showRequests({ requests, at }) {
-  const { perSecond, p50Ms, p99Ms } = requests
-  const sum = (/** @type {readonly string[]} */ names) =>
-    names.reduce((total, name) => total + (perSecond[name] ?? 0), 0)
-  const reads = sum(['get', 'head'])
-  const writes = sum(['put', 'delete', 'post'])
-  push(at / 1000, [reads, writes, p50Ms, p99Ms])
-  byId('rate-now').textContent = `${count(reads)} reads, ${count(writes)} writes`
-  byId('latency-now').textContent =
-    p50Ms === null || p99Ms === null ? 'no requests' : `p50 ${millis(p50Ms)}, p99 ${millis(p99Ms)}`
-  redraw()
-}
-
-/** What happened while nothing was heard is not drawn as if it were known. */
-export function breakPlots() {
-  const last = times.at(-1)
-  if (last !== undefined) push(last + 0.5, [null, null, null, null])
-}
-
-/**
- * @param {number} seconds
- * @param {readonly (number | null)[]} values
- */
-function push(seconds, values) {
-  const last = times.at(-1)
-  if (last !== undefined && seconds <= last) return
-  times.push(seconds)
-  values.forEach((value, i) => {
-    series[i]?.push(value)
-  })
-  while ((times[0] ?? seconds) < seconds - secondsShown) {
-    times.shift()
-    for (const one of series) one.shift()
+export function showRequests({ requests: { perSecond, p50Ms, p99Ms }, at }) {
+  const { get = 0, head = 0, put = 0, post = 0, delete: deletes = 0 } = perSecond
+  const reads = get + head
+  const writes = put + post + deletes
+  show('rate-now', `${count(reads)} reads, ${count(writes)} writes`)
+  show('latency-now', p50Ms && p99Ms ? `p50 ${millis(p50Ms)}, p99 ${millis(p99Ms)}` : 'no requests')
+  const scale = { min: at / 1000 - secondsShown, max: at / 1000 }
+  samples = samples.filter(([seconds]) => seconds >= scale.min && seconds < scale.max)
+  samples.push([scale.max, reads, writes, p50Ms, p99Ms])
+  for (const [index, plot] of plots.entries()) {
+    const lines = [1, 2].map((line) => samples.map((sample) => sample[2 * index + line] ?? null))
+    plot.setData([samples.map(([seconds]) => seconds), ...lines], false)
+    plot.setScale('x', scale)
   }
 }
 
-function redraw() {
-  if (plots.length === 0) create()
-  const now = times.at(-1) ?? 0
-  const scale = { min: now - secondsShown, max: now }
-  const [reads, writes, p50, p99] = series
-  const data = [
-    [times, reads, writes],
-    [times, p50, p99]
-  ]
-  plots.forEach((plot, i) => {
-    plot.setData(/** @type {uPlot.AlignedData} */ (data[i]), false)
-    plot.setScale('x', scale)
-  })
-}
-
-function create() {
-  for (const plot of plots) plot.destroy()
-  const rate = makePlot(
-    'rate-plot',
-    [
-      { label: 'reads per second', colour: '--plot-a', dash: [] },
-      { label: 'writes per second', colour: '--plot-b', dash: [6, 4] }
-    ],
-    (value) => count(value),
-    // With less of it the marks of the axis would be parts of a request.
-    5
-  )
-  const latency = makePlot(
-    'latency-plot',
-    [
-      { label: 'p50', colour: '--plot-a', dash: [] },
-      { label: 'p99', colour: '--plot-c', dash: [6, 4] }
-    ],
-    millis,
-    1
-  )
-  plots = [rate, latency]
+/** Leaves a gap in the lines for the time without a connection. */
+export function breakPlots() {
+  const last = samples.at(-1)
+  if (last !== undefined) samples.push([last[0] + 0.5])
 }
 
 /**
  * @param {string} id
- * @param {readonly { label: string, colour: string, dash: number[] }[]} lines
+ * @param {[string, string]} labels
  * @param {(value: number) => string} format
- * @param {number} least What the axis reaches at least.
+ * @param {number} axisMin The y axis extends at least to this value.
  */
-function makePlot(id, lines, format, least) {
+function createPlot(id, labels, format, axisMin) {
   const target = byId(id)
-  const style = getComputedStyle(document.documentElement)
-  const colour = (/** @type {string} */ name) => style.getPropertyValue(name).trim() || noColour
-  const axis = {
-    stroke: colour('--muted'),
-    grid: { stroke: colour('--line'), width: 1 },
-    ticks: { stroke: colour('--line'), width: 1 }
+  // A canvas cannot use CSS variables. Resolving them on each draw follows the colour scheme.
+  const colour = (/** @type {string} */ name) => () => {
+    target.style.outlineColor = `var(${name})`
+    return getComputedStyle(target).outlineColor
   }
+  const grid = { stroke: colour('--line'), width: 1 }
+  const axis = { stroke: colour('--muted'), grid, ticks: grid }
+  const line = { width: 2, points: { show: false } }
   /** @type {uPlot.Options} */
   const options = {
-    width: Math.max(240, target.clientWidth),
+    width: target.clientWidth,
     height,
     legend: { live: false },
     cursor: { drag: { x: false, y: false } },
-    scales: { y: { range: (_plot, _min, max) => [0, Math.max(least, (max ?? 0) * 1.1)] } },
+    scales: { y: { range: (_plot, _min, max) => [0, Math.max(axisMin, (max ?? 0) * 1.1)] } },
     axes: [
       { ...axis, values: (_plot, ticks) => ticks.map(timeOfDay) },
-      { ...axis, size: 64, values: (_plot, ticks) => ticks.map((tick) => format(tick)) }
+      { ...axis, size: 64, values: (_plot, ticks) => ticks.map(format) }
     ],
     series: [
       {},
-      ...lines.map(({ label, colour: name, dash }) => ({
-        label,
-        stroke: colour(name),
-        width: 2,
-        dash,
-        points: { show: false }
-      }))
+      { ...line, label: labels[0], stroke: colour('--accent') },
+      { ...line, label: labels[1], stroke: colour('--second-line'), dash: [6, 4] }
     ]
   }
-  return new uPlot(options, [[], ...lines.map(() => [])], target)
+  const plot = new uPlot(options, [[], [], []], target)
+  new ResizeObserver(() => plot.setSize({ width: target.clientWidth, height })).observe(target)
+  return plot
 }
 
 /** @param {number} seconds */
@@ -137,17 +81,3 @@ function timeOfDay(seconds) {
   const options = /** @type {const} */ ({ hour: '2-digit', minute: '2-digit', hourCycle: 'h23' })
   return new Date(seconds * 1000).toLocaleTimeString('en', options)
 }
-
-new ResizeObserver(() => {
-  for (const plot of plots) {
-    const width = plot.root.parentElement?.clientWidth ?? 0
-    if (width > 0 && Math.abs(width - plot.width) > 1) plot.setSize({ width, height })
-  }
-}).observe(byId('rate-plot'))
-
-// The colours are drawn, and do not change by themselves with the scheme.
-matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
-  if (plots.length === 0) return
-  create()
-  redraw()
-})

@@ -1,23 +1,29 @@
 /** @import { Snapshot } from './connection.js' */
 
-import { byId, element, shape, show } from './elements.js'
+import { byId, element, nodeColour, shape, show, swatch } from './elements.js'
 import { duration } from './format.js'
-import { ageClass, ages, nodeClass } from './palette.js'
 
-/** More arcs than this are too thin to tell apart: neighbours then share one. */
+/** Beyond this, arcs get too thin, and neighbouring partitions share one. */
 const arcsMax = 512
 const inner = 78
 const outer = 112
-/** What differs, runs or waits stands out of the ring, so that it can be told without colours. */
-const reach = { equal: 0, waiting: 0, never: -14, running: 12, differs: 12 }
-/** From what is best to what is worst, for partitions that share an arc. */
-const worst = ['equal', 'waiting', 'never', 'differs', 'running']
-const words = {
-  equal: 'equal everywhere when last compared',
-  waiting: 'to be compared again',
-  never: 'not compared yet',
-  running: 'being compared now',
-  differs: 'known to differ'
+/** A shared arc shows the highest rank. `extent` makes states distinguishable without colour. */
+const states = {
+  equal: { rank: 0, extent: 0, text: 'equal when last compared' },
+  waiting: { rank: 1, extent: 0, text: 'waiting to be compared' },
+  never: { rank: 2, extent: -14, text: 'not compared yet' },
+  differs: { rank: 3, extent: 12, text: 'known to differ' },
+  running: { rank: 4, extent: 12, text: 'being compared now' }
+}
+const ageLimitsSeconds = [120, 900, 7200]
+const repairLabels = {
+  'age-0': 'verified within 2 minutes',
+  'age-1': 'within 15 minutes',
+  'age-2': 'within 2 hours',
+  'age-3': 'longer ago',
+  running: 'being compared now (raised)',
+  differs: 'known to differ (raised)',
+  never: 'not verified yet (thin)'
 }
 
 /** @type {'owner' | 'age'} */
@@ -69,68 +75,38 @@ function draw() {
   if (latest === null) return
   const { ring, partitions, state } = latest
   const total = ring.replicas.length
-  const groups = Math.ceil(total / Math.ceil(total / arcsMax))
-  const size = Math.ceil(total / groups)
-  const standings = new Map(partitions.map((standing) => [standing.id, standing]))
-  const nowSeconds = state.at / 1000
+  const size = Math.ceil(total / arcsMax)
+  const byRank = partitions.toSorted((a, b) => states[a.state].rank - states[b.state].rank)
+  const worst = new Map(byRank.map((one) => [one.id - (one.id % size), one]))
   const arcs = []
   for (let first = 0; first < total; first += size) {
-    const members = partitionsOf(first, Math.min(total, first + size), standings)
+    const partition = worst.get(first)
     const owner = ring.replicas[first]?.[0] ?? 0
-    const standing = members.reduce(
-      (found, one) =>
-        found === undefined || worst.indexOf(one.state) > worst.indexOf(found.state) ? one : found,
-      /** @type {typeof partitions[number] | undefined} */ (undefined)
-    )
-    const name = colouring === 'owner' ? nodeClass(owner) : ageName(standing, nowSeconds)
-    const edge = colouring === 'age' && standing !== undefined ? reach[standing.state] : 0
-    const isSelected = selected >= first && selected < first + size
-    arcs.push(
-      shape('path', {
-        d: arc(first / total, Math.min(total, first + size) / total, outer + edge),
-        class: isSelected ? `arc ${name} selected` : `arc ${name}`,
-        'data-partition': first
-      })
-    )
+    const colour = colouring === 'owner' ? nodeColour(owner) : repairColour(partition, state.at)
+    const extent = colouring === 'age' && partition ? states[partition.state].extent : 0
+    const selection = selected >= first && selected < first + size ? ' selected' : ''
+    const d = arc(first / total, (first + size) / total, outer + extent)
+    arcs.push(shape('path', { d, class: `arc ${colour}${selection}`, 'data-partition': first }))
   }
   show(
-    svg,
+    'ring',
     ...arcs,
     shape('text', { class: 'ring-number', y: -2, 'text-anchor': 'middle' }, String(total)),
     shape('text', { class: 'ring-word', y: 16, 'text-anchor': 'middle' }, 'partitions')
   )
-  show(byId('ring-legend'), ...(colouring === 'owner' ? ownerLegend() : ageLegend()))
+  show('ring-legend', ...(colouring === 'owner' ? ownerLegend(latest) : repairLegend(latest)))
 }
 
-/**
- * @param {number} first
- * @param {number} end
- * @param {ReadonlyMap<number, Snapshot['partitions'][number]>} standings
- */
-function partitionsOf(first, end, standings) {
-  const found = []
-  for (let id = first; id < end; id++) {
-    const standing = standings.get(id)
-    if (standing !== undefined) found.push(standing)
-  }
-  return found
+/** @type {(partition: Snapshot['partitions'][number] | undefined, nowMs: number) => string} */
+function repairColour(partition, nowMs) {
+  if (partition === undefined) return 'elsewhere'
+  const { state, equalAt } = partition
+  if (state === 'differs' || state === 'running') return state
+  if (equalAt === null) return 'never'
+  return `age-${ageLimitsSeconds.filter((limit) => nowMs / 1000 - equalAt >= limit).length}`
 }
 
-/**
- * @param {Snapshot['partitions'][number] | undefined} standing
- * @param {number} nowSeconds
- */
-function ageName(standing, nowSeconds) {
-  if (standing === undefined) return 'elsewhere'
-  if (standing.state === 'differs' || standing.state === 'running') return standing.state
-  return standing.equalAt === null ? 'never' : ageClass(nowSeconds - standing.equalAt)
-}
-
-/**
- * @param {number} from
- * @param {number} to
- * @param {number} radius
- */
+/** @type {(from: number, to: number, radius: number) => string} */
 function arc(from, to, radius) {
   const gap = (to - from) * 0.06
   const point = (/** @type {number} */ turn, /** @type {number} */ r) => {
@@ -142,65 +118,41 @@ function arc(from, to, radius) {
   return `M${point(a, inner)}L${point(a, radius)}A${radius} ${radius} 0 ${large} 1 ${point(b, radius)}L${point(b, inner)}A${inner} ${inner} 0 ${large} 0 ${point(a, inner)}Z`
 }
 
-function ownerLegend() {
-  const { ring } = latest ?? { ring: { nodes: [], replicas: [] } }
-  return ring.nodes.map((id, position) => {
-    const owned = ring.replicas.filter(([owner]) => owner === position).length
-    const held = ring.replicas.filter((replicas) => replicas.includes(position)).length
-    return legendItem(nodeClass(position), id, `owns ${owned}, holds ${held}`)
+/** @param {Snapshot} snapshot */
+function ownerLegend({ ring }) {
+  return ring.nodes.map((id, index) => {
+    const owned = ring.replicas.filter(([owner]) => owner === index).length
+    const held = ring.replicas.filter((replicas) => replicas.includes(index)).length
+    return legendItem(nodeColour(index), id, `owns ${owned}, replicates ${held}`)
   })
 }
 
-function ageLegend() {
-  if (latest === null) return []
-  const counts = new Map()
-  const add = (/** @type {string} */ name) => counts.set(name, (counts.get(name) ?? 0) + 1)
-  for (const standing of latest.partitions) add(ageName(standing, latest.state.at / 1000))
-  const elsewhere = latest.ring.replicas.length - latest.partitions.length
-  const entries = [
-    ...ages.map(({ name, label }) => ({ name, label })),
-    { name: 'running', label: 'being compared now (stands out)' },
-    { name: 'differs', label: 'known to differ (stands out)' },
-    { name: 'never', label: 'not proven equal yet (thin)' }
-  ].map(({ name, label }) => ({ name, label, number: counts.get(name) ?? 0 }))
-  const shown =
-    elsewhere > 0
-      ? [...entries, { name: 'elsewhere', label: 'not held by this node', number: elsewhere }]
-      : entries
-  return shown.map(({ name, label, number }) => legendItem(name, label, String(number)))
+/** @param {Snapshot} snapshot */
+function repairLegend({ ring, partitions, state }) {
+  const colours = partitions.map((partition) => repairColour(partition, state.at))
+  const items = Object.entries(repairLabels).map(([colour, label]) =>
+    legendItem(colour, label, colours.filter((other) => other === colour).length)
+  )
+  const elsewhere = ring.replicas.length - partitions.length
+  return elsewhere > 0 ? [...items, legendItem('elsewhere', 'not on this node', elsewhere)] : items
 }
 
-/**
- * @param {string} name
- * @param {string} label
- * @param {string} figure
- */
-function legendItem(name, label, figure) {
-  return element(
-    'li',
-    {},
-    element('span', { class: `swatch ${name}`, 'aria-hidden': 'true' }),
-    element('span', { class: 'legend-label' }, label),
-    element('span', { class: 'legend-figure' }, figure)
-  )
+/** @type {(colour: string, label: string, figure: string | number) => Element} */
+function legendItem(colour, label, figure) {
+  const value = element('span', { class: 'legend-figure' }, String(figure))
+  return element('li', {}, swatch(colour), label, value)
 }
 
 function describe() {
-  if (latest === null || selected < 0) return
+  if (latest === null) return
   const { ring, partitions, state } = latest
-  const [owner, ...others] = (ring.replicas[selected] ?? []).map((at) => ring.nodes[at] ?? '?')
-  const standing = partitions.find(({ id }) => id === selected)
+  const [owner, ...others] = (ring.replicas[selected] ?? []).map((index) => ring.nodes[index])
+  const partition = partitions.find(({ id }) => id === selected)
   const parts = [`Partition ${selected}: owner ${owner}`]
-  if (others.length > 0) parts.push(`further replicas ${others.join(', ')}`)
-  if (standing === undefined)
-    parts.push(`${state.node.id} holds no copy that it shares with others`)
-  else {
-    parts.push(words[standing.state])
-    parts.push(
-      standing.equalAt === null
-        ? 'never proven equal with all of them'
-        : `proven equal ${duration(Math.max(0, state.at / 1000 - standing.equalAt))} ago`
-    )
+  if (others.length > 0) parts.push(`other replicas ${others.join(', ')}`)
+  parts.push(partition ? states[partition.state].text : `not compared by ${state.node.id}`)
+  if (partition?.equalAt) {
+    parts.push(`last verified ${duration(Math.max(0, state.at / 1000 - partition.equalAt))} ago`)
   }
-  byId('ring-detail').textContent = `${parts.join('; ')}.`
+  show('ring-detail', `${parts.join('; ')}.`)
 }

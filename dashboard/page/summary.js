@@ -1,78 +1,54 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
-import { byId, element, mark, show } from './elements.js'
+import { element, mark, show } from './elements.js'
 import { count, duration, millis, plural } from './format.js'
 
-/**
- * The head of the page, what to look at, and the figures that say how things are.
- * @param {StateEvent} state
- */
+/** @param {StateEvent} state */
 export function showSummary(state) {
-  const { node, cluster, members, alarms, repair } = state
-  document.title = `${alarms.some(({ severity }) => severity === 'problem') ? '● ' : ''}${node.id} · Anneal`
-  byId('node').textContent = node.id
-  byId('subtitle').textContent =
-    `of ${cluster.name} · Anneal ${node.version} · ${node.state} · up ${duration(node.uptimeSeconds)}`
-  byId('open-pause').textContent = repair.isPaused ? 'Resume…' : 'Pause…'
-  const items = alarms.map(({ severity, text }) =>
-    element(
-      'li',
-      { class: severity },
-      mark(severity === 'problem' ? 'bad' : 'warn', severity === 'problem' ? 'Problem' : 'Notice'),
-      ` ${text}`
-    )
-  )
-  show(
-    byId('alarms'),
-    ...(items.length > 0
-      ? items
-      : [element('li', { class: 'fine' }, mark('good', 'All is well'), ` as ${node.id} sees it`)])
-  )
-  const up = members.filter((member) => member.up).length
-  const differing = repair.pairs['differs'] ?? 0
-  const waiting = state.hints.reduce((sum, hint) => sum + hint.count, 0)
-  const rate = Object.values(state.requests.perSecond).reduce((sum, value) => sum + value, 0)
-  show(
-    byId('tiles'),
-    tile('Members up', `${up} of ${members.length}`, up === members.length ? 'good' : 'bad'),
-    tile(
-      'All proven equal',
-      repair.oldestEqualSeconds === null ? 'not yet' : `${duration(repair.oldestEqualSeconds)} ago`,
-      repair.oldestEqualSeconds === null ? 'warn' : 'good',
-      repair.neverEqual > 0 ? `${plural(repair.neverEqual, 'pair')} never compared equal` : ''
-    ),
-    tile(
-      'Replicas that differ',
-      differing > 0
-        ? plural(differing, 'pair')
-        : waiting > 0
-          ? plural(state.hints.length, 'node')
-          : 'none known',
-      differing + waiting === 0 ? 'good' : 'warn',
-      differing === 0 && waiting > 0 ? 'by what waits as hints' : ''
-    ),
-    tile('Hints waiting', count(waiting), waiting === 0 ? 'good' : 'warn'),
-    tile(
-      'Requests per second',
-      count(rate),
-      'idle',
-      state.requests.p99Ms === null ? '' : `p99 ${millis(state.requests.p99Ms)}`
-    )
-  )
+  const { node, cluster, alarms, repair } = state
+  const hasProblem = alarms.some(({ severity }) => severity === 'problem')
+  const uptime = duration(node.uptimeSeconds)
+  document.title = `${hasProblem ? '● ' : ''}${node.id} · Anneal`
+  show('node', node.id)
+  show('subtitle', `of ${cluster.name} · Anneal ${node.version} · ${node.state} · up ${uptime}`)
+  show('open-pause', repair.isPaused ? 'Resume…' : 'Pause…')
+  const items = alarms.map(({ severity, text }) => {
+    const label = severity === 'problem' ? mark('bad', 'Problem') : mark('warn', 'Notice')
+    return element('li', { class: severity }, label, ` ${text}`)
+  })
+  const healthy = element('li', {}, mark('good', 'Healthy'), ` as ${node.id} sees it`)
+  show('alarms', ...(items.length > 0 ? items : [healthy]))
+  show('tiles', ...tiles(state))
 }
 
-/**
- * @param {string} label
- * @param {string} value
- * @param {'good' | 'bad' | 'warn' | 'idle'} tone
- * @param {string} [note]
- */
-function tile(label, value, tone, note = '') {
+/** @param {StateEvent} state */
+function tiles({ members, repair, hints, requests: { perSecond, p99Ms } }) {
+  const { oldestEqualSeconds: age, neverEqual } = repair
+  const up = members.filter((member) => member.up).length
+  const pairs = repair.pairs['differs'] ?? 0
+  const hinted = hints.reduce((sum, hint) => sum + hint.count, 0)
+  const rate = Object.values(perSecond).reduce((sum, value) => sum + value, 0)
+  const differing = pairs > 0 ? plural(pairs, 'pair') : plural(hints.length, 'node')
+  return [
+    tile('Members up', `${up} of ${members.length}`, up === members.length ? 'good' : 'bad'),
+    age === null
+      ? tile('Last verified', 'not yet', 'warn', `${plural(neverEqual, 'pair')} to verify`)
+      : tile('Last verified', `${duration(age)} ago`, 'good'),
+    pairs + hinted === 0
+      ? tile('Replicas that differ', 'none known', 'good')
+      : tile('Replicas that differ', differing, 'warn', pairs > 0 ? '' : 'with hints waiting'),
+    tile('Hints waiting', count(hinted), hinted === 0 ? 'good' : 'warn'),
+    tile('Requests per second', count(rate), 'idle', p99Ms === null ? '' : `p99 ${millis(p99Ms)}`)
+  ]
+}
+
+/** @type {(label: string, value: string, tone: string, detail?: string) => Element} */
+function tile(label, value, tone, detail = '') {
   return element(
     'div',
     { class: `tile ${tone}` },
-    element('p', { class: 'tile-label' }, label),
+    element('small', {}, label),
     element('p', { class: 'tile-value' }, value),
-    note === '' ? null : element('p', { class: 'tile-note' }, note)
+    element('small', {}, detail)
   )
 }

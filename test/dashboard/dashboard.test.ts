@@ -73,7 +73,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.match((await page.locator('#inspected').textContent()) ?? '', /shop\/never/)
     await page.unroute(url)
     await inspect('..')
-    await untilText(page, '#inspected', /No URL can have/)
+    await untilText(page, '#inspected', /A URL cannot address/)
   })
 
   test('shows within seconds that a node was killed, what it has missed, and that a repair heals it', async () => {
@@ -90,7 +90,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#members tbody tr:nth-child(3)', /n3.*ready/s)
 
     await ask('dry')
-    await untilText(page, '#runs', /done only compares .*[1-9]\d* difference/s)
+    await untilText(page, '#runs', /done dry run .*[1-9]\d* difference/s)
     await untilText(page, '#tiles', /Replicas that differ\s*[1-9]\d* pair/)
     await page.getByRole('button', { name: 'Repair', exact: true }).click()
     await page.locator('#ring path.differs').first().waitFor()
