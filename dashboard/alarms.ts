@@ -23,26 +23,22 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
     if (unseen.length > 0)
       problems.push(`${id} does not see ${unseen.join(', ')}, but this node does`)
     if (view !== null && view.epoch !== cluster.epoch) {
-      problems.push(`${id} goes by another ring (${view.epoch}) than this node`)
+      problems.push(`${id} has a different ring epoch (${view.epoch})`)
     }
   }
   if (quarantine.count > 0) {
-    problems.push(
-      `${quarantine.count} versions came up again after they were deleted everywhere, and are in quarantine`
-    )
+    problems.push(`${quarantine.count} versions were resurrected and are in quarantine`)
   }
   if (damage.isSalvaged || damage.rows + damage.unreadableSlices + damage.leaves > 0) {
     problems.push('damage was found on the disk of this node since it started')
   }
   if (watermarks.behind > 0) {
     problems.push(
-      `this node answers no reads of ${watermarks.behind} partitions: its data is older than what peers have proven`
+      `this node answers no reads of ${watermarks.behind} partitions: it is behind its peers`
     )
   }
   if (watermarks.membersUnheard.length > 0) {
-    notices.push(
-      `nothing was ever heard of ${watermarks.membersUnheard.join(', ')}: tombstones wait for it`
-    )
+    notices.push(`tombstones wait for a first report from ${watermarks.membersUnheard.join(', ')}`)
   }
   // Without figures that change by the second: a screen reader reads out what is new here.
   if (hints.length > 0) {
@@ -63,5 +59,5 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
 function whyNotRunning({ background, isPaused, isEnabled }: StateEvent['repair']): string {
   if (background.state === 'running') return ''
   if (!isEnabled) return 'it is disabled (repair.enabled)'
-  return isPaused ? 'an operator did that' : 'it gives way to requests'
+  return isPaused ? 'an operator paused it' : 'it yields to client requests'
 }

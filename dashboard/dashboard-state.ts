@@ -1,75 +1,60 @@
-import type { LatencyHistogram } from '../core/latency-histogram.ts'
 import { hintsReport } from '../repair/hints/hints-report.ts'
 import type { Node } from '../server/node/node.ts'
-import { type PairReport, repairReport, runReport } from '../server/node/repair-report.ts'
+import { repairReport, runReport } from '../server/node/repair-report.ts'
 import { type WatermarkReport, watermarkReport } from '../server/node/watermark-report.ts'
 import { alarmsOf } from './alarms.ts'
 import type { EventTexts } from './event-feed.ts'
-import type { PartitionsEvent, RingEvent, StateEvent } from './event-schemas.ts'
+import type { StateEvent } from './event-schemas.ts'
 import { MemberViews } from './member-views.ts'
-import { partitionStandings } from './partition-states.ts'
+import { partitionStates } from './partition-states.ts'
 import { RequestRates } from './request-rates.ts'
 
 const runsShown = 5
-/** Rarely changing and costly to look at. */
-const watermarksEvery = 5
+/** The watermark report is costly and changes rarely. */
+const readsPerWatermarkReport = 5
 
-/** Reads off one node what its dashboard shows. Nothing is kept or asked for while nobody looks. */
+/** Builds the dashboard's events from the state of a node. */
 export class DashboardState {
+  readonly rates = new RequestRates()
   readonly #node: Node
   readonly #views: MemberViews
-  readonly #rates: RequestRates
-  #ring: { readonly epoch: string; readonly text: string } = { epoch: '', text: '' }
-  #watermarks: WatermarkReport | null = null
+  #ring = { epoch: '', text: '' }
+  #watermarks: WatermarkReport
   #damaged = { rows: 0, unreadableSlices: 0 }
-  #looks = 0
+  #reads = 0
 
-  constructor(node: Node, latencies: ReadonlyMap<string, LatencyHistogram>) {
+  constructor(node: Node) {
     this.#node = node
     this.#views = new MemberViews(node)
-    this.#rates = new RequestRates(latencies)
+    this.#watermarks = watermarkReport(node)
   }
 
-  /** Somebody begins to look, after nobody has. */
-  restart(): void {
-    this.#rates.restart(this.#node.clock.monotonic())
-    this.#views.forget()
-    this.#watermarks = null
-    this.#looks = 0
-  }
-
-  readonly read = (): EventTexts => {
+  read(): EventTexts {
+    const node = this.#node
     this.#views.refresh()
     void this.#countDamage()
-    const { service, governor } = this.#node.repair
-    const repair = repairReport(service, governor, this.#node.clock.now())
-    if (this.#watermarks === null || this.#looks++ % watermarksEvery === 0) {
-      this.#watermarks = watermarkReport(this.#node)
-    }
+    if (++this.#reads % readsPerWatermarkReport === 0) this.#watermarks = watermarkReport(node)
+    const report = repairReport(node.repair.service, node.repair.governor, node.clock.now())
     return new Map([
       ['ring', this.#ringText()],
-      ['partitions', partitionsText(repair.partitions)],
-      ['state', JSON.stringify(this.#state(repair, this.#watermarks))]
+      ['partitions', JSON.stringify({ partitions: partitionStates(report.partitions) })],
+      ['state', JSON.stringify(this.#state(report))]
     ])
   }
 
   #ringText(): string {
     const { ring } = this.#node.cluster
-    if (ring.epoch === this.#ring.epoch) return this.#ring.text
-    const nodes = [...ring.memberIds]
-    const positions = new Map(nodes.map((id, position) => [id, position]))
+    const { epoch, memberIds: nodes } = ring
+    if (epoch === this.#ring.epoch) return this.#ring.text
     const replicas = Array.from({ length: ring.partitions }, (_, partition) =>
-      ring.replicas(partition).flatMap((id) => positions.get(id) ?? [])
+      ring.replicas(partition).map((id) => nodes.indexOf(id))
     )
-    const event: RingEvent = { epoch: ring.epoch, nodes, replicas }
-    this.#ring = { epoch: ring.epoch, text: JSON.stringify(event) }
+    this.#ring = { epoch, text: JSON.stringify({ epoch, nodes, replicas }) }
     return this.#ring.text
   }
 
-  #state(
-    { background, summary, peers, exchanges, partitions: pairs }: ReturnType<typeof repairReport>,
-    watermarks: WatermarkReport
-  ): StateEvent {
+  #state(report: ReturnType<typeof repairReport>): StateEvent {
+    const watermarks = this.#watermarks
     const node = this.#node
     const { cluster, repair, arriving, config } = node
     const facts = {
@@ -85,26 +70,9 @@ export class DashboardState {
         epoch: cluster.ring.epoch,
         partitions: cluster.ring.partitions
       },
-      members: this.#members(),
-      requests: this.#rates.look(node.clock.monotonic()),
-      repair: {
-        background,
-        isPaused: repair.service.isPaused,
-        isEnabled: config.repair.enabled,
-        oldestEqualSeconds: summary.oldestEqualSeconds,
-        neverEqual: summary.neverEqual,
-        pairs: { ...summary.partitions },
-        peers: [...peers],
-        exchanges: [...exchanges],
-        runs: repair.service.runs
-          .list()
-          .slice(0, runsShown)
-          .map((status) => {
-            const { skipped, ...run } = runReport(status, repair.governor.pace)
-            return { ...run, skipped: [...skipped] }
-          }),
-        totals: totalsOf(node, pairs)
-      },
+      members: this.#views.members,
+      requests: this.rates.take(node.clock.monotonic()),
+      repair: repairState(node, report),
       hints: [...hintsReport(repair.hints)],
       watermarks: {
         ...watermarks,
@@ -128,26 +96,7 @@ export class DashboardState {
     return { ...facts, alarms: alarmsOf({ ...facts, notServing }) }
   }
 
-  #members(): StateEvent['members'] {
-    const { cluster, peers, id: self } = this.#node
-    return [...cluster.metadata.members.values()]
-      .filter(({ state }) => state !== 'removed')
-      .sort((a, b) => (a.id < b.id ? -1 : 1))
-      .map(({ id, http, zone, region, state }) => {
-        const view = this.#views.of(id)
-        return {
-          id,
-          http,
-          zone,
-          region,
-          state,
-          up: id === self || peers.isUp(id),
-          view: view === null ? null : { ...view, up: [...view.up], down: [...view.down] }
-        }
-      })
-  }
-
-  /** The library of the metrics answers later; the next look shows it. */
+  /** prom-client reads counters asynchronously, so the next event shows the result. */
   async #countDamage(): Promise<void> {
     const { damagedRows, unreadableSlices } = this.#node.metrics
     const [rows, slices] = await Promise.all([damagedRows.get(), unreadableSlices.get()])
@@ -158,30 +107,31 @@ export class DashboardState {
   }
 }
 
-function partitionsText(pairs: readonly PairReport[]): string {
-  const event: PartitionsEvent = { partitions: [...partitionStandings(pairs)] }
-  return JSON.stringify(event)
+function repairState({ repair, config }: Node, report: ReturnType<typeof repairReport>) {
+  const { service, governor } = repair
+  const { summary, partitions: pairs, ...rest } = report
+  const peers = [...service.totals.byPeer.values()]
+  const runs = service.runs.list().slice(0, runsShown)
+  return {
+    ...rest,
+    isPaused: service.isPaused,
+    isEnabled: config.repair.enabled,
+    oldestEqualSeconds: summary.oldestEqualSeconds,
+    neverEqual: summary.neverEqual,
+    pairs: summary.partitions,
+    runs: runs.map((run) => runReport(run, governor.pace)),
+    // Only sessions that this node initiated count: a responder does not learn the differences.
+    totals: {
+      differences: sum(pairs, (pair) => pair.differences),
+      rows: sum(pairs, (pair) => pair.rowsSent + pair.rowsReceived),
+      dataBytes: sum(pairs, (pair) => pair.bytesSent + pair.bytesReceived),
+      indexBytes: sum(peers, (peer) => peer.counters.indexBytes),
+      roundTrips: sum(peers, (peer) => peer.counters.roundTrips),
+      exchanges: sum(peers, (peer) => peer.ends.done)
+    }
+  }
 }
 
-/** Only of exchanges that this node began: it does not learn what differed in those of its peers. */
-function totalsOf({ repair }: Node, pairs: readonly PairReport[]): StateEvent['repair']['totals'] {
-  const totals = {
-    differences: 0,
-    rows: 0,
-    dataBytes: 0,
-    indexBytes: 0,
-    roundTrips: 0,
-    exchanges: 0
-  }
-  for (const pair of pairs) {
-    totals.differences += pair.differences
-    totals.rows += pair.rowsSent + pair.rowsReceived
-    totals.dataBytes += pair.bytesSent + pair.bytesReceived
-  }
-  for (const { counters, ends } of repair.service.totals.byPeer.values()) {
-    totals.indexBytes += counters.indexBytes
-    totals.roundTrips += counters.roundTrips
-    totals.exchanges += ends.done
-  }
-  return totals
+function sum<Item>(items: readonly Item[], value: (item: Item) => number): number {
+  return items.reduce((total, item) => total + value(item), 0)
 }

@@ -1,8 +1,7 @@
 import { AnnealError } from '../core/errors.ts'
 
-/** Where a listener's events go: a response of Node.js, as far as it is needed. */
+/** The part of an HTTP response that the feed uses. */
 export interface EventSink {
-  /** Bytes that the client has not taken yet. */
   readonly writableLength: number
   write(text: string): unknown
   end(): unknown
@@ -10,41 +9,29 @@ export interface EventSink {
   once(event: 'close', listener: () => void): unknown
 }
 
-/** What there is to tell, by the name of the event; the text is one line of JSON. */
+/** One line of JSON for each event name. */
 export type EventTexts = ReadonlyMap<string, string>
 
-export interface EventFeedOptions {
-  /** Called at the first listener, and then once an interval for all of them. */
-  readonly read: () => EventTexts
-  /** The first listener is about to come. */
-  readonly onAwake: () => void
+interface EventFeedOptions {
+  /** Called when the first listener connects. Returns the reader that all listeners share. */
+  readonly open: () => () => EventTexts
   readonly isStopping: () => boolean
   readonly listenersMax: number
-  readonly intervalMs: number
 }
 
-interface Listener {
-  readonly sink: EventSink
-  /** What it was last sent of each event. */
-  readonly sent: Map<string, string>
-  skipped: number
-}
-
-/** A client that has taken nothing for so many intervals is let go of. */
+const intervalMs = 1000
+/** A client that reads nothing for this many intervals is disconnected. */
 const skippedMax = 30
-/** How long a browser waits before it connects again. */
-const retryMs = 1000
 
 /**
- * Tells listeners how things are, each event when it has changed. What a listener has not taken yet is never added to:
- * it is sent the newest state once it has room again, so that it holds one set of events in memory and no more. While
- * nobody listens nothing is read and no timer runs.
+ * Sends each listener the events that have changed. A slow listener skips updates, so it never
+ * holds more than one set of events in memory. No timer runs while there are no listeners.
  */
 export class EventFeed {
   readonly #options: EventFeedOptions
-  readonly #listeners = new Set<Listener>()
+  readonly #listeners = new Map<EventSink, { readonly sent: EventTexts; skipped: number }>()
   #latest: EventTexts = new Map()
-  #timer: NodeJS.Timeout | null = null
+  #timer: NodeJS.Timeout | undefined
 
   constructor(options: EventFeedOptions) {
     this.#options = options
@@ -54,71 +41,61 @@ export class EventFeed {
     return this.#listeners.size
   }
 
-  /** Errors: `overloaded`, `not_ready`; to be called before anything of the answer is sent. */
+  /** Throws `overloaded` or `not_ready`. Call it before sending the response headers. */
   checkRoom(): void {
     const { listenersMax, isStopping } = this.#options
-    if (isStopping()) throw new AnnealError('not_ready', 'this node is about to stop')
-    if (this.#listeners.size >= listenersMax) {
-      throw new AnnealError(
-        'overloaded',
-        `${this.#listeners.size} clients listen to the events of this node already, and no more may: close a dashboard, or look at another node`,
-        { listenersMax }
-      )
-    }
+    if (isStopping()) throw new AnnealError('not_ready', 'this node is stopping')
+    if (this.listenerCount < listenersMax) return
+    throw new AnnealError(
+      'overloaded',
+      `${listenersMax} clients listen to this node's events already; close a dashboard or use another node`,
+      { listenersMax }
+    )
   }
 
-  /** The listener is told everything at once, and what changes from then on. Errors: as `checkRoom`. */
+  /** Sends all events at once and then their changes. Throws like `checkRoom`. */
   add(sink: EventSink): void {
     this.checkRoom()
-    const listener: Listener = { sink, sent: new Map(), skipped: 0 }
-    if (this.#listeners.size === 0) {
-      this.#options.onAwake()
-      this.#latest = this.#options.read()
-      this.#timer = setInterval(() => this.#tick(), this.#options.intervalMs)
+    if (this.listenerCount === 0) {
+      const read = this.#options.open()
+      this.#latest = read()
+      this.#timer = setInterval(() => this.#publish(read()), intervalMs)
     }
-    this.#listeners.add(listener)
-    sink.once('close', () => this.#remove(listener))
-    sink.write(`retry: ${retryMs}\n\n`)
-    this.#send(listener)
+    sink.once('close', () => this.#remove(sink))
+    sink.write(`retry: ${intervalMs}\n\n`)
+    this.#send(sink, new Map())
   }
 
-  /** Ends every stream. */
   close(): void {
-    for (const listener of [...this.#listeners]) {
-      listener.sink.end()
-      this.#remove(listener)
+    for (const sink of this.#listeners.keys()) {
+      sink.end()
+      this.#remove(sink)
     }
   }
 
-  #tick(): void {
-    this.#latest = this.#options.read()
-    for (const listener of [...this.#listeners]) {
-      if (listener.sink.writableLength === 0) {
-        listener.skipped = 0
-        this.#send(listener)
-      } else if (++listener.skipped >= skippedMax) {
-        listener.sink.destroy()
-        this.#remove(listener)
+  #publish(events: EventTexts): void {
+    this.#latest = events
+    for (const [sink, listener] of this.#listeners) {
+      if (sink.writableLength === 0) this.#send(sink, listener.sent)
+      else if (++listener.skipped >= skippedMax) {
+        sink.destroy()
+        this.#remove(sink)
       }
     }
     if (this.#options.isStopping()) this.close()
   }
 
-  #send({ sink, sent }: Listener): void {
+  #send(sink: EventSink, sent: EventTexts): void {
+    this.#listeners.set(sink, { sent: this.#latest, skipped: 0 })
     let text = ''
     for (const [name, data] of this.#latest) {
-      if (sent.get(name) === data) continue
-      sent.set(name, data)
-      text += `event: ${name}\ndata: ${data}\n\n`
+      if (sent.get(name) !== data) text += `event: ${name}\ndata: ${data}\n\n`
     }
     if (text !== '') sink.write(text)
   }
 
-  #remove(listener: Listener): void {
-    this.#listeners.delete(listener)
-    if (this.#listeners.size > 0 || this.#timer === null) return
-    clearInterval(this.#timer)
-    this.#timer = null
-    this.#latest = new Map()
+  #remove(sink: EventSink): void {
+    this.#listeners.delete(sink)
+    if (this.listenerCount === 0) clearInterval(this.#timer)
   }
 }

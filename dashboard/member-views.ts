@@ -1,52 +1,50 @@
 import type { Node } from '../server/node/node.ts'
 import { surveyOf } from '../server/node/peer-service.ts'
 import type { Surveyed } from '../server/peers/wire/frames.ts'
-
-export type MemberView = Omit<Surveyed, 'kind'>
+import type { StateEvent } from './event-schemas.ts'
 
 const timeoutMs = 1500
 
-/** What the members say of themselves and of each other, as they were last asked over the links between nodes. */
+/** Surveys the members for their own state and their view of each other. */
 export class MemberViews {
   readonly #node: Node
-  readonly #views = new Map<string, MemberView>()
-  readonly #asked = new Set<string>()
+  readonly #surveys = new Map<string, Surveyed>()
+  readonly #pending = new Set<string>()
 
   constructor(node: Node) {
     this.#node = node
   }
 
-  /** Null for a member that has not answered, or not the last time. */
-  of(id: string): MemberView | null {
-    if (id !== this.#node.id) return this.#views.get(id) ?? null
-    const { kind: _, ...view } = surveyOf(this.#node)
-    return view
+  get members(): StateEvent['members'] {
+    const { cluster, peers } = this.#node
+    return [...cluster.metadata.members.values()]
+      .filter(({ state }) => state !== 'removed')
+      .sort((a, b) => (a.id < b.id ? -1 : 1))
+      .map(({ id, http, zone, region, state }) => {
+        const up = id === this.#node.id || peers.isUp(id)
+        return { id, http, zone, region, state, up, view: up ? this.#viewOf(id) : null }
+      })
   }
 
-  /** Asks everybody who is not being asked already. */
   refresh(): void {
-    const { cluster, peers, id: self } = this.#node
-    for (const { id, state } of cluster.metadata.members.values()) {
-      if (id === self || this.#asked.has(id)) continue
-      if (state === 'removed' || !peers.isUp(id)) {
-        this.#views.delete(id)
-        continue
-      }
-      this.#asked.add(id)
+    const { cluster, peers } = this.#node
+    this.#surveys.set(this.#node.id, surveyOf(this.#node))
+    for (const { id } of cluster.others) {
+      if (this.#pending.has(id)) continue
+      this.#pending.add(id)
       peers.request(id, 'small', { kind: 'survey' }, timeoutMs, (outcome) => {
-        this.#asked.delete(id)
-        if (outcome.kind !== 'surveyed') {
-          this.#views.delete(id)
-          return
-        }
-        const { kind: _, up, down, ...view } = outcome
-        const isMember = (other: string) => cluster.member(other) !== undefined
-        this.#views.set(id, { ...view, up: up.filter(isMember), down: down.filter(isMember) })
+        this.#pending.delete(id)
+        if (outcome.kind === 'surveyed') this.#surveys.set(id, outcome)
+        else this.#surveys.delete(id)
       })
     }
   }
 
-  forget(): void {
-    this.#views.clear()
+  #viewOf(id: string) {
+    const survey = this.#surveys.get(id)
+    if (survey === undefined) return null
+    const { kind: _, up, down, ...view } = survey
+    const isMember = (other: string) => this.#node.cluster.member(other) !== undefined
+    return { ...view, up: up.filter(isMember), down: down.filter(isMember) }
   }
 }

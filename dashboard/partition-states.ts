@@ -1,29 +1,15 @@
 import type { PairReport, PairState } from '../server/node/repair-report.ts'
+import type { PartitionsEvent } from './event-schemas.ts'
 
-/** How a partition of this node stands with all its other replicas together. */
-export interface PartitionStanding {
-  readonly id: number
-  readonly state: PairState
-  /** Seconds since 1970 of the oldest proof that it was equal; null: with some replica it never was. */
-  readonly equalAt: number | null
-}
-
-/** From the best to the worst; what runs is told as such whatever it was before. */
+/** Later states take precedence. */
 const order: readonly PairState[] = ['equal', 'waiting', 'never', 'differs', 'running']
 
-/** The worst of what is known about each partition. */
-export function partitionStandings(pairs: readonly PairReport[]): readonly PartitionStanding[] {
-  const standings = new Map<number, PartitionStanding>()
-  for (const { partition, state, lastRepaired } of pairs) {
-    const equalAt = lastRepaired === null ? null : Math.floor(Date.parse(lastRepaired) / 1000)
-    const before = standings.get(partition)
-    if (before === undefined) standings.set(partition, { id: partition, state, equalAt })
-    else {
-      const worse = order.indexOf(state) > order.indexOf(before.state) ? state : before.state
-      const oldest =
-        equalAt === null || before.equalAt === null ? null : Math.min(equalAt, before.equalAt)
-      standings.set(partition, { id: partition, state: worse, equalAt: oldest })
-    }
-  }
-  return [...standings.values()].sort((a, b) => a.id - b.id)
+/** Reduces the pairs of each partition to their worst state and their oldest verification. */
+export function partitionStates(pairs: readonly PairReport[]): PartitionsEvent['partitions'] {
+  const partitions = [...Map.groupBy(pairs, ({ partition }) => partition)].map(([id, group]) => {
+    const state = order.findLast((state) => group.some((pair) => pair.state === state)) ?? 'never'
+    const oldestMs = Math.min(...group.map(({ lastRepaired }) => Date.parse(lastRepaired ?? '')))
+    return { id, state, equalAt: Number.isNaN(oldestMs) ? null : Math.floor(oldestMs / 1000) }
+  })
+  return partitions.sort((a, b) => a.id - b.id)
 }

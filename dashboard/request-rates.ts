@@ -1,59 +1,29 @@
 import { LatencyHistogram } from '../core/latency-histogram.ts'
 
-/** What the data requests of the last interval came to. */
-export interface RequestFigures {
-  /** By operation. */
-  readonly perSecond: Readonly<Record<string, number>>
-  /** Null where there were none. */
-  readonly p50Ms: number | null
-  readonly p99Ms: number | null
-}
-
-/** Turns what is counted since the start into figures of the time between two looks. */
+/** The rates and latency of data requests between two calls of `take`. */
 export class RequestRates {
-  readonly #latencies: ReadonlyMap<string, LatencyHistogram>
-  readonly #before = new Map<string, { readonly count: number; readonly counts: Float64Array }>()
-  #lookedMs = 0
+  readonly #latency = new LatencyHistogram()
+  readonly #counts = new Map<string, number>()
+  #takenMs = 0
 
-  constructor(latencies: ReadonlyMap<string, LatencyHistogram>) {
-    this.#latencies = latencies
+  readonly observe = (operation: string, durationMs: number): void => {
+    this.#counts.set(operation, (this.#counts.get(operation) ?? 0) + 1)
+    this.#latency.observe(durationMs)
   }
 
-  /** From now on. */
-  restart(nowMs: number): void {
-    this.#lookedMs = nowMs
-    for (const [operation, histogram] of this.#latencies) this.#remember(operation, histogram)
-  }
-
-  look(nowMs: number): RequestFigures {
-    const seconds = Math.max(0.001, (nowMs - this.#lookedMs) / 1000)
-    this.#lookedMs = nowMs
-    const recent = new LatencyHistogram()
+  take(nowMs: number) {
+    const seconds = Math.max(0.001, (nowMs - this.#takenMs) / 1000)
     const perSecond: Record<string, number> = {}
-    for (const [operation, histogram] of this.#latencies) {
-      const before = this.#before.get(operation)
-      const count = histogram.count - (before?.count ?? 0)
+    for (const [operation, count] of this.#counts) {
       perSecond[operation] = Number((count / seconds).toFixed(1))
-      recent.count += count
-      histogram.counts.forEach((value, bucket) => {
-        const added = value - (before?.counts[bucket] ?? 0)
-        recent.counts[bucket] = (recent.counts[bucket] ?? 0) + added
-      })
-      this.#remember(operation, histogram)
+      this.#counts.set(operation, 0)
     }
-    const isQuiet = recent.count === 0
-    return {
-      perSecond,
-      p50Ms: isQuiet ? null : rounded(recent.percentileMs(0.5)),
-      p99Ms: isQuiet ? null : rounded(recent.percentileMs(0.99))
-    }
+    const latency = this.#latency
+    const percentileMs = (fraction: number) =>
+      latency.count ? latency.percentileMs(fraction) : null
+    const rates = { perSecond, p50Ms: percentileMs(0.5), p99Ms: percentileMs(0.99) }
+    latency.reset()
+    this.#takenMs = nowMs
+    return rates
   }
-
-  #remember(operation: string, { count, counts }: LatencyHistogram): void {
-    this.#before.set(operation, { count, counts: counts.slice() })
-  }
-}
-
-function rounded(ms: number): number {
-  return Number(ms.toPrecision(3))
 }

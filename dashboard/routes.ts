@@ -1,9 +1,42 @@
 import type { ExtraRoutes } from '../server/http/http-server.ts'
-import { registerEventRoutes } from './event-routes.ts'
+import { DashboardState } from './dashboard-state.ts'
+import { EventFeed } from './event-feed.ts'
+import { eventResponses } from './event-schemas.ts'
 import { registerPageRoutes } from './page-routes.ts'
+
+/** Each listener holds a connection and receives an event every second. */
+export const eventListenersMax = 32
 
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
 export const registerDashboard: ExtraRoutes = (app, { node, admission, requestMetrics }) => {
-  registerEventRoutes(app, node, requestMetrics.latencies, ({ raw }) => admission.releaseBody(raw))
+  const feed = new EventFeed({
+    open: () => {
+      const state = new DashboardState(node)
+      requestMetrics.onRequest = state.rates.observe
+      return () => state.read()
+    },
+    isStopping: () => node.isStopping,
+    listenersMax: eventListenersMax
+  })
+  app.addHook('preClose', async () => feed.close())
+  const schema = {
+    summary: 'Stream the state of the node as server-sent events',
+    tags: ['admin'],
+    response: eventResponses
+  }
+  app.get('/admin/events', { schema, exposeHeadRoute: false }, (request, reply) => {
+    feed.checkRoom()
+    // A hijacked reply skips the hook that normally does this.
+    admission.releaseBody(request.raw)
+    reply.hijack()
+    reply.raw.writeHead(200, {
+      'content-type': 'text/event-stream',
+      'cache-control': 'no-store',
+      'x-accel-buffering': 'no',
+      'x-coordinator': node.id,
+      'request-id': request.id
+    })
+    feed.add(reply.raw)
+  })
   registerPageRoutes(app)
 }

@@ -3,66 +3,60 @@ import type { Clock } from '../../core/ports.ts'
 
 const slotMs = 250
 const slots = 4
-/** With fewer the slowest one is no percentile of anything. */
-const requestsMin = 10
+const samplesMin = 10
 
-/** How many requests of users there were within the last second, and how long they took: repair gives way to them. */
+/** The rate and latency of client requests over the last second. */
 export class ForegroundLatency {
   readonly #clock: Clock
+  readonly #onActivity: () => void
+  readonly #merged = new LatencyHistogram()
   readonly #slots = Array.from({ length: slots }, () => ({
     index: -1,
-    histogram: new LatencyHistogram(),
-    served: 0
+    requests: 0,
+    latency: new LatencyHistogram()
   }))
 
-  readonly #onActivity: () => void
-
+  /** Calls `onActivity` for the first request of each quarter second. */
   constructor(clock: Clock, onActivity = () => {}) {
-    this.#onActivity = onActivity
     this.#clock = clock
+    this.#onActivity = onActivity
   }
 
+  /** Records a request that this node coordinated. */
   observe(durationMs: number): void {
-    this.#slot()?.histogram.observe(durationMs)
+    this.#count()?.observe(durationMs)
   }
 
-  /** A request of another node's user was served; how long its user had to wait is for that node to see. */
+  /** Records a request that this node served as a replica. Its coordinator measures the latency. */
   served(): void {
-    const slot = this.#slot()
-    if (slot !== undefined) slot.served++
+    this.#count()
   }
 
-  /** Of users of this node, and of others for whom it has served other nodes. */
   get requestsPerSecond(): number {
-    let requests = 0
-    for (const { histogram, served } of this.#recent) requests += histogram.count + served
-    return requests
+    return this.#recent.reduce((sum, { requests }) => sum + requests, 0)
   }
 
-  /** Null where there were too few requests to tell. Within a quarter of the true value. */
+  /** Returns null if there were too few requests. */
   percentileMs(fraction: number): number | null {
     const recent = this.#recent
-    const requests = recent.reduce((sum, { histogram }) => sum + histogram.count, 0)
-    if (requests < requestsMin) return null
-    const merged = new LatencyHistogram()
-    merged.count = requests
-    for (const { histogram } of recent) {
-      histogram.counts.forEach((count, bucket) => {
-        merged.counts[bucket] = (merged.counts[bucket] ?? 0) + count
-      })
-    }
-    return merged.percentileMs(fraction)
+    if (recent.reduce((sum, { latency }) => sum + latency.count, 0) < samplesMin) return null
+    this.#merged.reset()
+    for (const { latency } of recent) this.#merged.add(latency)
+    return this.#merged.percentileMs(fraction)
   }
 
-  #slot() {
+  #count(): LatencyHistogram | undefined {
     const index = Math.floor(this.#clock.monotonic() / slotMs)
     const slot = this.#slots[index % slots]
-    if (slot === undefined || slot.index === index) return slot
-    this.#onActivity()
-    slot.index = index
-    slot.histogram = new LatencyHistogram()
-    slot.served = 0
-    return slot
+    if (slot === undefined) return
+    if (slot.index !== index) {
+      slot.index = index
+      slot.requests = 0
+      slot.latency.reset()
+      this.#onActivity()
+    }
+    slot.requests++
+    return slot.latency
   }
 
   get #recent() {

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { LatencyHistogram } from '../../core/latency-histogram.ts'
+import { Histogram } from 'prom-client'
 import type { Node } from '../node/node.ts'
 import type { Admission } from './admission.ts'
 
@@ -10,28 +10,25 @@ const operations = new Map(
 
 /** Counts responses and measures the latency of data requests, up to the start of the response. */
 export class RequestMetrics {
-  readonly latencies = new Map<string, LatencyHistogram>()
+  /** Set by the dashboard once it has been opened. */
+  onRequest: ((operation: string, durationMs: number) => void) | null = null
+  readonly #durations: Histogram<'operation'>
   readonly #node: Node
 
   constructor(node: Node, admission: Admission) {
     this.#node = node
     const { metrics } = node
-    metrics.durations(
-      'anneal_http_request_duration_seconds',
-      'How long data requests take',
-      'operation',
-      this.latencies
-    )
-    metrics.gauge(
-      'anneal_http_requests_in_flight',
-      'Data requests in progress',
-      () => admission.requestsInFlight
-    )
-    metrics.gauge(
-      'anneal_http_bytes_in_flight',
-      'Bytes of bodies and large answers held',
-      () => admission.bytesInFlight
-    )
+    this.#durations = new Histogram({
+      name: 'anneal_http_request_duration_seconds',
+      help: 'Latency of data requests',
+      labelNames: ['operation'],
+      buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
+      registers: [metrics.registry]
+    })
+    metrics.expose({
+      anneal_http_requests_in_flight: ['Running data requests', () => admission.requestsInFlight],
+      anneal_http_bytes_in_flight: ['Bytes of bodies in memory', () => admission.bytesInFlight]
+    })
   }
 
   record({ method = '', url = '' }: IncomingMessage, arrivedMs: number, status: number): void {
@@ -40,8 +37,8 @@ export class RequestMetrics {
     metrics.countResponse(operation ?? 'other', status)
     if (operation === undefined) return
     const durationMs = performance.now() - arrivedMs
-    if (!this.latencies.has(operation)) this.latencies.set(operation, new LatencyHistogram())
-    this.latencies.get(operation)?.observe(durationMs)
+    this.#durations.observe({ operation }, durationMs / 1000)
+    this.onRequest?.(operation, durationMs)
     // The latency of a listing or a batch depends on its size, so it must not slow repair down.
     const isOneKey = url.includes('/', dataPrefix.length)
     if (isOneKey && status < 500) foreground.observe(durationMs)

@@ -61,7 +61,7 @@ test('problems come before notices', () => {
     'problem: n2 is down as this node sees it',
     'notice: n1 is leaving',
     'notice: replicas are known to differ, and are not repaired yet',
-    'notice: background repair is paused: an operator did that'
+    'notice: background repair is paused: an operator paused it'
   ])
 })
 
@@ -69,7 +69,7 @@ test('a link that is broken between two others is a problem, and so is another r
   const members = [member('n1'), member('n2', ['n3']), member('n3', [], 'e2')]
   assert.deepEqual(alarms({ members }), [
     'problem: n2 does not see n3, but this node does',
-    'problem: n3 goes by another ring (e2) than this node'
+    'problem: n3 has a different ring epoch (e2)'
   ])
 })
 

@@ -40,16 +40,15 @@ function openFeed(context: TestContext, listenersMax = 2) {
   context.mock.timers.enable({ apis: ['setInterval'] })
   const world = { events: new Map([['a', '1']]), reads: 0, awakenings: 0, isStopping: false }
   const feed = new EventFeed({
-    read: () => {
-      world.reads++
-      return new Map(world.events)
-    },
-    onAwake: () => {
+    open: () => {
       world.awakenings++
+      return () => {
+        world.reads++
+        return new Map(world.events)
+      }
     },
     isStopping: () => world.isStopping,
-    listenersMax,
-    intervalMs
+    listenersMax
   })
   const tick = (times = 1) => context.mock.timers.tick(intervalMs * times)
   return { feed, world, tick }

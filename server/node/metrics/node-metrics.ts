@@ -1,6 +1,5 @@
 import { Counter, Gauge, Registry } from 'prom-client'
 import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
-import type { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import { readRepairOutcomes } from '../../../repair/read-repair.ts'
 
 /** The label values of a series and its value. A null value omits the series. */
@@ -75,57 +74,4 @@ export class NodeMetrics {
   #counter(name: string, help: string, ...labelNames: string[]): Counter {
     return new Counter({ name, help, labelNames, registers: [this.registry] })
   }
-
-  gauge(name: string, help: string, read: () => number): void {
-    this.expose({ [name]: [help, read] })
-  }
-
-  /** Durations that are counted elsewhere, in buckets of fewer bounds than they are counted in. */
-  durations(
-    name: string,
-    help: string,
-    label: string,
-    histograms: ReadonlyMap<string, LatencyHistogram>
-  ): void {
-    const metric = {
-      name,
-      help,
-      type: 'histogram',
-      aggregator: 'sum',
-      get: async () => ({
-        name,
-        help,
-        type: 'histogram',
-        aggregator: 'sum',
-        values: [...histograms].flatMap(([value, histogram]) =>
-          samplesOf(name, { [label]: value }, histogram)
-        )
-      }),
-      reset: () => {}
-    }
-    this.registry.registerMetric(metric as unknown as Gauge)
-  }
-}
-
-const secondMs = 1000
-const boundsShownMs = [1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000]
-
-function samplesOf(name: string, labels: Record<string, string>, histogram: LatencyHistogram) {
-  const { boundsMs, counts, sumMs, count } = histogram
-  const samples = []
-  let bucket = 0
-  let seen = 0
-  for (const shownMs of boundsShownMs) {
-    while (bucket < boundsMs.length && (boundsMs[bucket] ?? 0) <= shownMs)
-      seen += counts[bucket++] ?? 0
-    samples.push({
-      metricName: `${name}_bucket`,
-      labels: { ...labels, le: String(shownMs / secondMs) },
-      value: seen
-    })
-  }
-  samples.push({ metricName: `${name}_bucket`, labels: { ...labels, le: '+Inf' }, value: count })
-  samples.push({ metricName: `${name}_sum`, labels, value: sumMs / secondMs })
-  samples.push({ metricName: `${name}_count`, labels, value: count })
-  return samples
 }

@@ -24,7 +24,8 @@ interface NodeRead {
 const speculationPercentile = 0.99
 const speculationMinMs = 5
 const speculationMaxMs = 1000
-const decayEvery = 2048
+const latencyWindow = 2048
+const percentileEvery = 32
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
 /** Reads a key from one node, local or remote, and measures how long peers take. */
@@ -32,6 +33,7 @@ export class ReplicaReader {
   readonly latency = new LatencyHistogram()
   readonly #context: CoordinatorContext
   #replies = 0
+  #slowMs = 0
 
   constructor(context: CoordinatorContext) {
     this.#context = context
@@ -39,8 +41,7 @@ export class ReplicaReader {
 
   /** How long a read waits before it asks one more replica. */
   get speculationDelayMs(): number {
-    const percentileMs = this.latency.percentileMs(speculationPercentile)
-    return Math.min(speculationMaxMs, Math.max(speculationMinMs, percentileMs * 2))
+    return Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
   /** Calls `done` once; synchronously for this node. */
@@ -54,12 +55,19 @@ export class ReplicaReader {
     const sentMs = clock.monotonic()
     peers.request(node, channel, request, read.deadlineMs - sentMs, (outcome) => {
       if (outcome.kind === 'readReply') {
-        this.latency.observe(clock.monotonic() - sentMs)
-        if (++this.#replies % decayEvery === 0) this.latency.decay()
+        this.#observe(clock.monotonic() - sentMs)
         if (outcome.useBulk && channel === 'small') return this.read(read, done, 'bulk')
       }
       done(toAnswer(outcome, own))
     })
+  }
+
+  #observe(durationMs: number): void {
+    if (this.#replies++ % latencyWindow === 0) this.latency.reset()
+    this.latency.observe(durationMs)
+    if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
+      this.#slowMs = this.latency.percentileMs(speculationPercentile)
+    }
   }
 
   #readLocal({ key, fallback }: NodeRead): ReadAnswer {
