@@ -5,12 +5,12 @@ import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { WorkShare } from '../pacing/work-share.ts'
-import { type HintRoute, hintAgeMs, routeHint } from './hint-route.ts'
-import { DeliveryPace, type DeliveryVerdict } from './send-window.ts'
+import { hintAgeMs, routeHint } from './hint-route.ts'
+import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 
-/** How a delivery ended; the reason is one of a few words, for metrics. */
 export interface DeliveryOutcome {
   readonly verdict: DeliveryVerdict
+  /** A metric label. */
   readonly reason: string
 }
 
@@ -20,20 +20,16 @@ export interface HintDeliveryOptions {
   readonly clock: Clock
   readonly timers: Timers
   readonly random: RandomSource
-  /** How often it looks whether a target is back. */
+  /** How often to check whether a target is back. */
   readonly lookEveryMs: number
   readonly log: Log
   readonly maxAgeMs: number
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
-  /** Names the ring: where it changes, hints may belong elsewhere. */
   readonly ringEpoch: () => string
-  /** Whether a node, this one included, can be given a hint of this kind at the moment. */
+  /** Whether a node, including this one, accepts writes of this kind now. */
   readonly canTake: (id: string, kind: WriteKind) => boolean
-  /**
-   * Gives a node, which may be this one, the object; calls back once it is durable there, or why it is not. `bytesInFlight`:
-   * what is on its way there from here, this included, and may have to arrive first.
-   */
+  /** Sends an object to a node, possibly this one. An acknowledgement means it is synced there. */
   readonly send: (
     to: string,
     key: ObjectKey,
@@ -41,80 +37,52 @@ export interface HintDeliveryOptions {
     bytesInFlight: number,
     done: (outcome: DeliveryOutcome) => void
   ) => void
-  /** Whether this node's own row says all that the versions say, durably. */
+  /** Whether this node's own row already covers the versions. */
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
-  /** Resolves once so many bytes may be sent to that node. */
+  /** Resolves when the governor allows these bytes. */
   readonly budget: (bytes: number, to: string) => Promise<void>
-  /** That of the node, for everything that repairs. */
   readonly share: WorkShare
-  /** What the governor leaves of the full rate: 1 is all of it. */
+  /** The fraction of the full rate that the governor allows. */
   readonly rateLeft: () => number
-  /** A hint went to others: the target needs an exchange of the partition soon. */
+  /** A hint went to other replicas, so its target needs anti-entropy in the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
 }
 
-/** Counted since the node started; `overdue` is how many the last look found. */
-export interface HintDeliveryCounters {
-  delivered: number
-  expired: number
-  overdue: number
-  readonly failures: Map<string, number>
+/** The delivery state of one target. A pass is one scan over its hints. */
+class TargetQueue {
+  readonly window = new SendWindow()
+  pass: Promise<void> | null = null
+  /** Where the next pass resumes, so that an undeliverable hint does not block the rest. */
+  from: Buffer | null = null
+  /** The ring epoch of the last full pass that left no hint stranded. */
+  epoch = ''
+  nextExpiryCheckMs = 0
+  /** Expired hints that the last full pass could not hand over. */
+  overdue = 0
+  /** Wakes the pass when it waits for a response. */
+  wake = () => {}
 }
 
-/** What is going on for one target. */
-interface Course {
-  readonly pace: DeliveryPace
-  /** Since when the visit has been at work without a rest. */
-  beganMs: number
-  visit: Promise<void> | null
-  /** Where the next visit begins, so that hints that cannot be delivered do not keep the others from their turn. */
-  from: Buffer | null
-  /** The ring of the last visit that came to the end. */
-  epoch: string
-  expiryLookMs: number
-  overdue: number
-  wake: () => void
-}
+/** The hints that a pass left. `stranded`: the target is no longer a replica, and too few are up. */
+type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
 
-/**
- * What one visit came by. `stranded`: no longer for the target, and no replica can take it. `refused`: the target did
- * not take it, or has no room for values.
- */
-interface Found {
-  overdue: number
-  stranded: number
-  refused: number
-}
-
-const expiryLookEveryMs = 30_000
+const expiryCheckEveryMs = 30_000
 const sliceHints = 32
 const flushMsMax = 10_000
-/**
- * While users are at work this many go to a target at once, and the next ones only when all of these have landed: both
- * sides write such a burst to disk in one batch each, where a trickle would have a sync for every few of them.
- */
+/** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
 const burstWhenBusy = 32
-/**
- * Less than for exchanges: most of what counts as work here is waiting for the target. Where the governor has slowed
- * repair down it is more: hints are small, and their bytes would hardly ever meet its limit.
- */
-const restPerWorkAtMost = 2
+/** Lower than for anti-entropy, because most of the work here is waiting for the target. */
+const restPerWorkMax = 2
 const rateLeftMin = 1 / 64
 
 /**
- * Hands hints over: looks now and then who is back, and walks what waits for it in the order of tokens, in small slices,
- * with a bounded number in flight, and no faster than the share of repair allows. Everything may be repeated: a hint is
- * deleted only after the very object that it holds was acknowledged, and who gets an object twice merges it twice.
+ * Delivers hints to their targets in token order, within the repair budget. Every step can be
+ * repeated: merging is idempotent, and a hint is deleted only if it is unchanged since it was sent.
  */
 export class HintDelivery {
   readonly #options: HintDeliveryOptions
-  readonly #courses = new Map<string, Course>()
-  readonly #counters: HintDeliveryCounters = {
-    delivered: 0,
-    expired: 0,
-    overdue: 0,
-    failures: new Map()
-  }
+  readonly #queues = new Map<string, TargetQueue>()
+  readonly #counters = { delivered: 0, expired: 0, failures: new Map<string, number>() }
   #timer: TimerHandle | null = null
   #closed = false
 
@@ -122,242 +90,182 @@ export class HintDelivery {
     this.#options = options
   }
 
-  get counters(): HintDeliveryCounters {
-    let overdue = 0
-    for (const course of this.#courses.values()) overdue += course.overdue
+  get counters() {
+    const overdue = [...this.#queues.values()].reduce((sum, queue) => sum + queue.overdue, 0)
     return { ...this.#counters, overdue }
   }
 
   start(): void {
-    const { timers, random, lookEveryMs } = this.#options
+    const { hints, timers, random, lookEveryMs } = this.#options
     if (this.#closed) return
-    const delayMs = lookEveryMs * (0.75 + random.fraction() / 2)
-    this.#timer = timers.set(() => {
-      this.#look()
+    const poll = () => {
+      const { targets } = hints
+      for (const target of targets) this.#startPass(target, this.#queueOf(target))
+      for (const [target, { pass }] of this.#queues) {
+        if (pass === null && !targets.includes(target)) this.#queues.delete(target)
+      }
       this.start()
-    }, delayMs)
+    }
+    this.#timer = timers.set(poll, lookEveryMs * (0.75 + random.fraction() / 2))
   }
 
   close(): void {
     this.#closed = true
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
-    for (const course of this.#courses.values()) course.wake()
+    for (const queue of this.#queues.values()) queue.wake()
   }
 
-  /**
-   * Tries everything that can be delivered now, whatever was to wait. Resolves when each target had its turn, or after ten
-   * seconds: many hints take longer, as do those that wait for users.
-   */
+  /** Starts a pass for every target, ignoring backoff. Resolves when all end, or after 10 s. */
   async flush(): Promise<void> {
-    const visits = this.#options.hints.targets.map((target) => {
-      const course = this.#course(target)
-      course.pace.hurry()
-      course.expiryLookMs = 0
-      if (course.visit === null) course.from = null
-      this.#visitWhereWorthwhile(target, course)
-      return course.visit
+    const { hints, timers } = this.#options
+    const passes = hints.targets.map((target) => {
+      const queue = this.#queueOf(target)
+      queue.window.resumeAtMs = 0
+      queue.nextExpiryCheckMs = 0
+      if (queue.pass === null) queue.from = null
+      this.#startPass(target, queue)
+      return queue.pass
     })
-    const { timers } = this.#options
-    const { promise: tooLong, resolve } = Promise.withResolvers<void>()
-    const timer = timers.set(resolve, flushMsMax)
-    await Promise.race([Promise.all(visits), tooLong])
+    const timeout = Promise.withResolvers<void>()
+    const timer = timers.set(timeout.resolve, flushMsMax)
+    await Promise.race([Promise.all(passes), timeout.promise])
     timers.clear(timer)
   }
 
-  #look(): void {
-    const { hints } = this.#options
-    const targets = new Set(hints.targets)
-    for (const target of targets) this.#visitWhereWorthwhile(target, this.#course(target))
-    for (const [target, { visit }] of this.#courses) {
-      if (visit === null && !targets.has(target)) this.#courses.delete(target)
-    }
+  #queueOf(target: string): TargetQueue {
+    const queue = this.#queues.get(target) ?? new TargetQueue()
+    this.#queues.set(target, queue)
+    return queue
   }
 
-  #course(target: string): Course {
-    const known = this.#courses.get(target)
-    if (known !== undefined) return known
-    const course: Course = {
-      pace: new DeliveryPace(),
-      beganMs: 0,
-      visit: null,
-      from: null,
-      epoch: '',
-      expiryLookMs: 0,
-      overdue: 0,
-      wake: () => {}
-    }
-    this.#courses.set(target, course)
-    return course
+  #isHalted({ window }: TargetQueue): boolean {
+    return this.#closed || window.isBackingOff(this.#options.clock.monotonic())
   }
 
-  #visitWhereWorthwhile(target: string, course: Course): void {
-    const { clock, log } = this.#options
-    if (this.#closed || course.visit !== null) return
-    if (course.pace.isPausing(clock.monotonic()) || !this.#isWorthwhile(target, course)) return
-    course.visit = this.#visit(target, course)
-      .catch((error: unknown) => log.warn({ target, error }, 'delivering hints was broken off'))
+  /** Scans only if some hint may leave: the target is back, the ring changed, or a hint expired. */
+  #startPass(target: string, queue: TargetQueue): void {
+    const { hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
+    if (queue.pass !== null || this.#isHalted(queue)) return
+    const hasExpired = () =>
+      clock.monotonic() >= queue.nextExpiryCheckMs && (hints.oldestMs(target) ?? -1) >= maxAgeMs
+    if (!canTake(target, 'delete') && queue.epoch === ringEpoch() && !hasExpired()) return
+    queue.pass = this.#runPass(target, queue)
+      .catch((error: unknown) => log.warn({ target, error }, 'hint delivery failed; will retry'))
       .finally(() => {
-        course.visit = null
+        queue.pass = null
       })
   }
 
-  /** A million hints are not walked for nothing: only where some of them may be able to leave. */
-  #isWorthwhile(target: string, course: Course): boolean {
-    const { canTake, ringEpoch, clock } = this.#options
-    if (canTake(target, 'delete') || course.epoch !== ringEpoch()) return true
-    return clock.monotonic() >= course.expiryLookMs && this.#hasExpired(target)
-  }
-
-  #hasExpired(target: string): boolean {
-    const { hints, maxAgeMs } = this.#options
-    const oldestMs = hints.oldestMs(target)
-    return oldestMs !== null && oldestMs >= maxAgeMs
-  }
-
-  async #visit(target: string, course: Course): Promise<void> {
+  async #runPass(target: string, queue: TargetQueue): Promise<void> {
     const { hints, ringEpoch, clock, random } = this.#options
     const epoch = ringEpoch()
-    const isWhole = course.from === null
-    const found: Found = { overdue: 0, stranded: 0, refused: 0 }
-    course.expiryLookMs = clock.monotonic() + expiryLookEveryMs
-    course.beganMs = clock.monotonic()
+    const isFullPass = queue.from === null
+    const left: Leftovers = { overdue: 0, stranded: 0, refused: 0 }
+    queue.nextExpiryCheckMs = clock.monotonic() + expiryCheckEveryMs
+    let workingSinceMs = clock.monotonic()
     do {
-      const slice = await hints.scan(target, course.from, sliceHints)
+      const slice = await hints.scan(target, queue.from, sliceHints)
       for (const hint of slice.hints) {
-        await this.#giveWay(course)
-        await this.#handle(hint, course, found)
-        if (this.#closed || course.pace.isPausing(clock.monotonic())) return this.#landed(course)
+        workingSinceMs = await this.#yieldToClients(queue, workingSinceMs)
+        await this.#deliver(hint, queue, left)
+        if (this.#isHalted(queue)) return this.#drain(queue)
       }
-      course.from = slice.next
-    } while (course.from !== null)
-    await this.#landed(course)
-    if (found.refused > 0) course.pace.rest(clock.monotonic(), random)
-    if (!isWhole) return
-    course.overdue = found.overdue
-    if (found.stranded === 0) course.epoch = epoch
+      queue.from = slice.next
+    } while (queue.from !== null)
+    await this.#drain(queue)
+    if (left.refused > 0) queue.window.backOff(clock.monotonic(), random)
+    if (!isFullPass) return
+    queue.overdue = left.overdue
+    if (left.stranded === 0) queue.epoch = epoch
   }
 
-  /** Rests between the bursts, and not within one. */
-  async #giveWay(course: Course): Promise<void> {
+  /** Rests between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the rest. */
+  async #yieldToClients(queue: TargetQueue, workingSinceMs: number): Promise<number> {
     const { share, rateLeft } = this.#options
-    const { pace } = course
     if (share.isBusy) {
-      if (pace.inFlight > 0 && pace.hasRoomInBurst(burstWhenBusy)) return
-      await this.#landed(course)
+      if (queue.window.canExtendBurst(burstWhenBusy)) return workingSinceMs
+      await this.#drain(queue)
     }
-    const restPerWork = restPerWorkAtMost / Math.max(rateLeft(), rateLeftMin)
-    course.beganMs = await share.giveWay(course.beganMs, restPerWork)
+    return share.giveWay(workingSinceMs, restPerWorkMax / Math.max(rateLeft(), rateLeftMin))
   }
 
-  async #handle(hint: Hint, course: Course, found: Found): Promise<void> {
-    const route = this.#route(hint)
-    if (route.kind === 'wait') {
-      if (route.overdue) found.overdue++
-      if (!route.isForTarget) found.stranded++
-      else if (this.#options.canTake(hint.target, 'delete')) found.refused++
-    } else if (route.needed === 0) this.#arrived(hint, route.kind)
-    else await this.#sendToAll(hint, route, course, found)
-  }
-
-  #route(hint: Hint): HintRoute {
+  async #deliver(hint: Hint, queue: TargetQueue, left: Leftovers): Promise<void> {
     const { selfId, replicasOf, canTake, clock, maxAgeMs, isHeldHere } = this.#options
     const kind = kindOfObject(hint.versions)
-    return routeHint({
+    const isExpired = hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs
+    const route = routeHint({
       target: hint.target,
       selfId,
       replicas: replicasOf(hint.key),
       canTake: (id) => canTake(id, kind),
-      isExpired: hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs,
+      isExpired,
       isHeldHere: () => isHeldHere(hint.key, hint.versions)
     })
-  }
-
-  async #sendToAll(
-    hint: Hint,
-    { kind, to, needed }: Exclude<HintRoute, { kind: 'wait' }>,
-    course: Course,
-    found: Found
-  ): Promise<void> {
-    let acknowledged = 0
-    for (const id of to) {
-      await this.#send(hint, id, course, found, () => {
-        if (++acknowledged === needed) this.#arrived(hint, kind)
+    if (route.kind === 'wait') {
+      if (route.overdue) left.overdue++
+      if (!route.isForTarget) left.stranded++
+      else if (canTake(hint.target, 'delete')) left.refused++
+      return
+    }
+    const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
+    let missing = route.needed
+    if (missing === 0) return this.#delete(hint, route.kind, reliesOnOwnRow)
+    for (const to of route.to) {
+      await this.#send(hint, to, queue, (verdict) => {
+        if (verdict === 'refused') left.refused++
+        if (verdict !== 'acknowledged' || this.#closed) return
+        if (--missing === 0) this.#delete(hint, route.kind, reliesOnOwnRow)
       })
     }
   }
 
+  /** Resolves once the hint is on its way. */
   async #send(
     hint: Hint,
     to: string,
-    course: Course,
-    found: Found,
-    onAcknowledged: () => void
-  ): Promise<void> {
+    queue: TargetQueue,
+    done: (verdict: DeliveryVerdict) => void
+  ) {
     const { budget, clock, random, send } = this.#options
-    const { pace } = course
-    await this.#until(course, () => pace.hasRoom)
+    const { failures } = this.#counters
+    const { window } = queue
+    await this.#until(queue, () => window.hasRoom)
     await budget(hint.bytes, to)
-    if (this.#closed || pace.isPausing(clock.monotonic())) return
-    pace.sent(hint.bytes)
-    send(to, hint.key, hint.versions, pace.bytesInFlight, ({ verdict, reason }) => {
-      if (verdict === 'pushedBack' && pace.wentAlone) course.from = justAfter(hint)
-      pace.heard(verdict, hint.bytes, clock.monotonic(), random)
-      if (verdict === 'refused') found.refused++
-      if (verdict !== 'acknowledged') this.#countFailure(reason)
-      else if (!this.#closed) onAcknowledged()
-      course.wake()
+    if (this.#isHalted(queue)) return
+    window.onSend(hint.bytes)
+    send(to, hint.key, hint.versions, window.bytesInFlight, ({ verdict, reason }) => {
+      // A hint that fails alone may be the cause, so the next pass resumes after it.
+      if (verdict === 'backpressure' && window.wasAlone) {
+        queue.from = rowAfter(hintRowKey(hint.target, hint.key))
+      }
+      window.onResponse(verdict, hint.bytes, clock.monotonic(), random)
+      if (verdict !== 'acknowledged') failures.set(reason, (failures.get(reason) ?? 0) + 1)
+      done(verdict)
+      queue.wake()
     })
   }
 
-  #arrived(hint: Hint, kind: 'deliver' | 'handOver'): void {
-    if (kind === 'handOver') return this.#expire(hint)
-    const { selfId, replicasOf } = this.#options
-    const isAtTarget = hint.target !== selfId && replicasOf(hint.key).includes(hint.target)
-    if (this.#delete(hint, !isAtTarget)) this.#counters.delivered++
-  }
-
-  #expire(hint: Hint): void {
-    const { onRangeMissed, partitionOf } = this.#options
-    // Marked first: if this node stops in between, the partition is repaired once too often and not once too little.
-    onRangeMissed(partitionOf(hint.key), hint.target)
-    if (this.#delete(hint, true)) this.#counters.expired++
-  }
-
-  #delete({ target, key, objectHash }: Hint, reliesOnOwnRow: boolean): boolean {
+  #delete({ target, key, objectHash }: Hint, how: 'deliver' | 'handOver', reliesOnOwnRow: boolean) {
+    const { hints, onRangeMissed, partitionOf, log } = this.#options
+    // Mark first: a crash in between then costs an extra repair instead of a missing one.
+    if (how === 'handOver') onRangeMissed(partitionOf(key), target)
     try {
-      return (
-        this.#options.hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) === 'deleted'
-      )
+      if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
+      this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
     } catch (error) {
-      // The store has stopped; the hint is there at the next start, and is delivered once more.
-      this.#options.log.debug({ target, error }, 'a hint that was delivered stays')
-      return false
+      log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')
     }
   }
 
-  #countFailure(reason: string): void {
-    const { failures } = this.#counters
-    failures.set(reason, (failures.get(reason) ?? 0) + 1)
+  #drain(queue: TargetQueue): Promise<void> {
+    return this.#until(queue, () => queue.window.inFlight === 0)
   }
 
-  #landed(course: Course): Promise<void> {
-    return this.#until(course, () => course.pace.inFlight === 0)
-  }
-
-  /** There is one visit a target, and so at most one who waits. */
-  async #until(course: Course, holds: () => boolean): Promise<void> {
-    while (!this.#closed && !holds()) {
+  async #until(queue: TargetQueue, condition: () => boolean): Promise<void> {
+    while (!this.#closed && !condition()) {
       await new Promise<void>((resolve) => {
-        course.wake = resolve
+        queue.wake = resolve
       })
     }
   }
-}
-
-/**
- * Who pushes back may be unable to take this one, and never will: after the pause the next one has its turn. Where
- * several were on their way together, nobody knows which of them it was, and fewer go at once until one fails alone.
- */
-function justAfter({ target, key }: Hint): Buffer {
-  return rowAfter(hintRowKey(target, key))
 }

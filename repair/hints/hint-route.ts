@@ -1,36 +1,34 @@
 import { majority } from '../../ring/bucket-record.ts'
 
-/** What is known when a hint comes up. */
 export interface HintFacts {
   readonly target: string
   readonly selfId: string
-  /** The replicas of the key by the ring of now, in order of preference. */
+  /** The key's replicas on the current ring. */
   readonly replicas: readonly string[]
-  /** Whether a node, this one included, can be given something at the moment. */
   readonly canTake: (id: string) => boolean
   readonly isExpired: boolean
-  /** Whether this node's own row says all that the hint says. */
+  /** Whether this node's own row already covers the hint. */
   readonly isHeldHere: () => boolean
 }
 
 export type HintRoute =
-  /** To whom it belongs: the target, or the other replicas where the target is none any more. */
+  /** To the target or, if it is no longer a replica, to the current replicas. */
   | ({ readonly kind: 'deliver' } & HintReceivers)
-  /** The target has been away for too long: the other replicas get it, and an exchange brings it to the target. */
+  /** The hint has expired. The other replicas get it, and anti-entropy repairs the target. */
   | ({ readonly kind: 'handOver' } & HintReceivers)
-  /** Too few can take it. `overdue`: although it has expired; not `isForTarget`: the target is no replica any more. */
+  /** Too few nodes can take it. `overdue`: it has expired. `isForTarget`: the target is a replica. */
   | { readonly kind: 'wait'; readonly overdue: boolean; readonly isForTarget: boolean }
 
-/** The hint may go once `needed` of `to` have it on disk, which is at once where that is none. */
+/** The hint may be deleted once `needed` of these nodes have it on disk. */
 interface HintReceivers {
   readonly to: readonly string[]
   readonly needed: number
 }
 
 /**
- * Where a hint goes. It never just goes: before it is deleted here the target has it, or a majority of the replicas.
- * It may be one of the copies that an acknowledged write was promised. The others may lie with the very replica that can
- * take it, which already has it: with the hint gone, one lost disk would be the end of the write.
+ * Decides where a hint goes. A hint is deleted only after its target or a majority of the replicas has it. One other
+ * replica is not enough: it may already hold the only other copy of an acknowledged write, and one lost disk would then
+ * lose that write.
  */
 export function routeHint(facts: HintFacts): HintRoute {
   const { target, selfId, replicas, canTake, isExpired, isHeldHere } = facts
@@ -48,7 +46,7 @@ export function routeHint(facts: HintFacts): HintRoute {
   }
 }
 
-/** How long a hint has waited. A clock that went back makes it no younger than new. */
+/** Never negative, even if the wall clock was set back. */
 export function hintAgeMs(storedMs: number, nowMs: number): number {
   return Math.max(0, nowMs - storedMs)
 }

@@ -1,15 +1,6 @@
-/** What the reports need of the hints that this node keeps. */
-export interface HintsSource {
-  backlog(): readonly {
-    readonly target: string
-    readonly count: number
-    readonly bytes: number
-    /** The age of the oldest one. */
-    readonly oldestMs: number | null
-  }[]
-  /** Hands over what can be handed over. Resolves when it has been tried. */
-  flush(): Promise<void>
-}
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+
+type HintsSource = Pick<HintStore, 'backlog'>
 
 export interface TargetBacklog {
   readonly target: string
@@ -18,7 +9,7 @@ export interface TargetBacklog {
   readonly oldestSeconds: number | null
 }
 
-/** What waits for each target. */
+/** Lists the hints that this node holds, by target. */
 export function hintsReport(source: HintsSource): readonly TargetBacklog[] {
   return source
     .backlog()
@@ -32,7 +23,7 @@ export function hintsReport(source: HintsSource): readonly TargetBacklog[] {
     .sort((a, b) => (a.target < b.target ? -1 : 1))
 }
 
-/** All targets together, for the status. */
+/** Adds the totals over all targets. */
 export function summarizeHints(source: HintsSource) {
   const targets = hintsReport(source)
   const ages = targets.flatMap(({ oldestSeconds }) => oldestSeconds ?? [])

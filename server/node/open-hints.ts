@@ -84,10 +84,10 @@ function send(
 /** Full, slow and unreachable nodes are left alone for a while; any other refusal is about this one object. */
 function judge(outcome: Outcome): DeliveryOutcome {
   if (outcome.kind === 'acknowledged') return { verdict: 'acknowledged', reason: 'acknowledged' }
-  if (outcome.kind === 'noResponse') return { verdict: 'pushedBack', reason: outcome.reason }
+  if (outcome.kind === 'noResponse') return { verdict: 'backpressure', reason: outcome.reason }
   if (outcome.kind !== 'failure') return { verdict: 'refused', reason: 'unexpected' }
   const isAboutAll = ['overloaded', 'disk_full', 'epoch'].includes(outcome.code)
-  const verdict: DeliveryVerdict = isAboutAll ? 'pushedBack' : 'refused'
+  const verdict: DeliveryVerdict = isAboutAll ? 'backpressure' : 'refused'
   return { verdict, reason: outcome.code }
 }
 

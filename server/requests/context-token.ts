@@ -8,29 +8,29 @@ import type { CausalContext } from '../../storage/versions/causal-context.ts'
 import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
 import { versionOfRelease02 } from '../peers/protocol-versions.ts'
 
-/** What a client has seen of a key, and when. */
+/** The versions of a key that a client has seen. */
 export interface ClientContext extends CausalContext {
-  /** The latest time among it, so that what is written next is later. */
+  /** Their latest timestamp. The client's next write gets a later one. */
   readonly timeMs: number
 }
 
 const wholeFormat = 1
 const headsFormat = 2
-/** What release 0.1 hands out is taken as well. */
+/** Large enough for the tokens of release 0.1. */
 export const tokenCharactersMax = 32 * 1024
 
 // Format, time, number of entries and digest; then an actor and its counter for each entry.
 const tokenBytesMax = 1 + 8 + 1 + digestBytes + contextEntriesMax * 21
 assert(Math.ceil((tokenBytesMax * 4) / 3) <= contextCharactersMax, 'a token has room for a context')
 
-/** Whether a node understands contexts of heads, by the version of the peer protocol that it speaks. */
+/** Whether this peer protocol version understands contexts shortened to their heads. */
 export function knowsHeads(version: number): boolean {
   return version >= versionOfRelease02
 }
 
 /**
- * Contexts as clients carry them: base64url of format | time | vector | 16 bytes keyed digest over bucket, key and
- * these. A context that a client could make up, or take from another key, would delete writes that nobody has seen.
+ * Encodes a Causal-Context token: base64url of format | time | vector | MAC. The MAC also covers bucket and key,
+ * because a forged or misplaced context would delete writes that no client has seen.
  */
 export function encodeContext(
   hasher: Hasher,
@@ -44,16 +44,15 @@ export function encodeContext(
   return writer.bytes(mac).toText('base64url')
 }
 
-// Never seen by anyone else: it is filled and turned into text within one call.
+// Shared between calls, which is safe because each call returns a copy.
 const written = new ByteWriter(1024)
 
-/** Errors: `bad_context` for a token that was altered, belongs to another key, or is none. */
+/** Errors: `bad_context` for a token that is malformed, altered, or belongs to another key. */
 export function decodeContext(hasher: Hasher, key: ObjectKey, token: string): ClientContext {
-  if (token.length > tokenCharactersMax)
-    throw refuse('it is longer than any that this cluster gives out')
+  if (token.length > tokenCharactersMax) throw refuse('it is too long')
   const bytes = Buffer.from(token, 'base64url')
   if (bytes.length <= digestBytes || bytes.toString('base64url') !== token) {
-    throw refuse('it is not base64url of a context')
+    throw refuse('it is not a base64url token')
   }
   const content = bytes.subarray(0, -digestBytes)
   if (!equalBytes(authenticate(hasher, key, content), bytes.subarray(-digestBytes))) {
@@ -68,8 +67,7 @@ export function decodeContext(hasher: Hasher, key: ObjectKey, token: string): Cl
     reader.finish()
     return { context, headsOnly: format === headsFormat, timeMs }
   } catch (thrown) {
-    if (thrown instanceof DecodeError)
-      throw refuse(`it is of a form that is not known here (${thrown.message})`)
+    if (thrown instanceof DecodeError) throw refuse(`its format is unknown (${thrown.message})`)
     throw thrown
   }
 }

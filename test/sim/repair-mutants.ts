@@ -73,10 +73,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/hints/hint-delivery.ts',
-        find: "    if (route.kind === 'wait') {",
-        replace: `    const { clock, maxAgeMs } = this.#options
-    if (hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs) this.#expire(hint)
-    else if (route.kind === 'wait') {`
+        find: "if (route.kind === 'wait') {",
+        replace:
+          "if (isExpired) return this.#delete(hint, 'handOver', true)\nif (route.kind === 'wait') {"
       }
     ]
   },

@@ -203,7 +203,7 @@ describe('hints are delivered', () => {
   it('after a pause where the target pushes back, and nothing is deleted meanwhile', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 100; i++) bench.keep('n2', `key ${i}`)
-    bench.answer = () => ({ verdict: 'pushedBack', reason: 'overloaded' })
+    bench.answer = () => ({ verdict: 'backpressure', reason: 'overloaded' })
     bench.able.add('n2')
     await bench.time.advance(60_000)
     assert.equal(bench.left, 100)
@@ -236,7 +236,7 @@ describe('hints are delivered', () => {
     const ending = (): Sent[] => bench.sent.filter(({ key }) => String(key.key) === 'key 7')
     bench.answer = ({ atMs }) => {
       const isLost = ending().some((other) => Math.abs(other.atMs - atMs) < 5)
-      return isLost ? { verdict: 'pushedBack', reason: 'lost' } : acknowledged
+      return isLost ? { verdict: 'backpressure', reason: 'lost' } : acknowledged
     }
     bench.able.add('n2')
     await bench.time.advance(300_000)
