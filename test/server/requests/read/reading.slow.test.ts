@@ -343,7 +343,7 @@ describe('reads in a simulated cluster', () => {
     assert.equal(answer?.status, 'rejected')
     assert.match(
       String(answer.reason.message),
-      new RegExp(`2 of 3 answered .still fetching what they have missed: ${third.id}.$`)
+      new RegExp(`2 of 3 answered .still catching up: ${third.id}.$`)
     )
     await compareAll(cluster, cluster.nodeAt(2))
     const { state } = await cluster.settle(cluster.nodeAt(0).data.get('bucket', 'key', { r: 3 }))

@@ -136,6 +136,18 @@ describe('replicas that come back', () => {
     }
   })
 
+  it('fail a listing if a hint holder is up but cannot list its hints', async (t) => {
+    const outage = await Outage.begin(8)
+    await outage.overwrite({ w: 'all' })
+    await outage.exchangeReplicas()
+    const [holder] = outage.fallbacks
+    const failure = new AnnealError('overloaded', 'too many open iterators')
+    t.mock.method(up(holder).handoff.store, 'scanKeys', () => Promise.reject(failure))
+    const refusal = { code: 'quorum_unavailable', message: /holds hints for replica/ }
+    up(holder).handoff.delivery.close()
+    for (const node of outage.fallbacks) await assert.rejects(listed(outage, node), refusal)
+  })
+
   it('are known to all nodes to lack a write before it is confirmed', async () => {
     const outage = await Outage.begin(4)
     const { cluster, fallbacks } = outage
