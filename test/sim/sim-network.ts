@@ -63,6 +63,8 @@ export class SimNetwork implements EndpointNetwork {
   readonly faults: ChanceFaults = { repeat: 0, lose: 0 }
   /** Called with each line of the trace, to see where two runs part. */
   onTrace: ((line: string) => void) | null = null
+  /** Called with each message just before its receiver gets it. */
+  onReceive: ((from: string, to: string, message: Uint8Array) => void) | null = null
   readonly #random: SeededRandom
   readonly #connectTimeoutMs: number
   readonly #keepaliveMs: number
@@ -200,6 +202,13 @@ export class SimNetwork implements EndpointNetwork {
 
   note(what: string, endpoint: SimEndpoint, bytes: Uint8Array = noBytes): void {
     this.#trace.add(this.time.nowMs, endpoint.name, what, bytes)
+    if (what === 'receive') {
+      this.onReceive?.(
+        this.#owners.get(endpoint.remote) ?? endpoint.remote,
+        endpoint.host.name,
+        bytes
+      )
+    }
     this.onTrace?.(`${this.time.nowMs} ${endpoint.name} ${what} ${bytes.length}`)
   }
 
