@@ -27,7 +27,7 @@ interface Sent {
   readonly versions: Versions
 }
 
-/** A node with hints, and a cluster of which only what is asked and answered is there. */
+/** A real hint store and delivery, with scripted peers. */
 class Bench {
   readonly time = new VirtualTime()
   readonly sent: Sent[] = []
@@ -37,7 +37,7 @@ class Bench {
   epoch = 'one'
   inFlight = 0
   inFlightMax = 0
-  /** Turns in which something was sent, and what was sent while others of an earlier turn were on their way. */
+  /** The ticks in which hints were sent. `overlapping` counts ticks that began with hints in flight. */
   readonly turns = new Set<number>()
   overlapping = 0
   held = false
@@ -120,7 +120,7 @@ class Bench {
     return versions
   }
 
-  /** Users are at work from now on. Answers how many milliseconds it takes from the first hint that is sent to the last. */
+  /** Delivers under client load, and returns the milliseconds from the first send to the last. */
   async deliverWhileBusy(count: number): Promise<number> {
     this.isBusy = true
     for (let i = 0; i < count; i++) this.keep('n2', `key ${i}`)
@@ -138,7 +138,7 @@ class Bench {
 }
 
 describe('hints are delivered', () => {
-  it('once their target is back, with a bounded number on their way', async () => {
+  it('once their target is back, with a bounded number in flight', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 1000; i++) bench.keep('n2', `key ${i}`)
     await bench.time.advance(10_000)
@@ -152,7 +152,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('in bursts, and in a third of the time, while users are at work', async () => {
+  it('in bursts, for a third of the time, under client load', async () => {
     const bench = await Bench.open()
     const tookMs = await bench.deliverWhileBusy(1000)
     assert.equal(bench.overlapping, 0, 'a burst goes out when the one before has landed')
@@ -169,7 +169,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('the slower, the less the governor leaves of the rate', async () => {
+  it('more slowly when the governor lowers the rate', async () => {
     const tookMs: number[] = []
     for (const rateLeft of [1, 1 / 4, 0]) {
       const bench = await Bench.open()
@@ -182,7 +182,7 @@ describe('hints are delivered', () => {
     assert.ok(least > quarter && least < 20 * full, `${least} ms where nothing is left`)
   })
 
-  it('and stay where they have changed since they were sent', async () => {
+  it('but not deleted if they changed after they were sent', async () => {
     const bench = await Bench.open()
     bench.keep('n2', 'k')
     let later: Versions = []
@@ -200,7 +200,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('after a pause where the target pushes back, and nothing is deleted meanwhile', async () => {
+  it('after a backoff on backpressure, and none is deleted meanwhile', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 100; i++) bench.keep('n2', `key ${i}`)
     bench.answer = () => ({ verdict: 'backpressure', reason: 'overloaded' })
@@ -215,7 +215,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('past those that are refused', async () => {
+  it('even if some are refused', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 300; i++) bench.keep('n2', `key ${String(i).padStart(3, '0')}`)
     bench.answer = ({ key }) =>
@@ -230,7 +230,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('past one that ends the link whenever it is sent, and all that is on its way with it', async () => {
+  it('even if one breaks the link every time it is sent', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 300; i++) bench.keep('n2', `key ${i}`)
     const ending = (): Sent[] => bench.sent.filter(({ key }) => String(key.key) === 'key 7')
@@ -247,7 +247,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('less and less often where all that is left is refused', async () => {
+  it('with growing backoff if all remaining ones are refused', async () => {
     const bench = await Bench.open()
     for (let i = 0; i < 10; i++) bench.keep('n2', `key ${i}`)
     bench.answer = () => ({ verdict: 'refused', reason: 'not_ready' })
@@ -258,7 +258,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('to a majority of the replicas where the target is none any more', async () => {
+  it('to a majority of the replicas if the target is no longer a replica', async () => {
     const bench = await Bench.open()
     bench.keep('n2', 'k')
     await bench.time.advance(10_000)
@@ -276,7 +276,7 @@ describe('hints are delivered', () => {
     bench.delivery.close()
   })
 
-  it('at once where somebody asks for it', async () => {
+  it('at once on a flush', async () => {
     const bench = await Bench.open()
     bench.keep('n2', 'k')
     bench.delivery.close()
@@ -309,7 +309,7 @@ describe('hints that have expired', () => {
     bench.delivery.close()
   })
 
-  it('stay, and are counted, where no majority of the replicas is there', async () => {
+  it('stay, and are counted, if no majority of the replicas is up', async () => {
     const bench = await Bench.open()
     bench.keep('n2', 'k')
     bench.able.add('n3')
@@ -323,7 +323,7 @@ describe('hints that have expired', () => {
     bench.delivery.close()
   })
 
-  it('stay until a majority has acknowledged them, whoever else refuses', async () => {
+  it('stay until a majority has acknowledged them', async () => {
     const bench = await Bench.open()
     bench.replicas = ['n2', 'n3', 'n4', 'n5', 'n6']
     const refusing = new Set(['n5', 'n6'])
@@ -339,7 +339,7 @@ describe('hints that have expired', () => {
     bench.delivery.close()
   })
 
-  it('go to the others alone where this node holds all of it as a replica', async () => {
+  it('go only to the other replicas if the local row covers them', async () => {
     const bench = await Bench.open()
     bench.replicas = ['n1', 'n2', 'n3']
     bench.held = true
@@ -354,7 +354,7 @@ describe('hints that have expired', () => {
     bench.delivery.close()
   })
 
-  it('are dropped where this node is the only replica and holds all of it', async () => {
+  it('are dropped if this node is the only replica and its row covers them', async () => {
     const bench = await Bench.open()
     bench.replicas = ['n1']
     bench.held = true

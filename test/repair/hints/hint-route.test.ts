@@ -52,7 +52,7 @@ test('a hint goes to its target, or to a majority of the replicas, or stays', ()
   fc.assert(law, lawRuns(2000))
 })
 
-test('a clock that went back makes no hint younger than new', () => {
+test('the age of a hint is never negative', () => {
   assert.equal(hintAgeMs(1000, 400), 0)
   assert.equal(hintAgeMs(1000, 1400), 400)
 })

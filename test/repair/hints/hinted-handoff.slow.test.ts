@@ -47,7 +47,7 @@ function up(simNode: SimNode | undefined): Node {
   return simNode.node
 }
 
-/** Ends nodes and waits until everybody else has noticed. */
+/** Crashes nodes and waits until all others have noticed. */
 async function down({ cluster }: Ready, gone: readonly SimNode[]): Promise<void> {
   for (const node of gone) node.crash()
   const noticed = () =>
@@ -65,7 +65,7 @@ async function back({ cluster }: Ready, gone: readonly SimNode[]): Promise<void>
   assert.equal(await cluster.time.runUntil(areBack, 60_000), true)
 }
 
-/** Waits until the nodes have heard what the other now reports on itself. */
+/** Waits until the nodes have the current report of `other`. */
 async function heardOf({ cluster }: Ready, other: SimNode, nodes: readonly SimNode[]) {
   const { watermarks } = up(other).arriving
   const incarnation = up(other).store.dotGenerator.incarnation
@@ -91,7 +91,7 @@ async function read({ cluster }: Ready, at: SimNode | undefined, options = {}) {
   return { ...view, values: view.siblings.map(({ value }) => String(value)).sort() }
 }
 
-/** What each replica holds itself, which is the same everywhere in the end. */
+/** Returns the values in the replicas' own rows. */
 function held({ replicas }: Ready): string[] {
   return replicas.map((replica) => {
     const { store } = up(replica)
@@ -111,7 +111,7 @@ async function stop({ cluster }: Ready): Promise<void> {
 }
 
 describe('hinted handoff', () => {
-  it('takes writes with two of three replicas down, and brings them what they missed', async () => {
+  it('accepts writes with two of three replicas down, and delivers them later', async () => {
     const at = await ready(1)
     const { cluster } = at
     const [first, second, third] = at.replicas
@@ -123,7 +123,7 @@ describe('hinted handoff', () => {
     assert.ok(receipt.hinted >= 1 && receipt.answered >= 2)
     assert.equal(receipt.coordinator, first?.id)
     const fallbacks = () => at.others.flatMap(backlogOf).sort()
-    // The write is confirmed before the last of them has it.
+    // The write is acknowledged before the last fallback has it.
     await cluster.time.runUntil(() => fallbacks().length === 2, 1000)
     assert.deepEqual(
       fallbacks(),
@@ -139,7 +139,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('hands nothing to others before the coordinator itself has it on disk', async () => {
+  it('sends no hint before the coordinator has the write on disk', async () => {
     const at = await ready(5, [], { min: 50, max: 50 })
     const [first, second] = at.replicas
     assert.ok(first && second)
@@ -207,12 +207,12 @@ describe('hinted handoff', () => {
     await back(at, at.replicas)
     await drained(at)
     const now = await read(at, one, { r: 'all' })
-    // The first write was made before, and nobody has seen it since.
+    // No later writer saw the first write, so it stays as a sibling.
     assert.deepEqual(now.values, ['before', 'both'])
     await stop(at)
   })
 
-  it('deletes what a stand-in knows, with no replica there', async () => {
+  it('deletes the versions on a fallback while no replica is up', async () => {
     const at = await ready(8)
     await down(at, at.replicas)
     const [one] = at.others
@@ -231,7 +231,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('keeps a write for a replica that was lost on the way', async () => {
+  it('stores a hint for a replica that fails during the write', async () => {
     const at = await ready(9)
     const [first, second, third] = at.replicas
     assert.ok(third)
@@ -248,7 +248,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('refuses where only replicas count, and keeps nothing', async () => {
+  it('refuses a strict write without a quorum, and stores nothing', async () => {
     const at = await ready(3)
     await down(at, at.replicas.slice(1))
     const request = { ...put, value: Buffer.from('x'), sloppy: false }
@@ -264,7 +264,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('says how many replicas were needed where none is there', async () => {
+  it('reports how many replicas were needed if none is up', async () => {
     const at = await ready(12)
     await down(at, at.replicas)
     const [other] = at.others
@@ -285,7 +285,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('says as much of a write that was passed on as the node that coordinated it', async () => {
+  it('reports the same details for a forwarded write as its coordinator', async () => {
     const at = await ready(13, ['limits.maxSiblings=2'])
     const [other] = at.others
     const refused = (options: object, error: object) =>
@@ -309,7 +309,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('keeps strict writes for a replica that is down at the coordinator', async () => {
+  it('stores the hints of strict writes on the coordinator', async () => {
     const at = await ready(4)
     const [first, , third] = at.replicas
     assert.ok(third)
@@ -324,7 +324,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('survives a crash of whoever keeps the hints', async () => {
+  it('survives a crash of the hint holder', async () => {
     const at = await ready(5)
     await down(at, at.replicas)
     await write(at, at.others[0], 'kept')
@@ -335,7 +335,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('hands hints that have expired to the replicas that are there', async () => {
+  it('hands expired hints to the replicas that are up', async () => {
     const at = await ready(6, ['hints.maxAgeMs=60000'])
     const [first, second, third] = at.replicas
     assert.ok(second && third)
@@ -354,7 +354,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('keeps hints that have expired while a lost disk would be the end of what they hold', async () => {
+  it('keeps expired hints while one lost disk could lose the write', async () => {
     const at = await ready(9, ['repair.intervalMs=2000', 'hints.maxAgeMs=10000'])
     const [first, ...away] = at.replicas
     assert.ok(first)
@@ -370,7 +370,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('turns to the next stand-in where the first has just become full', async () => {
+  it('uses the next fallback if the first has just become full', async () => {
     const at = await ready(1)
     const [first, second] = at.replicas
     assert.ok(first && second)
@@ -386,7 +386,7 @@ describe('hinted handoff', () => {
     }
   })
 
-  it('keeps to what may be sent to another region', async () => {
+  it('respects the cross-region rate limit', async () => {
     const capped = 64 * 1024
     const regions = ['eu', 'eu', 'us', 'us']
     const settings = [
@@ -412,7 +412,7 @@ describe('hinted handoff', () => {
     assert.ok(perSecond < 1.5 * capped, `${perSecond} bytes a second`)
   })
 
-  it('answers who wants all delivered at once, though it waits for users', async () => {
+  it('answers a flush in time even while delivery yields to clients', async () => {
     const at = await ready(1)
     const { cluster } = at
     const [first, second] = at.replicas
@@ -432,7 +432,7 @@ describe('hinted handoff', () => {
     await cluster.settle(Promise.all(all), 15_000)
   })
 
-  it('does nothing of this where it is turned off', async () => {
+  it('stores no hints if it is turned off', async () => {
     const at = await ready(7, ['hints.enabled=false'])
     await down(at, at.replicas.slice(1))
     await assert.rejects(write(at, at.replicas[0], 'x'), { code: 'quorum_unavailable' })
@@ -447,7 +447,7 @@ describe('hinted handoff', () => {
     'tombstones.graceMs=1000'
   ]
 
-  it('shows nothing that has been deleted everywhere while it could not be delivered', async () => {
+  it('does not return an undelivered hint whose version all replicas deleted', async () => {
     const at = await ready(1, collecting)
     const { cluster } = at
     const [first, second, third] = at.replicas
@@ -478,7 +478,7 @@ describe('hinted handoff', () => {
     await stop(at)
   })
 
-  it('shows nothing of what an old disk brought back, where a replica has let it go', async () => {
+  it('does not return a deleted version that an old disk resurrected', async () => {
     const at = await ready(1, collecting)
     const { cluster } = at
     const [first, second, third] = at.replicas

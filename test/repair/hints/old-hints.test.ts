@@ -12,7 +12,7 @@ function up({ node }: SimNode) {
   return node
 }
 
-describe('a hint from an old disk, of what was deleted since', () => {
+describe('a hint from an old disk for a deleted version', () => {
   for (const n of [1, 2]) {
     it(`is set aside where a key has ${n} of 2 nodes`, async () => {
       const settings = [`replication.n=${n}`, 'repair.intervalMs=1000', 'tombstones.graceMs=0']

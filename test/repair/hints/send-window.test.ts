@@ -10,7 +10,7 @@ const verdicts = fc.array(
   { maxLength: 300 }
 )
 
-test('the window stays within its bounds, and one hint may always be on its way', () => {
+test('the window stays within its bounds and always admits one hint', () => {
   const law = fc.property(verdicts, fc.nat(5_000_000), (list, bytes) => {
     const window = new SendWindow()
     const random = seededRandom(1)
@@ -34,7 +34,7 @@ test('the window stays within its bounds, and one hint may always be on its way'
   fc.assert(law, lawRuns(100))
 })
 
-test('pauses grow while nothing is acknowledged, and begin anew afterwards', () => {
+test('the backoff grows until an acknowledgement resets it', () => {
   const window = new SendWindow()
   const random = { fraction: () => 1, bytes: () => new Uint8Array() }
   const pauses: number[] = []
@@ -54,7 +54,7 @@ test('pauses grow while nothing is acknowledged, and begin anew afterwards', () 
   assert.equal(window.resumeAtMs - nowMs, 250)
 })
 
-test('what failed together is one failure', () => {
+test('hints that fail together count as one failure', () => {
   const window = new SendWindow()
   const random = { fraction: () => 1, bytes: () => new Uint8Array() }
   for (let i = 0; i < 8; i++) window.onSend(1)
@@ -62,7 +62,7 @@ test('what failed together is one failure', () => {
   assert.deepEqual([window.resumeAtMs, window.size, window.inFlight], [250, 4, 0])
 })
 
-test('a few that are refused hold nobody up, and many in a row do', () => {
+test('only many refusals in a row cause a backoff', () => {
   const window = new SendWindow()
   const random = seededRandom(1)
   const refuse = () => {

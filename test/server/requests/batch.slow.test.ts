@@ -30,7 +30,7 @@ async function batch(url: string, ops: readonly object[], query = ''): Promise<R
   return results
 }
 
-test('a batch answers in order, each operation with the outcome that it would have had alone', async () => {
+test('a batch answers in order, and each operation has its own outcome', async () => {
   const sibling = (value: string) => send(n1, 'PUT', '/kv/batched/siblings', { body: value })
   await sibling('a')
   await sibling('b')
@@ -91,7 +91,7 @@ test('a batch answers in order, each operation with the outcome that it would ha
   assert.equal((await send(n2, 'GET', '/kv/batched/new')).headers['content-type'], 'text/new')
 })
 
-test('the context of a key that never was can be given as it came, which is as none', async () => {
+test('the context returned for a missing key is accepted and means none', async () => {
   const key = { bucket: 'batched', key: 'context of nothing' }
   const [none] = await batch(n1, [{ op: 'get', ...key }])
   const context = none?.['context'] ?? null
@@ -106,7 +106,7 @@ test('the context of a key that never was can be given as it came, which is as n
   }
 })
 
-test('a batch that is no batch is refused whole, naming the field', async () => {
+test('a malformed batch is refused whole, naming the field', async () => {
   const get = { op: 'get', bucket: 'b', key: 'k' }
   const cases: readonly (readonly [body: unknown, words: RegExp])[] = [
     [{}, /ops is missing/],
@@ -134,7 +134,7 @@ test('a batch that is no batch is refused whole, naming the field', async () => 
   assert.equal((await batch(n1, new Array(1000).fill(get))).length, 1000)
 })
 
-test('the quorums of a batch hold for each of its operations', async () => {
+test('the quorums of a batch apply to each operation', async () => {
   const ops = [{ op: 'get', bucket: 'b', key: 'k' }]
   expectProblem(await sendJson(n1, 'POST', '/kv/batch?r=4', { ops }), 400, 'bad_parameter')
   const [written] = await batch(
@@ -177,7 +177,7 @@ test('a listing is complete, each key once, in pages of any size and on every no
   assert.deepEqual((await listAll(n1, 'never', 'limit=10'))[0], [])
 })
 
-test('as NDJSON a listing has a key a line, and the cursor last', async () => {
+test('an NDJSON listing has one key per line and the cursor last', async () => {
   const headers = { Accept: 'application/x-ndjson' }
   const page = await send(n1, 'GET', '/kv/listed?limit=50', { headers })
   assert.match(page.headers['content-type'] ?? '', /^application\/x-ndjson/)
@@ -200,7 +200,7 @@ test('as NDJSON a listing has a key a line, and the cursor last', async () => {
   assert.equal(new Set(keys.map(({ key }) => key)).size, keys.length)
 })
 
-test('cursors and limits that no listing gave out are refused', async () => {
+test('invalid cursors and limits are refused', async () => {
   const encode = (...bytes: number[]) => Buffer.from(bytes).toString('base64url')
   const cursors = [
     'x',
@@ -223,7 +223,7 @@ test('cursors and limits that no listing gave out are refused', async () => {
   }
 })
 
-test('with a node down a listing is as complete, and a context that only it has is stale', async () => {
+test('with a node down a listing is complete, and a context known only to that node is stale', async () => {
   const expected = await fill('outage')
   await sendJson(n1, 'PUT', '/buckets/strict', { r: 'all' })
   const [first, ...others] = cluster.nodes
@@ -242,7 +242,7 @@ test('with a node down a listing is as complete, and a context that only it has 
 
   const [keys] = await listAll(n2, 'outage', 'limit=90')
   assert.deepEqual(keys.toSorted(), expected)
-  // What the bucket asks of its reads holds for its listing too, unless the call says otherwise.
+  // A listing defaults to the bucket's read quorum.
   const strict = expectProblem(await send(n2, 'GET', '/kv/strict'), 503, 'quorum_unavailable')
   assert.equal(strict['needed'], 3)
   assert.deepEqual((await listAll(n2, 'strict', 'r=2'))[0], [])

@@ -8,7 +8,7 @@ import type { SimNode } from '../../sim/sim-node.ts'
 
 const settings = [
   ...['repair.intervalMs=2000', 'cluster.heartbeatMs=500', 'tombstones.graceMs=1000'],
-  // Which replica is asked is not to matter.
+  // The result must not depend on which replica is asked.
   'readRepair.mode=off'
 ]
 const patienceMs = 120_000
@@ -25,7 +25,7 @@ class BucketCluster extends SimCluster {
     await this.change(conflict)
   }
 
-  /** With a value on all replicas that lives for a month. */
+  /** Starts with a value on all replicas that expires in a month. */
   async beginWithMonth(): Promise<void> {
     await this.begin()
     const write = { ...text('for a month'), w: 'all', ttlSeconds: 30 * 86_400 } as const
@@ -56,8 +56,8 @@ class BucketCluster extends SimCluster {
   }
 }
 
-describe('a bucket in which the latest write wins', () => {
-  it('keeps what was replaced and deleted away once it has siblings', async () => {
+describe('an lww bucket', () => {
+  it('does not resurrect deleted values when it changes to siblings', async () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
     const { data } = cluster.nodeAt(0)
@@ -75,7 +75,7 @@ describe('a bucket in which the latest write wins', () => {
     assert.deepEqual(await cluster.values(), [])
   })
 
-  it('loses no write to a delete from when a clock was ahead', async () => {
+  it('loses no write to a tombstone with a future timestamp', async () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
     const [first] = cluster.nodes
@@ -90,18 +90,18 @@ describe('a bucket in which the latest write wins', () => {
     assert.deepEqual(await cluster.values(), ['new'])
   })
 
-  it('loses no write to an expired value from when a clock was ahead', async () => {
+  it('loses no write to an expired value with a future timestamp', async () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
     const [first, second, third] = cluster.nodes
     first?.jumpClock(hourMs)
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('old'), w: 'all' }))
     first?.jumpClock(-hourMs)
-    // It is later than the one from the future, though it expires at once.
+    // This write supersedes the one from the future, and expires at once.
     const brief = { ...text('brief'), w: 'all', ttlSeconds: 1 } as const
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', brief))
     for (const { node } of [second, third] as SimNode[]) {
-      // These come to it later.
+      // These nodes collect later.
       if (node !== null) node.repair.collection.collectSome = async () => false
     }
     await cluster.time.advance(patienceMs)
@@ -110,7 +110,7 @@ describe('a bucket in which the latest write wins', () => {
     assert.deepEqual(await cluster.values(), ['new'])
   })
 
-  it('is given nothing from the quarantine in place of what was written since', async () => {
+  it('refuses a restore from quarantine over a newer write', async () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
     const { data } = cluster.nodeAt(0)
@@ -131,7 +131,7 @@ describe('a bucket in which the latest write wins', () => {
     const [entry] = await cluster.settle(quarantine.list(10))
     for (const ttlSeconds of [undefined, 30 * 86_400]) {
       await cluster.settle(data.put('b', 'k', { ...text('new'), w: 'all', ttlSeconds }))
-      // Its clock is not to decide alone that the new value has expired.
+      // One node's clock must not decide that the new value has expired.
       if (ttlSeconds !== undefined) third.jumpClock(1440 * hourMs)
       const restoring = cluster.settle(quarantine.restore(entry?.id ?? ''))
       await assert.rejects(restoring, { code: 'precondition_failed' })
@@ -143,7 +143,7 @@ describe('a bucket in which the latest write wins', () => {
     assert.deepEqual(await cluster.values(), ['old'])
   })
 
-  it('shows nothing again that had lost to a delete while there were siblings', async () => {
+  it('does not resurrect a former sibling that lost to a delete', async () => {
     const cluster = new BucketCluster()
     await cluster.begin()
     const { data } = cluster.nodeAt(0)
@@ -155,7 +155,7 @@ describe('a bucket in which the latest write wins', () => {
     assert.deepEqual(await cluster.values(), [])
   })
 
-  it('shows it neither where the replicas let go of both one after the other, nor keeps it from being read', async () => {
+  it('stays readable and hides that sibling while replicas collect one by one', async () => {
     const cluster = new BucketCluster()
     await cluster.begin()
     const { data } = cluster.nodeAt(0)
@@ -189,7 +189,7 @@ describe('a bucket in which the latest write wins', () => {
   })
 })
 
-it('a bucket that has changed to the latest write keeps no tombstone beside the value that won', async () => {
+it('a bucket changed to lww keeps no tombstone beside the winning value', async () => {
   const cluster = new BucketCluster()
   await cluster.begin()
   const { data } = cluster.nodeAt(0)
@@ -207,7 +207,7 @@ it('a bucket that has changed to the latest write keeps no tombstone beside the 
 })
 
 describe('a value with a time to live', () => {
-  it('outlives clocks that are ahead on all replicas that are there', async () => {
+  it('survives fast clocks on all reachable replicas', async () => {
     const cluster = new BucketCluster()
     await cluster.beginWithMonth()
     const [first, second, third] = cluster.nodes
@@ -226,7 +226,7 @@ describe('a value with a time to live', () => {
     assert.deepEqual(await cluster.values(), ['for a month'])
   })
 
-  it('outlives a write that has seen nothing, on a node whose clock is ahead', async () => {
+  it('survives a blind write on a node whose clock is ahead', async () => {
     const cluster = new BucketCluster()
     await cluster.beginWithMonth()
     const [first] = cluster.nodes

@@ -26,7 +26,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** Sets the properties and waits until every node has them: a majority is enough for the answer. */
+/** Sets the properties and waits for all nodes, since the response needs only a majority. */
 async function setBucket(url: string, bucket: string, properties: object): Promise<Received> {
   const path = `/buckets/${encodeURIComponent(bucket)}`
   const answer = await sendJson(url, 'PUT', path, properties)
@@ -38,7 +38,7 @@ async function setBucket(url: string, bucket: string, properties: object): Promi
   return answer
 }
 
-/** Polls until the key is gone everywhere; answers with how long that took. */
+/** Polls until the key is gone on every node, and returns how long that took. */
 async function untilGone(path: string): Promise<number> {
   const startedMs = performance.now()
   for (const node of cluster.nodes) {
@@ -86,7 +86,7 @@ test('a bucket that a PUT leaves without properties is not listed any more', asy
   assert.equal((await send(n2, 'GET', '/buckets')).text, '{"buckets":[]}')
 })
 
-test('what a GET shows of a bucket can be put back as it is', async () => {
+test('the response to a bucket GET is a valid PUT body', async () => {
   for (const properties of [{ conflict: 'lww' }, { ttl: 60, r: 'all', w: 1 }]) {
     const shown = jsonOf<object>(await setBucket(n1, 'kept', properties))
     assert.deepEqual(jsonOf(await setBucket(n2, 'kept', shown)), shown)
@@ -94,7 +94,7 @@ test('what a GET shows of a bucket can be put back as it is', async () => {
   await send(n1, 'DELETE', '/buckets/kept')
 })
 
-test('properties that make no sense are refused with the field, its value and what it takes', async () => {
+test('invalid properties are refused with the field, its value and the allowed values', async () => {
   const cases: readonly (readonly [body: unknown, field: string, words: RegExp])[] = [
     [{ conflict: 'last' }, 'conflict', /conflict is "last".*siblings or lww/],
     [{ conflict: true }, 'conflict', /conflict is true/],
@@ -126,12 +126,12 @@ test('properties that make no sense are refused with the field, its value and wh
   }
   for (const type of ['text/plain', 'application/x-www-form-urlencoded', 'garbage']) {
     const body = '{"conflict":"lww"}'
-    // A page of another site may send it without being asked, and the browser tells of the page.
+    // A cross-site page can send this without a preflight. The browser adds its Origin.
     const foreign = { 'Content-Type': type, Origin: 'http://elsewhere.example' }
     const refused = await send(n1, 'PUT', '/buckets/bad', { headers: foreign, body })
     const problem = expectProblem(refused, 400, 'bad_body')
     assert.match(String(problem['detail']), /application\/json/)
-    // Many clients name the type of a form, or none, and mean what they send.
+    // Many clients send JSON with a form content type, or with none.
     if (type === 'garbage') continue
     const taken = await send(n1, 'PUT', '/buckets/typed', {
       headers: { 'Content-Type': type },
@@ -165,7 +165,7 @@ test('in an lww bucket the last write stays, blind or not, and a context never g
   assert.equal((await send(n1, 'GET', path)).headers['x-deleted'], 'true')
 })
 
-test('a bucket that becomes lww settles the siblings that it has', async () => {
+test('a bucket that becomes lww resolves its siblings', async () => {
   const path = '/kv/turning/key'
   await send(n1, 'PUT', path, { body: 'earlier' })
   await send(n2, 'PUT', path, { body: 'later' })
@@ -174,7 +174,7 @@ test('a bucket that becomes lww settles the siblings that it has', async () => {
   for (const url of urls) assert.equal((await send(url, 'GET', `${path}?r=all`)).text, 'later')
 })
 
-test('values end after their time: that of the write, or that of the bucket', async () => {
+test('values expire after the TTL of the write or the bucket', async () => {
   await setBucket(n2, 'passing', { ttl: 1 })
   await Promise.all([
     send(n1, 'PUT', '/kv/passing/by-bucket', { body: 'x' }),
@@ -194,7 +194,7 @@ test('values end after their time: that of the write, or that of the bucket', as
   assert.equal((await send(n3, 'GET', '/kv/other/by-write')).text, 'again')
 })
 
-test('a ttl of 0 is never: of a write in a bucket with a default, and of the bucket itself', async () => {
+test('a TTL of 0 means never, for a bucket and for a write that overrides the default', async () => {
   await setBucket(n1, 'brief', { ttl: 3600 })
   const json = { 'Content-Type': 'application/json' }
   const put = { op: 'put', bucket: 'brief', value: 'eA==' }
@@ -275,7 +275,7 @@ test('each of several siblings says when it expires', async () => {
   assert.equal(parts.text.match(/X-Expires: [^\r]*/g)?.join(), `X-Expires: ${passing}`)
 })
 
-test('quorums of a bucket hold where the request names none', async () => {
+test('the quorums of a bucket apply if the request names none', async () => {
   await setBucket(n1, 'quorums', { r: 'all', w: 'all' })
   const written = await send(n1, 'PUT', '/kv/quorums/key', { body: 'x' })
   assert.equal(written.headers['x-replicas'], '3/3')

@@ -37,7 +37,7 @@ function get(url: string, path: string): Promise<Received> {
   return send(url, 'GET', path)
 }
 
-/** Every node, with all replicas taking part, finds exactly these values. */
+/** Asserts that a read of all replicas returns these values through every node. */
 async function expectEverywhere(path: string, values: readonly string[]): Promise<void> {
   for (const url of urls) {
     const read = await get(url, `${path}?r=all`)
@@ -45,7 +45,7 @@ async function expectEverywhere(path: string, values: readonly string[]): Promis
   }
 }
 
-test('an empty Causal-Context is none', async () => {
+test('an empty Causal-Context means none', async () => {
   const none = { 'Causal-Context': '' }
   const path = '/kv/causal/none'
   for (const query of ['', '?timeout=9000']) {
@@ -70,7 +70,7 @@ test('an empty Causal-Context is none', async () => {
   )
 })
 
-test('two blind writes are siblings, told in words, and a write with the context settles them', async () => {
+test('two blind writes become siblings, and a write with their context resolves them', async () => {
   const path = '/kv/causal/blind'
   await send(n1, 'PUT', path, {
     body: 'a',
@@ -112,7 +112,7 @@ test('two blind writes are siblings, told in words, and a write with the context
   await expectEverywhere(path, ['both'])
 })
 
-test('siblings come as multipart where that is asked for, whatever their bytes', async () => {
+test('siblings with arbitrary bytes are returned as multipart on request', async () => {
   const path = '/kv/causal/multipart'
   const values = [Buffer.from([0, 255, 13, 10, 45, 45, 13, 10]), Buffer.alloc(0), Buffer.from('c')]
   for (const [index, body] of values.entries()) {
@@ -185,7 +185,7 @@ test('?return=body shows the key as a read would', async () => {
   assert.equal(first.headers['etag'], read.headers['etag'])
 })
 
-test('a delete with a context takes away what it covers, and one without takes all', async () => {
+test('a delete removes what its context covers, or everything without a context', async () => {
   const path = '/kv/causal/delete'
   await put(n1, path, 'seen')
   const seen = await get(n2, path)
@@ -201,7 +201,7 @@ test('a delete with a context takes away what it covers, and one without takes a
   await expectEverywhere(path, [])
 })
 
-test('a deleted key says so, and its context lets one write again', async () => {
+test('a deleted key is reported as deleted, with a context for the next write', async () => {
   const path = '/kv/causal/again'
   await put(n1, path, 'first')
   await send(n2, 'DELETE', path)
@@ -216,7 +216,7 @@ test('a deleted key says so, and its context lets one write again', async () => 
   await expectEverywhere(path, ['second'])
 })
 
-test('deleting what is not there succeeds with a context, and what was never there says no more', async () => {
+test('deleting a missing key returns a context, and reading one does not', async () => {
   const path = '/kv/causal/nothing'
   const unknown = await get(n1, path)
   expectProblem(unknown, 404, 'not_found')
@@ -250,7 +250,7 @@ test('contexts that were altered, borrowed or made up are refused, and nothing i
   })
   const otherKey = contextOf(await put(n1, '/kv/causal/guarded2', 'x'))
   const otherBucket = contextOf(await put(n1, '/kv/causal2/guarded', 'x'))
-  // The same bytes in a row, with the border between bucket and key elsewhere.
+  // The same bytes, split differently between bucket and key.
   const otherBorder = contextOf(await put(n1, '/kv/causalg/uarded', 'x'))
   const bad = [
     ...flipped,
@@ -278,7 +278,7 @@ test('contexts that were altered, borrowed or made up are refused, and nothing i
   await expectEverywhere(path, ['guarded'])
 })
 
-test('a key takes no more siblings than the limit, and says how to go on', async () => {
+test('a write beyond the sibling limit is refused with advice', async () => {
   const path = '/kv/causal/crowded'
   for (let i = 0; i < 64; i++) await put(urls[i % 3] ?? '', path, `${i}`)
   const refused = await put(n1, path, 'one too many')

@@ -14,7 +14,7 @@ const others = ['d', 'e', 'f']
 
 const quorumOf = (needed: number): Quorum => [{ replicas, needed }]
 
-/** What happens to one write: who acknowledges or fails, for itself or in place of a replica. */
+/** Acknowledgements and failures of replicas and fallbacks during one write. */
 const events = fc.array(
   fc.record({
     kind: fc.constantFrom('acknowledged', 'failed', 'fallback'),
@@ -24,8 +24,8 @@ const events = fc.array(
   { maxLength: 20 }
 )
 
-describe('a write with stand-ins', () => {
-  it('counts distinct nodes, each in one place, and each replica once', () => {
+describe('a write with fallbacks', () => {
+  it('counts each node and each replica once', () => {
     const law = fc.property(events, fc.integer({ min: 1, max: 3 }), (list, needed) => {
       const tally = new WriteTally(replicas, quorumOf(needed))
       const acknowledging = new Set<string>()
@@ -42,14 +42,14 @@ describe('a write with stand-ins', () => {
     fc.assert(law, lawRuns(1000))
   })
 
-  it('is done with one replica and one stand-in, and says so', () => {
+  it('is acknowledged by one replica and one fallback, and reports the hint', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     assert.equal(tally.add('a', 'acknowledged'), 'wait')
     assert.equal(tally.addFallback('b', 'd'), 'acknowledged')
     assert.deepEqual([tally.acknowledged, tally.hinted], [2, 1])
   })
 
-  it('is not done by one node in place of two replicas', () => {
+  it('does not count one fallback for two replicas', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     tally.addCoordinatorHints()
     tally.addFallback('a', 'd')
@@ -58,7 +58,7 @@ describe('a write with stand-ins', () => {
     assert.equal(tally.addFallback('b', 'e'), 'acknowledged')
   })
 
-  it('waits for a replica, or for what its coordinator keeps, besides the hints of others', () => {
+  it('needs a copy on a replica or the coordinator besides hints on peers', () => {
     const standsOnReplica = new WriteTally(replicas, quorumOf(2))
     standsOnReplica.addFallback('a', 'd')
     assert.equal(standsOnReplica.addFallback('b', 'e'), 'wait')
@@ -69,7 +69,7 @@ describe('a write with stand-ins', () => {
     assert.equal(standsOnCoordinator.addCoordinatorHints(), 'acknowledged')
   })
 
-  it('fails where only hints of others are left, and no replica that could still answer', () => {
+  it('fails if only hints on peers exist and no replica can still answer', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     assert.equal(tally.add('a', 'acknowledged'), 'wait')
     const now = ['b', 'c', 'd']
@@ -80,7 +80,7 @@ describe('a write with stand-ins', () => {
     assert.equal(tally.add('d', 'failed'), 'failed')
   })
 
-  it('counts a stand-in that became a replica meanwhile as that one only', () => {
+  it('counts a fallback that became a replica only as that replica', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
     tally.addFallback('b', 'd')
     const now = ['a', 'b', 'd']
@@ -91,10 +91,10 @@ describe('a write with stand-ins', () => {
   })
 })
 
-describe('a read with stand-ins', () => {
+describe('a read with fallbacks', () => {
   const nothing = { kind: 'versions', versions: [], objectHash: hashObject([]) } as const
 
-  it('counts their answers and does not repair in their place', async () => {
+  it('counts their answers and does not repair the replicas they replace', async () => {
     const { store } = await openStore(await memoryDatabase())
     const key = keyOf('k')
     const { versions } = put(store, key, writeOf('new')).result
@@ -107,7 +107,7 @@ describe('a read with stand-ins', () => {
     assert.deepEqual(tally.stale(tally.merged()), ['c'])
   })
 
-  it('says that nothing is there only where a replica was heard', () => {
+  it('reports not found only if a replica answered', () => {
     const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
     tally.start(false)
     tally.add('a', nothing, true)
@@ -119,7 +119,7 @@ describe('a read with stand-ins', () => {
     assert.equal(heard.add('b', nothing, true).kind, 'answer')
   })
 
-  it('that fails before all have answered says how many could have', () => {
+  it('reports how many replicas could have answered if it fails early', () => {
     const tally = new ReadTally(replicas, quorumOf(3), 'siblings')
     tally.start(true)
     const refused = tally.add('b', { kind: 'not_ready' })
@@ -128,7 +128,7 @@ describe('a read with stand-ins', () => {
     assert.deepEqual([needed, answered, asked], [3, 2, 3])
   })
 
-  it('does not take a damaged row for nothing as long as a replica was not heard', () => {
+  it('clears a damaged row only after every replica has answered', () => {
     for (const byFallback of [true, false]) {
       const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
       tally.start(true)
@@ -149,7 +149,7 @@ describe('a plan for replicas that are down', () => {
     sloppy: fc.boolean()
   })
 
-  it('has each that is down kept once, by distinct nodes that are no replicas, or here', () => {
+  it('assigns each one a distinct fallback or the coordinator', () => {
     const law = fc.property(plans, ({ up, full, healthy, asFallback, sloppy }) => {
       const self = 'self'
       const candidates = asFallback ? [...healthy, self] : healthy
@@ -174,7 +174,7 @@ describe('a plan for replicas that are down', () => {
     fc.assert(law, lawRuns(500))
   })
 
-  it('asks nobody of another region', () => {
+  it('uses no fallback from another region', () => {
     const region = (id: string) => (['a', 'd'].includes(id) ? 'eu' : 'us')
     const free = new Fallbacks(others, (node, replica) => region(node) === region(replica))
     const states = { isUp: () => false, acceptsWrites: () => false }

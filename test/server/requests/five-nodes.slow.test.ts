@@ -26,7 +26,7 @@ interface KeySeen {
   readonly replicas: readonly { readonly node: string; readonly state: string }[]
 }
 
-/** The nodes that keep this key, and the rest, by their addresses. */
+/** Returns the addresses of the key's replicas and of the other nodes. */
 async function placesOf(key: string): Promise<{ replicas: string[]; others: string[] }> {
   const [first = ''] = urls
   const seen = jsonOf<KeySeen>(await send(first, 'GET', `/admin/keys/five/${key}`))
@@ -55,7 +55,7 @@ test('the ring spreads 256 partitions evenly over five nodes', async () => {
   }
 })
 
-test('any node takes and gives any key, small or large, and says which replica coordinated', async () => {
+test('any node serves any key, small or large, and names the coordinator', async () => {
   for (let i = 0; i < 20; i++) {
     const key = `any-${i}`
     const { others, replicas } = await placesOf(key)
@@ -81,14 +81,14 @@ test('any node takes and gives any key, small or large, and says which replica c
   }
 })
 
-test('blind writes through five nodes are five siblings, and one write through a stranger settles them', async () => {
+test('five blind writes become five siblings, and a write through a non-replica resolves them', async () => {
   const path = '/kv/five/siblings'
   const { others } = await placesOf('siblings')
   const answers = await Promise.all(urls.map((url, i) => send(url, 'PUT', path, { body: `${i}` })))
   for (const answer of answers) assert.equal(answer.status, 204, describe(answer))
   const read = await send(others[0] ?? '', 'GET', `${path}?r=all`)
   assert.deepEqual(valuesOf(read), ['0', '1', '2', '3', '4'], describe(read))
-  // Its own context takes the place of its own write and of no other.
+  // The context of a blind write supersedes only that write.
   const [first] = answers
   assert.ok(first !== undefined)
   await send(others[1] ?? '', 'PUT', path, { body: '0 again', headers: withContext(first) })
@@ -100,7 +100,7 @@ test('blind writes through five nodes are five siblings, and one write through a
   }
 })
 
-test('refusals reach a client through a node that passed its write on', async () => {
+test('the refusal of a forwarded write reaches the client', async () => {
   const { others } = await placesOf('refused')
   const [away = ''] = others
   const path = '/kv/five/refused'
@@ -110,7 +110,7 @@ test('refusals reach a client through a node that passed its write on', async ()
   expectProblem(await send(away, 'PUT', path, { body: '64' }), 409, 'too_many_siblings')
 })
 
-test('a listing through any node has every key once, also with one of them gone', async () => {
+test('a listing through any node has every key once, even with one node down', async () => {
   const keys = Array.from({ length: 150 }, (_, index) => `key-${index}`)
   const ops = keys.map((key) => ({ op: 'put', bucket: 'wide', key, value: '' }))
   const body = JSON.stringify({ ops })

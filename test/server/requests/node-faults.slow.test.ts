@@ -12,10 +12,7 @@ import {
 } from '../../support/kv-client.ts'
 import type { ServerProcess } from '../../support/server-process.ts'
 
-/**
- * What a client may notice of a replica that dies or stops is a little time. An answer that is sooner than this did not wait until the
- * time of the request was over.
- */
+/** A response faster than this did not wait for the request timeout. */
 const promptMs = 4500
 
 let cluster: ClusterProcess
@@ -26,7 +23,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-// A test that has failed may have left nodes stopped, which is no business of the next one.
+// A failed test may have left nodes stopped.
 beforeEach(async () => {
   for (const node of cluster.nodes) {
     node.signal('SIGCONT')
@@ -35,7 +32,7 @@ beforeEach(async () => {
   await cluster.settled()
 })
 
-/** Puts and gets on these nodes for as long as `meanwhile` takes; answers with what failed, and the slowest. */
+/** Runs puts and gets during `meanwhile`. Returns the failures and the highest latency. */
 async function underLoad(
   nodes: readonly ServerProcess[],
   prefix: string,
@@ -70,7 +67,7 @@ async function underLoad(
   return { failed, slowest, calls }
 }
 
-/** Resolves once the nodes take this one to be down. */
+/** Resolves once the nodes consider this one down. */
 async function seenDown(node: ServerProcess, by: readonly ServerProcess[]): Promise<void> {
   for (const other of by) {
     await other.until(`sees ${node.id} down`, async () => {
@@ -86,7 +83,7 @@ function assertSmooth(load: Awaited<ReturnType<typeof underLoad>>): void {
   assert.ok(load.slowest !== null && load.slowest.ms < promptMs, `slowest: ${load.slowest?.ms} ms`)
 }
 
-test('a node that is killed costs the clients of the others not one request', async () => {
+test('killing a node fails no request on the other nodes', async () => {
   const victim = cluster.node(3)
   const others = cluster.others(victim)
   const load = await underLoad(others, 'killed', async () => {
@@ -102,7 +99,7 @@ test('a node that is killed costs the clients of the others not one request', as
   }
 })
 
-test('with two of three killed, answers are prompt and say who is missing', async () => {
+test('with two of three nodes killed, errors are prompt and name them', async () => {
   const [survivor, ...victims] = cluster.nodes
   assert.ok(survivor !== undefined)
   const path = '/kv/alone/key'
@@ -141,7 +138,7 @@ test('with two of three killed, answers are prompt and say who is missing', asyn
   }
 })
 
-test('a node that hangs and goes on is passed over, and takes part again', async () => {
+test('a paused node is skipped, and takes part again after it resumes', async () => {
   const victim = cluster.node(2)
   const others = cluster.others(victim)
   const load = await underLoad(others, 'hangs', async () => {
@@ -149,7 +146,7 @@ test('a node that hangs and goes on is passed over, and takes part again', async
     await seenDown(victim, others)
   })
   assertSmooth(load)
-  // What came in while it hung is the first thing that it sees: it must not take its own silence for that of the others.
+  // It handles these requests first on resuming, and must not mistake its pause for dead peers.
   const waiting = Array.from({ length: 20 }, (_, i) =>
     put(victim.url, `/kv/hangs/waiting-${i}?w=all&sloppy=false`, 'x')
   )
@@ -164,7 +161,7 @@ test('a node that hangs and goes on is passed over, and takes part again', async
   assert.equal(written.status, 204, describe(written))
 })
 
-test('what clients have given up while a node hung does not come after what they did since', async () => {
+test('a write abandoned during a pause does not overwrite a later one', async () => {
   const victim = cluster.node(2)
   const [other] = cluster.others(victim)
   assert.ok(other)
@@ -179,7 +176,7 @@ test('what clients have given up while a node hung does not come after what they
   assert.deepEqual(valuesOf(await get(other.url, '/kv/given-up/k?r=all')), ['newer'])
 })
 
-test('nor does the rest of a batch, or a change of a bucket', async () => {
+test('an abandoned batch or bucket change does not overwrite a later one', async () => {
   const victim = cluster.node(2)
   const [other] = cluster.others(victim)
   assert.ok(other)
@@ -208,7 +205,7 @@ test('nor does the rest of a batch, or a change of a bucket', async () => {
   assert.equal((await change(other.url, 'lww')).status, 200)
   assert.equal((await put(other.url, path, 'newer')).status, 204)
   victim.signal('SIGCONT')
-  // As long as it takes to write a good part of the batch.
+  // Leaves enough time to write much of the batch.
   for (let i = 0; i < 20; i++) await get(victim.url, path)
   await cluster.settled()
   assert.deepEqual(valuesOf(await get(other.url, `${path}?r=all`)), ['newer'])
@@ -216,7 +213,7 @@ test('nor does the rest of a batch, or a change of a bucket', async () => {
   assert.match(properties, /"conflict":"lww"/)
 })
 
-/** Stops the node in order, looks at how it went, and starts it again. */
+/** Stops the node gracefully, checks its exit, and starts it again. */
 async function restart(node: ServerProcess): Promise<void> {
   const from = node.log.length
   const statuses = new Set<number>()

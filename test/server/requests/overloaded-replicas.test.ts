@@ -10,9 +10,8 @@ const settings = ['repair.enabled=false', 'readRepair.mode=off']
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 const key = keyOf(Buffer.from('b'), Buffer.from('k'))
 
-/** Five nodes, of which some hold the key. */
 class BusyCluster extends SimCluster {
-  /** Ids of nodes that write nothing to their disks. */
+  /** The nodes whose disk writes hang. */
   readonly stalled = new Set<string>()
 
   constructor() {
@@ -44,8 +43,8 @@ function up(simNode: SimNode | undefined) {
   return simNode.node
 }
 
-describe('nobody stands in for a replica that is up and has too much to do', () => {
-  it('at a write, which reads would not find', async () => {
+describe('an overloaded replica gets no fallback', () => {
+  it('for a write, because reads would not find the hint', async () => {
     const cluster = new BusyCluster()
     assert.ok(await cluster.start())
     const [first, second, third] = cluster.replicas
@@ -61,13 +60,13 @@ describe('nobody stands in for a replica that is up and has too much to do', () 
     for (const replica of cluster.replicas) assert.ok(up(replica).store.read(key))
   })
 
-  it('at a read, since it has nothing to show', async () => {
+  it('for a read, because the fallback holds nothing', async () => {
     const cluster = new BusyCluster()
     assert.ok(await cluster.start())
     const [first, second, third] = cluster.replicas
     await cluster.settle(up(first).data.put('b', 'k', { ...put, w: 'all' }))
     const { store, peers, data } = up(second)
-    // As if it had missed the write.
+    // Simulates a missed write.
     store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     for (const busy of [first, third]) {
       for (let i = 0; i < linkRequestsInFlightMax; i++) {

@@ -20,7 +20,7 @@ function up({ node }: SimNode): Node {
   return node
 }
 
-/** A key whose first replica is in another region than the node that is asked, which holds none of it. */
+/** Finds a key and a non-replica node in a different region from the key's first replica. */
 function placesIn(cluster: SimCluster) {
   const [asked] = cluster.nodes
   assert.ok(asked)
@@ -47,8 +47,8 @@ async function stop(cluster: SimCluster): Promise<void> {
   for (const { node } of cluster.nodes) if (node !== null) await cluster.settle(node.stop())
 }
 
-describe('quorums of one region', () => {
-  it('are those of the node that was asked, whoever coordinates the write', async () => {
+describe('local quorums', () => {
+  it('use the region of the node that received the request, not of the coordinator', async () => {
     const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'us', 'us'])
     const { key, asked, near, far } = placesIn(cluster)
     const local = { ...put, w: 'local_quorum', sloppy: false } as const
@@ -65,7 +65,7 @@ describe('quorums of one region', () => {
     await stop(cluster)
   })
 
-  it('do not wait for a replica that hangs where the region has another one', async () => {
+  it('do not wait for a hanging replica if the region has another', async () => {
     const cluster = await startOf('eu=3,us=3', ['eu', 'eu', 'eu', 'us', 'us', 'us'])
     const [first, second] = cluster.nodes
     assert.ok(first && second)
@@ -82,7 +82,7 @@ describe('quorums of one region', () => {
     await stop(cluster)
   })
 
-  it('count the replicas of that region where they are missed', async () => {
+  it('report the numbers of their region when they fail', async () => {
     const cluster = await startOf('eu=2,us=2', ['eu', 'eu', 'us', 'us'])
     const [first, second, third] = cluster.nodes
     assert.ok(first && second && third)
@@ -101,7 +101,7 @@ describe('quorums of one region', () => {
   })
 })
 
-/** Two nodes are near each other, and 100 ms from all others. */
+/** Puts the `near` nodes 100 ms away from all others. */
 function farApart(cluster: SimCluster, near: readonly SimNode[]): void {
   for (const { id } of near) {
     for (const other of cluster.nodes) {
@@ -111,7 +111,7 @@ function farApart(cluster: SimCluster, near: readonly SimNode[]): void {
 }
 
 describe('another region', () => {
-  it('is not waited for by reads that replicas of this one can answer', async () => {
+  it('does not delay reads that local replicas can answer', async () => {
     const settings = ['repair.enabled=false']
     const regions = ['eu', 'eu', 'us']
     const cluster = new SimCluster({ seed: 1, nodes: 3, regions, settings })
@@ -129,7 +129,7 @@ describe('another region', () => {
     await stop(cluster)
   })
 
-  it('coordinates no writes for which this one has a replica', async () => {
+  it('does not coordinate writes that have a local replica', async () => {
     const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'us', 'us'])
     const { key, asked, near } = placesIn(cluster)
     const { coordinator } = await cluster.settle(up(asked).data.put('b', key, put))
@@ -137,7 +137,7 @@ describe('another region', () => {
     await stop(cluster)
   })
 
-  it('coordinates them where the replica of this one is about to stop', async () => {
+  it('coordinates them if the local replica is stopping', async () => {
     const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'us', 'us'])
     const { key, asked, near, far } = placesIn(cluster)
     up(near).beginStop()

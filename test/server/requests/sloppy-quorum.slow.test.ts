@@ -24,7 +24,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-test('a write that stand-ins keep says so, and is read', async () => {
+test('a write stored on fallbacks is labelled as hinted and can be read', async () => {
   const written = await send(away, 'PUT', path, { body: 'x' })
   assert.equal(written.status, 204, describe(written))
   assert.match(written.headers['x-hinted'] ?? '', /^[12]$/)

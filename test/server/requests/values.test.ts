@@ -45,7 +45,7 @@ const names = [
   'é'.repeat(maxKeyBytes / 2)
 ]
 
-test('what one node was given under any name, every other gives back to the byte', async () => {
+test('every node returns the exact bytes written through another, for any key name', async () => {
   for (const [index, name] of names.entries()) {
     const value = randomBytes(40)
     const headers = { 'Content-Type': 'text/x-odd; a="b c"', 'X-Meta-Colour': `red ${index}` }
@@ -74,7 +74,7 @@ test('an encoded slash, a percent sign and a plus stay different keys', async ()
   for (const path of paths) assert.equal((await send(n2, 'GET', path)).text, path)
 })
 
-test('names that are empty, too long, or no UTF-8 are refused as bad keys', async () => {
+test('names that are empty, too long or not UTF-8 are refused as bad keys', async () => {
   const tooLong = 'k'.repeat(maxKeyBytes + 1)
   const bad = ['', tooLong, `${'é'.repeat(maxKeyBytes / 2)}x`, 'k'.repeat(30_000)]
   const paths = bad.flatMap((name) => [keyPath('b', name), keyPath(name, 'k')])
@@ -90,7 +90,7 @@ test('names that are empty, too long, or no UTF-8 are refused as bad keys', asyn
   expectProblem(await send(n1, 'GET', `/kv/${tooLong}`), 400, 'bad_key')
 })
 
-test('values from nothing to the limit come back whole, and one byte over is refused', async () => {
+test('values from empty to the limit round-trip, and one more byte is refused', async () => {
   for (const size of [0, 1, 4096, 4097, 8192, 8193, 65_536, maxValueBytes]) {
     for (const chunked of [false, true]) {
       const path = `/kv/sizes/${size}-${chunked}`
@@ -123,7 +123,7 @@ test('values from nothing to the limit come back whole, and one byte over is ref
   }
 })
 
-test('a client that is still sending what is too large gets the answer, not a reset', async () => {
+test('a client still sending an oversized value gets the error, not a reset', async () => {
   const body = Buffer.alloc(6 * maxValueBytes)
   for (let i = 0; i < 12; i++) {
     const answer = await send(n1, 'PUT', '/kv/sizes/far-over', { body, chunked: i % 2 === 0 })
@@ -132,7 +132,7 @@ test('a client that is still sending what is too large gets the answer, not a re
   }
 })
 
-test('any content type is kept as it came; without one a value is bytes', async () => {
+test('any content type is preserved, and the default is binary', async () => {
   const odd = ['garbage', 'text/html;;;', 'TEXT/Plain; Charset=UTF-8', 'a/b/c', 'x', '"', '*/*']
   for (const [index, contentType] of odd.entries()) {
     const path = `/kv/types/${index}`
@@ -155,7 +155,7 @@ test('any content type is kept as it came; without one a value is bytes', async 
   assert.equal(expectProblem(refused, 400, 'bad_parameter')['parameter'], 'Content-Type')
 })
 
-test('meta headers are kept within limits that are told', async () => {
+test('meta headers are preserved, and refusals name their limits', async () => {
   const many = Array.from({ length: 33 }, (_, index) => [`X-Meta-${index}`, 'x'] as const)
   const cases = [Object.fromEntries(many), { 'X-Meta-Long': 'x'.repeat(5000) }, { 'X-Meta-': 'x' }]
   for (const headers of cases) {
@@ -170,9 +170,9 @@ test('meta headers are kept within limits that are told', async () => {
   assert.equal(headers['x-meta-latin'], 'caf\xe9')
 })
 
-test('a read has a date and an ETag, and the ETag saves the value from being sent again', async () => {
+test('a read has a date and an ETag, and a matching ETag omits the value', async () => {
   const path = '/kv/http/etag'
-  // Otherwise some reads, drawn at random, ask one replica more than others.
+  // Otherwise the number of replicas asked varies at random.
   const fromAll = `${path}?r=3`
   const before = Math.floor(Date.now() / 1000) * 1000
   const first = await send(n1, 'PUT', path, { body: 'one' })
@@ -200,7 +200,7 @@ test('a read has a date and an ETag, and the ETag saves the value from being sen
   assert.equal(newer.status, 200, 'another write of the same bytes is another version')
 })
 
-test('conditions hold back puts and deletes, and say what is there', async () => {
+test('a failed precondition prevents a put or delete and reports the current state', async () => {
   const path = '/kv/http/conditions'
   const create = { 'If-None-Match': '*' }
   const missing = await send(n1, 'PUT', path, { headers: { 'If-Match': '*' }, body: 'no' })

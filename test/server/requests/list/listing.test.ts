@@ -27,7 +27,7 @@ async function write(cluster: SimCluster, keys: readonly string[]): Promise<void
   for (const key of keys) await cluster.settle(cluster.nodeAt(0).data.put('bucket', key, put))
 }
 
-/** The rows vanish from one replica. */
+/** Removes the rows from one replica. */
 async function lose(cluster: SimCluster, index: number, keys: readonly string[]): Promise<void> {
   const { store } = cluster.nodeAt(index)
   for (const key of keys) {
@@ -36,7 +36,7 @@ async function lose(cluster: SimCluster, index: number, keys: readonly string[])
   }
 }
 
-/** The first node comes back with other rows than it had. */
+/** Restarts the first node with modified rows. */
 async function changeRows(
   cluster: SimCluster,
   change: (image: Map<string, Buffer>) => void
@@ -52,7 +52,7 @@ async function changeRows(
 }
 
 describe('a listing in a simulated cluster', () => {
-  it('is answered by the others where the node that is asked cannot open its files', async () => {
+  it('uses the other replicas if the coordinator cannot open its files', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
     const { disk } = cluster.nodes[0] ?? assert.fail()
     const open = disk.open.bind(disk)
@@ -74,7 +74,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('has also the keys whose rows are damaged where it is asked', async () => {
+  it('includes keys whose rows are damaged on the coordinator', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     await write(cluster, ['a', 'b'])
@@ -90,7 +90,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('names a key once of which a row lies elsewhere since a bit of its own key has flipped', async () => {
+  it('lists a key once even if a bit flip has misplaced one of its rows', async () => {
     const cluster = new SimCluster({ seed: 7, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     await write(cluster, ['a', 'b'])
@@ -106,7 +106,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('keeps to its time at a node that has just started, as reads do', async () => {
+  it('respects its timeout on a node that has just started', async () => {
     const latencyMs = { minMs: 150, maxMs: 150 }
     const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
     assert.equal(await cluster.start(), true)
@@ -122,7 +122,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('keeps to its limit where the replicas hold different keys, and misses none', async () => {
+  it('respects its limit and misses no key if the replicas hold different keys', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     const keys = Array.from({ length: 60 }, (_, i) => `key ${i}`)
@@ -145,7 +145,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('ends a page that takes long, with a cursor, and goes on where it ended', async () => {
+  it('ends a slow page early with a cursor, and resumes there', async () => {
     const cluster = new SimCluster({ seed: 2, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
@@ -169,7 +169,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('gets further with each page also where a disk is slow', async () => {
+  it('advances with each page even on a slow disk', async () => {
     const cluster = new SimCluster({ seed: 2, nodes: 1, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     const { store, requests, data } = cluster.nodeAt(0)
@@ -194,7 +194,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('of few keys in many partitions does not wait for one after the other', async () => {
+  it('scans sparse partitions in parallel', async () => {
     const cluster = new SimCluster({ seed: 6, nodes: 3, partitions: 256, settings })
     assert.equal(await cluster.start(), true)
     const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`)
@@ -210,7 +210,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('gets around a replica that hangs, and says so in time where too many do', async () => {
+  it('skips a hanging replica, and times out if too many hang', async () => {
     const cluster = new SimCluster({ seed: 3, nodes: 5, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
@@ -228,7 +228,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('is for each region to answer that the quorum names, and for no other', async () => {
+  it('needs exactly the regions that the quorum names', async () => {
     const regional = [...settings, 'replication.regions=eu=2,us=2']
     const regions = ['eu', 'eu', 'us', 'us']
     const cluster = new SimCluster({ seed: 4, nodes: 4, settings: regional, regions })
@@ -251,7 +251,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('shows what has not expired by the clock of the node that is asked, as reads do', async () => {
+  it('decides expiry by the clock of the coordinator, as reads do', async () => {
     const cluster = new SimCluster({ seed: 9, nodes: 5, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
     const { data, requests } = cluster.nodeAt(0)
@@ -269,7 +269,7 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('shows of a bucket that keeps the latest write what a read finds', async () => {
+  it('agrees with reads in an lww bucket', async () => {
     const cluster = new SimCluster({ seed: 5, nodes: 3, settings })
     assert.equal(await cluster.start(), true)
     const { data, requests, cluster: state } = cluster.nodeAt(0)

@@ -11,19 +11,19 @@ import {
 import type { ServerProcess } from '../../../support/server-process.ts'
 
 const bucket = '/kv/returned'
-/** Of each key that is written while two of its replicas are away: what a read may show from then on. */
+/** The expected value of each key that is written while two of its replicas are down. */
 const expected = { added: 'new', changed: 'new', deleted: null } as const
 type Case = keyof typeof expected
 const cases = ['added', 'changed', 'deleted'] as const
 const roundsWhenReady = 20
-/** Hints are handed over in the order of partitions, and slowly: these keep the others waiting. */
+/** Hints are delivered slowly and in partition order, so these delay the ones under test. */
 const earlierHints = 30
 const earlierValue = 'x'.repeat(4000)
 
 let cluster: ClusterProcess
 
 before(async () => {
-  // Nothing but hints brings the replicas what they have missed.
+  // Only hints repair the replicas.
   const only = ['repair.enabled=false', 'readRepair.mode=off']
   const set = [...only, 'repair.maxBytesPerSecond=8192']
   cluster = await ClusterProcess.start({ nodes: 4, set })
@@ -51,7 +51,7 @@ async function keysOfLastPartition() {
   return { keyOf, replicas: cluster.nodes.filter(({ id }) => ids.includes(id)) }
 }
 
-/** Writes over what is there, or deletes it where there is no body. */
+/** Overwrites the key, or deletes it if there is no body. */
 async function write({ url }: ServerProcess, path: string, body?: string): Promise<Received> {
   const read = await send(url, 'GET', path)
   const headers = read.status === 200 ? withContext(read) : {}
@@ -62,14 +62,14 @@ async function write({ url }: ServerProcess, path: string, body?: string): Promi
   return answer
 }
 
-/** Whether the answer shows what was confirmed last, or admits that this cannot be told now. */
+/** Whether the response is the last acknowledged state or an error that says to retry. */
 function isHonest(name: Case, { status, text }: Received): boolean {
   if (status === 503 || status === 504) return true
   const value = expected[name]
   return value === null ? status === 404 : status === 200 && text === value
 }
 
-test('replicas that come back do not hide what was confirmed while they were away', async () => {
+test('returning replicas do not hide writes acknowledged while they were down', async () => {
   const { keyOf, replicas } = await keysOfLastPartition()
   const [last, ...away] = replicas
   const fallback = cluster.nodes.find((node) => !replicas.includes(node))
@@ -95,7 +95,7 @@ test('replicas that come back do not hide what was confirmed while they were awa
   const watch = async (node: ServerProcess) => {
     for (let left = roundsWhenReady; left > 0; left -= isReady ? 1 : 0) {
       for (const name of cases) {
-        // Where the node does not listen yet there is no answer.
+        // The node may not be listening yet.
         const answer = await send(node.url, 'GET', `${bucket}/${keyOf.get(name)}`).catch(() => null)
         if (answer === null || isHonest(name, answer)) continue
         wrong.push(`${node.id}, ${name}: ${describe(answer)}`)

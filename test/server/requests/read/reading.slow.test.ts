@@ -36,7 +36,7 @@ async function compareAll(cluster: SimCluster, { repair }: Node): Promise<void> 
   assert.equal(runs.status(id).state, 'done')
 }
 
-/** From now on the node holds another value of the same writes, which no checksum shows. */
+/** Gives the node a different value under the same dots, with a valid checksum. */
 function contradict({ store }: Node, key: ObjectKey): void {
   const forge = (version: Version): Version => {
     const forged = { ...version, value: Buffer.from('other') }
@@ -53,7 +53,7 @@ async function stop(cluster: SimCluster): Promise<void> {
 }
 
 describe('reads in a simulated cluster', () => {
-  it('begin with the node itself, whatever place the ring gives it', async () => {
+  it('ask the local replica first, regardless of ring order', async () => {
     const cluster = await startCluster(1, ['readRepair.mode=off'])
     const [first] = nodesOf(cluster)
     assert.ok(first)
@@ -61,7 +61,7 @@ describe('reads in a simulated cluster', () => {
     for (const asked of cluster.nodes) {
       const others = cluster.nodes.filter((node) => node !== asked)
       assert.ok(asked.node)
-      // It answers reads once it has heard the others.
+      // A node serves reads once it has heard from its peers.
       await cluster.settle(asked.node.data.get('bucket', 'key', { r: 'all' }))
       for (const other of others) other.pause()
       const one = await cluster.settle(asked.node.data.get('bucket', 'key', { r: 1 }))
@@ -71,7 +71,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('wait for the repair of whoever is stale where they are to, also when the last to answer is slow', async () => {
+  it('wait for a synchronous repair even if the last replica is slow', async () => {
     const sync = ['readRepair.mode=sync', 'readRepair.probability=1', 'readRepair.waitMs=1000']
     const cluster = await startCluster(1, ['repair.enabled=false', ...sync])
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
@@ -96,7 +96,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('find what a slow replica holds, though another one is down and somebody stands in for it', async () => {
+  it('prefer a slow replica to the fallback of one that is down', async () => {
     for (let seed = 0; seed < 10; seed++) {
       const more = ['repair.enabled=false', 'readRepair.mode=off']
       const cluster = new SimCluster({
@@ -113,7 +113,7 @@ describe('reads in a simulated cluster', () => {
         .replicas(partitionOf(key.token, ring.partitions))
         .map((id) => cluster.nodes.find((node) => node.id === id))
       assert.ok(reader?.node && down)
-      // As if it had been away while two others took the write.
+      // Simulates a write that only the other two replicas received.
       reader.node.store.mutate(key, () => ({
         next: { versions: [], localActor: null },
         result: null
@@ -126,7 +126,7 @@ describe('reads in a simulated cluster', () => {
     }
   })
 
-  it('find what another replica holds where one is lost while it is asked', async () => {
+  it('ask another replica if one fails during the read', async () => {
     const latencyMs = { minMs: 20, maxMs: 40 }
     const off = ['repair.enabled=false', 'readRepair.mode=off']
     const cluster = new SimCluster({ seed: 1, nodes: 5, latencyMs, settings: off })
@@ -134,7 +134,7 @@ describe('reads in a simulated cluster', () => {
     const [a, b, c] = replicasOf(cluster, 'key')
     assert.ok(a?.node && b?.node && c?.node)
     const { data, peers } = a.node
-    // So that the time after which another replica is asked is that of a cluster at work.
+    // Warms up the speculation delay.
     for (let i = 0; i < 50; i++) await cluster.settle(data.get('bucket', `other ${i}`, {}))
     for (const other of [b, c]) cluster.network.cut(a.id, other.id)
     const isAlone = () => ![b, c].some(({ id, node }) => peers.isUp(id) || node?.peers.isUp(a.id))
@@ -150,14 +150,14 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('fail where two replicas hold two values of one and the same write, and end nothing else', async () => {
+  it('fail without crashing the node if replicas hold different values for one dot', async () => {
     const cluster = await startCluster(1, ['repair.enabled=false'])
     const [first, second] = nodesOf(cluster)
     assert.ok(first && second)
     await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
     contradict(second, keyOf(Buffer.from('bucket'), Buffer.from('key')))
     for (const { data } of nodesOf(cluster)) {
-      // What is thrown out of an event would end the process, and ends the waiting here.
+      // An uncaught exception would end the process. Here it ends the wait.
       const read = data.get('bucket', 'key', { r: 'all' }).then(() => '', String)
       assert.match(await cluster.settle(read), /stands for two different payloads/)
       await cluster.settle(data.put('bucket', 'other', { ...put, value: Buffer.from('value') }))
@@ -165,7 +165,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('fail, and end nothing else, also where the contradiction comes while others are asked', async () => {
+  it('fail without crashing the node if that conflict arrives during a peer check', async () => {
     for (let seed = 0; seed < 30; seed++) {
       const more = ['readRepair.probability=1', 'readRepair.mode=off']
       const cluster = await startCluster(seed, more)
@@ -182,7 +182,7 @@ describe('reads in a simulated cluster', () => {
     }
   })
 
-  it('answer with what a quorum holds where the member sets differ while others are asked about it', async () => {
+  it('return the quorum result after a ring epoch mismatch during a peer check', async () => {
     const cluster = await startCluster(5, ['readRepair.probability=1', 'readRepair.mode=async'])
     const [first, , third] = nodesOf(cluster)
     assert.ok(first && third)
@@ -206,7 +206,7 @@ describe('reads in a simulated cluster', () => {
         return
       }
       if (body.kind !== 'consult') return send()
-      // Both are asked who of the first two is right, while the third turns the read away.
+      // The third replica refuses the read while the peer check is running.
       request(to, channel, body, timeoutMs, (outcome) => {
         refuse()
         done(outcome)
@@ -220,7 +220,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('end in time where the member sets differ and nobody says how', async () => {
+  it('time out after a ring epoch mismatch if no metadata arrives', async () => {
     const cluster = await startCluster(8)
     const [first] = nodesOf(cluster)
     assert.ok(first)
@@ -238,24 +238,24 @@ describe('reads in a simulated cluster', () => {
     assert.ok(cluster.time.nowMs < askedMs + 600, `${cluster.time.nowMs - askedMs} ms`)
   })
 
-  it('ask nobody else once their time is over', async () => {
+  it('ask no further replica after their timeout', async () => {
     const latencyMs = { minMs: 30, maxMs: 40 }
     const cluster = new SimCluster({ seed: 9, nodes: 4, settings, latencyMs })
     assert.equal(await cluster.start(), true)
     const replicas = replicasOf(cluster, 'key')
     const asked = cluster.nodes.find((node) => !replicas.includes(node))?.node
     assert.ok(asked)
-    // It has learned that answers take long, and asks no second replica meanwhile.
+    // Raises the speculation delay, so that no second replica is asked.
     await cluster.settle(asked.data.get('bucket', 'key', { r: 1 }))
     for (const replica of replicas) replica.pause()
     const askedMs = cluster.time.nowMs
     const read = asked.data.get('bucket', 'key', { r: 1, timeoutMs: 5 })
     await assert.rejects(cluster.settle(read), { code: 'timeout' })
-    // What has no answer in time is looked for every 25 ms.
+    // A peer request may time out up to 25 ms late.
     assert.ok(cluster.time.nowMs < askedMs + 40, `${cluster.time.nowMs - askedMs} ms`)
   })
 
-  it('give a replica back what it alone has lost, once the others have said so', async () => {
+  it('restore a row that one replica lost, after a peer check', async () => {
     const cluster = await startCluster(6, ['readRepair.mode=async', 'readRepair.probability=1'])
     const [first] = nodesOf(cluster)
     assert.ok(first)
@@ -271,7 +271,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('pass nothing on that all other replicas have let go, be the reader answered or not', async () => {
+  it('never spread a version that all other replicas deleted, even if the read fails', async () => {
     const cluster = await startCluster(2)
     const [first, second, third] = nodesOf(cluster)
     assert.ok(first && second && third)
@@ -284,7 +284,7 @@ describe('reads in a simulated cluster', () => {
     const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
     const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
     assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
-    // A row that rotted into what it was before, which no checksum shows.
+    // Reverts the row to an older state with a valid checksum.
     third.store.mutate(key, () => ({
       next: { versions: before.versions, localActor: null },
       result: null
@@ -300,7 +300,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('hide what the others have let go also from a reader who has seen it, whoever is asked', async () => {
+  it('hide a deleted version on every node, even from a client that has seen it', async () => {
     const cluster = await startCluster(2, ['readRepair.probability=0'])
     const [first, , third] = nodesOf(cluster)
     assert.ok(first && third)
@@ -324,7 +324,7 @@ describe('reads in a simulated cluster', () => {
     await stop(cluster)
   })
 
-  it('say who refuses to answer, having an older disk than all have been proven to have', async () => {
+  it('name the replica that refuses because its disk is behind', async () => {
     const cluster = await startCluster(3)
     const [, , third] = cluster.nodes
     assert.ok(third)
@@ -353,12 +353,12 @@ describe('reads in a simulated cluster', () => {
 })
 
 describe('writes in a simulated cluster', () => {
-  it('count nobody in place of a replica that only takes no writes, since reads ask it', async () => {
+  it('use no fallback for a replica that refuses writes but serves reads', async () => {
     for (const full of [1, 2, 3]) {
       const cluster = new SimCluster({ seed: full, nodes: 5, settings: ['readRepair.mode=off'] })
       assert.ok(await cluster.start())
       const replicas = replicasOf(cluster, 'key')
-      // What statfs says: the little that is written still fits.
+      // Changes only the reported free space. Writes still fit.
       for (const { disk } of replicas.slice(0, full)) {
         Object.defineProperty(disk, 'isFull', { value: true })
       }
@@ -375,7 +375,7 @@ describe('writes in a simulated cluster', () => {
     }
   })
 
-  it('do not claim what a row that has turned old has forgotten', async () => {
+  it('do not cover versions that a reverted row has forgotten', async () => {
     const cluster = await startCluster(4, ['readRepair.mode=off', 'repair.enabled=false'])
     const first = cluster.nodeAt(0)
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
@@ -385,7 +385,7 @@ describe('writes in a simulated cluster', () => {
     const before = first.store.read(key)
     assert.ok(before)
     await write('two', one.context)
-    // A row that rotted into what it was before, which no checksum shows.
+    // Reverts the row to an older state with a valid checksum.
     first.store.mutate(key, () => ({ next: before, result: null }))
     const three = await write('three', one.context)
     await write('four', three.context)

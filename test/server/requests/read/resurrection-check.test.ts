@@ -14,7 +14,7 @@ import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../../storage
 
 const key = keyOf('k')
 
-/** n1 coordinates; n3 holds a version that n2 lacks, whose watermark has this name here or is not known at all. */
+/** n1 coordinates, and n3 holds a version that n2 lacks. `isNamed`: n1 knows n2's watermark. */
 async function denied({ isNamed }: { isNamed: boolean }) {
   const replica = await openReplica(await memoryDatabase())
   const elsewhere = await openStore(await memoryDatabase())
@@ -46,7 +46,7 @@ async function denied({ isNamed }: { isNamed: boolean }) {
 }
 
 describe('a version that one replica shows and another lacks', () => {
-  test('is shown where it is above what the other can have let go', async () => {
+  test('is shown if it is above the watermark of the other', async () => {
     const { replica, conclude } = await denied({ isNamed: false })
     replica.answers.set('n2', { vote: 'unknown', floor: new Map() })
     assert.equal(await conclude(), 'take')
@@ -75,7 +75,7 @@ describe('a version that one replica shows and another lacks', () => {
     })
   }
 
-  test('is not shown where the one with the unknown watermark is gone', async () => {
+  test('is not shown if the replica with the unknown watermark is down', async () => {
     const { replica, conclude } = await denied({ isNamed: false })
     replica.answers.set('n4', { vote: 'unknown', floor: new Map() })
     assert.equal(await conclude(), 'refuse')

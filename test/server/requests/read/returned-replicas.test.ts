@@ -16,10 +16,7 @@ function up(host: SimNode | undefined): Node {
   return host.node
 }
 
-/**
- * Two of the three replicas of a key are away, and of the other two nodes one or both keep hints for them. Nothing else brings
- * the replicas what they have missed.
- */
+/** Two of a key's three replicas are down, and fallbacks hold hints for them. Only hints repair. */
 class Outage {
   readonly cluster: SimCluster
   readonly stayed: SimNode
@@ -37,7 +34,7 @@ class Outage {
     this.fallbacks = cluster.nodes.filter(({ id }) => !replicas.includes(id))
   }
 
-  /** The key has an old value on all replicas, and two of them are down. */
+  /** Writes an old value to all replicas, then takes two of them down. */
   static async begin(
     seed: number,
     end: (node: SimNode) => void = (node) => node.crash()
@@ -68,8 +65,8 @@ class Outage {
     assert.ok(receipt.hinted > 0, 'the write counts on hints')
   }
 
-  /** The replica that has everything goes, and those that lack the last write come back. */
-  async exchangeReplicas(): Promise<void> {
+  /** Crashes the current replica and starts the two stale ones. */
+  async swapReplicas(): Promise<void> {
     this.stayed.crash()
     for (const node of this.away) void node.start()
     const others = [...this.away, ...this.fallbacks]
@@ -82,7 +79,7 @@ class Outage {
     assert.equal(String(up(first).store.read(objectKey)?.versions[0]?.value), 'old')
   }
 
-  /** What a read through each node shows, each once. */
+  /** Reads through every node and returns the distinct results. */
   async shown(options: RequestOptions = {}): Promise<string[]> {
     const nodes = this.cluster.nodes.flatMap(({ node }) => (node === null ? [] : [node]))
     const reads = nodes.map((node) => show(node, options))
@@ -101,21 +98,21 @@ async function show(node: Node, options: RequestOptions = {}): Promise<string> {
 }
 
 describe('replicas that come back', () => {
-  it('do not hide a write that hints were kept of, however it is read', async () => {
+  it('do not hide a hinted write from any kind of read', async () => {
     const outage = await Outage.begin(1)
     await outage.overwrite({ w: 'all' })
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     for (const options of [{}, { r: 1 }, { sloppy: false }, { r: 1, sloppy: false }] as const) {
       assert.deepEqual(await outage.shown(options), ['new'], JSON.stringify(options))
     }
   })
 
-  it('do not show what was deleted, nor list it', async () => {
+  it('do not return or list a deleted key', async () => {
     const outage = await Outage.begin(2)
     const { cluster, stayed, fallbacks } = outage
     const request = { context: await outage.seen() }
     await cluster.settle(up(stayed).data.delete('b', 'k', request))
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     assert.deepEqual(await outage.shown(), ['deleted'])
     assert.deepEqual(await listed(outage, fallbacks[0]), [])
   })
@@ -123,14 +120,14 @@ describe('replicas that come back', () => {
   it('do not keep a key out of a listing', async () => {
     const outage = await Outage.begin(3)
     const { cluster, stayed, fallbacks, away } = outage
-    // Of the same partition, so that its replicas are the same.
+    // A key of the same partition has the same replicas.
     const { partitions } = up(stayed).cluster.ring
     const isNear = (name: string) =>
       partitionOf(keyOf(Buffer.from('b'), Buffer.from(name)).token, partitions) ===
       partitionOf(objectKey.token, partitions)
     const name = Array.from({ length: 1000 }, (_, i) => `k${i}`).find(isNear) ?? ''
     await cluster.settle(up(stayed).data.put('b', name, put))
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     for (const node of [...fallbacks, ...away]) {
       assert.deepEqual((await listed(outage, node)).toSorted(), ['k', name].sort(), node.id)
     }
@@ -139,7 +136,7 @@ describe('replicas that come back', () => {
   it('fail a listing if a hint holder is up but cannot list its hints', async (t) => {
     const outage = await Outage.begin(8)
     await outage.overwrite({ w: 'all' })
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     const [holder] = outage.fallbacks
     const failure = new AnnealError('overloaded', 'too many open iterators')
     t.mock.method(up(holder).handoff.store, 'scanKeys', () => Promise.reject(failure))
@@ -148,12 +145,12 @@ describe('replicas that come back', () => {
     for (const node of outage.fallbacks) await assert.rejects(listed(outage, node), refusal)
   })
 
-  it('are known to all nodes to lack a write before it is confirmed', async () => {
+  it('have their hints announced to all nodes before the write is acknowledged', async () => {
     const outage = await Outage.begin(4)
     const { cluster, fallbacks } = outage
     const [one, two] = fallbacks
     assert.ok(one && two)
-    // What one of them has to tell the other takes longer than all that the write needs of them.
+    // The announcement between the fallbacks takes longer than the rest of the write.
     cluster.network.setLatency(one.id, two.id, { minMs: 200, maxMs: 200 })
     await outage.overwrite()
     const holders = fallbacks.filter((node) => up(node).handoff.store.targets.length > 0)
@@ -169,7 +166,7 @@ describe('replicas that come back', () => {
     }
   })
 
-  it('do not hide a write from themselves when they have stood still', async () => {
+  it('do not hide a write from their own reads after a process pause', async () => {
     const outage = await Outage.begin(5, (node) => node.pause())
     const { cluster, stayed, away } = outage
     await outage.overwrite({ w: 'all' })
@@ -181,12 +178,12 @@ describe('replicas that come back', () => {
         for (const value of await outage.shown(options)) shown.add(value)
       }
     }
-    // At first they may not have heard of each other.
+    // At first they may still consider each other down.
     shown.delete('quorum_unavailable')
     assert.deepEqual([...shown], ['new'])
   })
 
-  it('do not hide a write whose hints lie at a node that was restarted, and keeps none any more', async () => {
+  it('do not hide a write whose hint holder restarted with hints turned off', async () => {
     const outage = await Outage.begin(6)
     const { cluster, fallbacks } = outage
     await outage.overwrite()
@@ -195,15 +192,15 @@ describe('replicas that come back', () => {
       node.changeSettings(['hints.enabled=false'])
       void node.start()
     }
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     assert.deepEqual(await outage.shown(), ['new'])
   })
 
-  it('are not asked before the node that keeps hints for them has answered', async () => {
+  it('are read only after their hint holder has answered', async () => {
     const outage = await Outage.begin(7)
     const { cluster, fallbacks } = outage
     await outage.overwrite({ w: 'all' })
-    await outage.exchangeReplicas()
+    await outage.swapReplicas()
     const [one, two] = fallbacks
     assert.ok(one && two)
     cluster.network.cut(one.id, two.id)

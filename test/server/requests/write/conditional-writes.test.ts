@@ -9,18 +9,18 @@ const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const latencyMs = { minMs: 150, maxMs: 150 }
 
 describe('a conditional write', () => {
-  it('has the time of one request for its look and the write', async () => {
+  it('shares one timeout between its read and its write', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, latencyMs, diskMs: { min: 0, max: 0 } })
     assert.equal(await cluster.start(), true, 'the cluster gets ready')
     const { data, clock } = cluster.nodeAt(0)
-    // It answers reads once it has heard the others.
+    // A node serves reads once it has heard from its peers.
     await cluster.settle(data.get('b', 'k', {}))
     const states: string[] = []
     const precondition = ({ state }: KeyView) => void states.push(state)
     const write = (timeoutMs: number, given = precondition) =>
       cluster.settle(data.put('b', 'k', { ...put, timeoutMs, precondition: given }))
     const startedMs = clock.monotonic()
-    // The way to another replica and back takes 300 ms, once for the look and once for the write.
+    // The read and the write each take a round trip of 300 ms.
     await assert.rejects(write(500), { code: 'timeout' })
     assert.ok(clock.monotonic() - startedMs <= 501)
     await write(700)
@@ -34,7 +34,7 @@ describe('a conditional write', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('says that nothing was stored where it cannot look', async () => {
+  it('reports that nothing was stored if its read fails', async () => {
     const cluster = new SimCluster({ seed: 3, nodes: 3 })
     assert.equal(await cluster.start(), true, 'the cluster gets ready')
     const { data, peers } = cluster.nodeAt(0)
@@ -59,7 +59,7 @@ describe('a conditional write', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('that deletes takes all that was looked at, also what its coordinator does not hold', async () => {
+  it('deletes all versions that it read, even if its coordinator lacks them', async () => {
     const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
     const cluster = new SimCluster({ seed: 2, nodes: 3, settings })
     assert.equal(await cluster.start(), true, 'the cluster gets ready')

@@ -12,7 +12,7 @@ const put = (text: string, context?: string) => {
   return { value: Buffer.from(text), contentType: 'text/plain', meta: [], context, timeoutMs: 2000 }
 }
 
-/** A cluster whose clients are handed contexts of heads alone, as of keys that are years old. */
+/** Starts a cluster that shortens every context to its heads, as for very old keys. */
 async function oldCluster(nodes: number, settings: readonly string[], previousReleases = 0) {
   const options = { contextEntriesMax: 0, previousReleases }
   const cluster = new SimCluster({ seed: 1, nodes, settings, ...options })
@@ -42,7 +42,7 @@ async function valuesOf(cluster: SimCluster, { node }: SimNode, r: 'all') {
   return view.siblings.map(({ value }) => String(value))
 }
 
-/** The replica that is late has the first write of the key and misses the second, which is answered with. */
+/** Writes twice, so that `late` misses the second write, whose context is returned. */
 async function writtenWithout(late: SimNode, first: SimNode, cluster: SimCluster) {
   const old = await cluster.settle(running(first).data.put('b', 'k', { ...put('old'), w: 'all' }))
   late.crash()
@@ -53,8 +53,8 @@ async function writtenWithout(late: SimNode, first: SimNode, cluster: SimCluster
   return next
 }
 
-describe('a write whose context has the heads alone', () => {
-  it('is coordinated by a replica that has missed them, once it has fetched them', async () => {
+describe('a write whose context is shortened to its heads', () => {
+  it('makes a coordinator that lacks the heads fetch them', async () => {
     const { cluster, replicas } = await oldCluster(3, quiet)
     const [first, , late] = replicas
     assert.ok(first && late)
@@ -64,7 +64,7 @@ describe('a write whose context has the heads alone', () => {
     assert.deepEqual(await valuesOf(cluster, first, 'all'), ['last'])
   })
 
-  it('is refused where nobody that can be reached knows them, and nothing is written', async () => {
+  it('is refused and not stored if no reachable node knows the heads', async () => {
     const { cluster, replicas } = await oldCluster(3, quiet)
     const [first, second, late] = replicas
     assert.ok(first && second && late)
@@ -82,7 +82,7 @@ describe('a write whose context has the heads alone', () => {
     assert.deepEqual(heldBy(late), ['last'])
   })
 
-  it('is coordinated by a node that stands in, of what it keeps itself', async () => {
+  it('is coordinated by a fallback from its own hints', async () => {
     const { cluster, replicas, others } = await oldCluster(5, ['repair.enabled=false'])
     for (const replica of replicas) replica.crash()
     await cluster.time.advance(20_000)
@@ -99,7 +99,7 @@ describe('a write whose context has the heads alone', () => {
     assert.deepEqual(await valuesOf(cluster, fallback, 'all'), ['three'])
   })
 
-  it('is not asked of clients while there are nodes of release 0.1, which do not understand it', async () => {
+  it('does not occur while nodes of release 0.1 are in the cluster', async () => {
     const { cluster, replicas } = await oldCluster(3, quiet, 1)
     const [first, second, late] = replicas
     assert.ok(first && second && late)
@@ -112,7 +112,7 @@ describe('a write whose context has the heads alone', () => {
     assert.deepEqual(heldBy(late), ['last'], 'the context says all that its writer has seen')
   })
 
-  it('is taken where all replicas have let the heads go', async () => {
+  it('is accepted if all replicas have collected the heads', async () => {
     const settings = ['tombstones.graceMs=0', 'repair.intervalMs=2000']
     const { cluster, replicas } = await oldCluster(3, settings)
     const [first] = replicas

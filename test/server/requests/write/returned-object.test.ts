@@ -4,7 +4,7 @@ import { SimCluster } from '../../../sim/sim-cluster.ts'
 
 const put = { contentType: 'text/plain', meta: [] }
 
-it('a write that answers with the key shows nothing deleted where its node has an old disk', async () => {
+it('a write on a node with an old disk does not return deleted versions', async () => {
   const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'hints.enabled=false']
   const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
   assert.equal(await cluster.start(), true)

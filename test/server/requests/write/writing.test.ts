@@ -12,7 +12,7 @@ import type { SimNode } from '../../../sim/sim-node.ts'
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), timeoutMs: 2000 }
 
-/** Five nodes, a replica of the key in front, whose disks may be slowed down. */
+/** Starts five nodes whose disks can be slowed down. The first is a replica of the key. */
 async function clusterWithDisks() {
   const diskMs = { min: 0.1, max: 0.5 }
   const cluster = new SimCluster({ seed: 1, nodes: 5, settings: ['repair.enabled=false'], diskMs })
@@ -24,7 +24,7 @@ async function clusterWithDisks() {
   return { cluster, replicas, first: first.node, diskMs }
 }
 
-it('a delete without a context covers what its coordinator is yet to hear of', async () => {
+it('a delete without a context covers versions that its coordinator lacks', async () => {
   const settings = ['repair.enabled=false', 'hints.enabled=false', 'readRepair.mode=off']
   const cluster = new SimCluster({ seed: 1, nodes: 3, settings })
   assert.ok(await cluster.start())
@@ -39,7 +39,7 @@ it('a delete without a context covers what its coordinator is yet to hear of', a
   assert.equal(state, 'deleted')
 })
 
-/** A value as one side of a cut may have it: its writer had seen 900 incarnations, of 1024 that are allowed. */
+/** A version whose causal context has 900 incarnations, of the 1024 allowed. */
 function longSibling(name: string): Version {
   const value = Buffer.from(name)
   const payload = {
@@ -52,7 +52,7 @@ function longSibling(name: string): Version {
   return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
 }
 
-it('a delete without a context takes also what has seen more than a context can say', async () => {
+it('a delete without a context works even if the causal context is too large for a token', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
   for (const { node } of cluster.nodes) {
@@ -67,7 +67,7 @@ it('a delete without a context takes also what has seen more than a context can 
   assert.equal((await cluster.settle(data.get('b', 'k', { r: 'all' }))).state, 'deleted')
 })
 
-describe('a write to a node whose disk stands still', () => {
+describe('a write to a node whose disk hangs', () => {
   for (const w of [1, 'all'] as const) {
     it(`times out with w=${w}, and is stored once the disk goes on`, async () => {
       const { cluster, first, diskMs } = await clusterWithDisks()
@@ -86,7 +86,7 @@ describe('a write to a node whose disk stands still', () => {
     })
   }
 
-  it('times out where others were to stand in, who get nothing before its own copy', async () => {
+  it('times out without sending hints to fallbacks', async () => {
     const { cluster, replicas, first, diskMs } = await clusterWithDisks()
     const gone = replicas.slice(1)
     for (const node of gone) node.crash()
@@ -100,7 +100,7 @@ describe('a write to a node whose disk stands still', () => {
   })
 })
 
-describe('a write that was given up while the node to carry it out stood still', () => {
+describe('a write abandoned while its coordinator was paused', () => {
   for (const [when, timeoutMs, laterMs] of [
     ['after its timeout', request.timeoutMs, 10_000],
     ['sooner, with the link to that node', 60_000, 0]
@@ -131,7 +131,7 @@ describe('a write that was given up while the node to carry it out stood still',
   }
 })
 
-describe('a write whose node stands still after it saw the client wait', () => {
+describe('a write whose node is paused after checking that the client waits', () => {
   for (const [where, isReplica] of [
     ['where that coordinates it', true],
     ['where that passes it on', false]
@@ -165,7 +165,7 @@ describe('a write whose node stands still after it saw the client wait', () => {
   }
 })
 
-describe('a write that was passed on as soon as two nodes had found each other', () => {
+describe('a write forwarded right after two nodes connect', () => {
   for (const how of ['stands still', 'is reached slowly'] as const) {
     it(`is not stored once it is given up, by a node that ${how}`, async () => {
       const { cluster, replicas } = await clusterWithDisks()
@@ -189,7 +189,7 @@ describe('a write that was passed on as soon as two nodes had found each other',
   }
 })
 
-it('a delete that was given up while its node stood still takes nothing that was written since', async () => {
+it('a delete abandoned during a pause does not remove later writes', async () => {
   const latencyMs = { minMs: 50, maxMs: 50 }
   const cluster = new SimCluster({ seed: 1, nodes: 3, latencyMs })
   assert.ok(await cluster.start(60_000))
@@ -201,7 +201,7 @@ it('a delete that was given up while its node stood still takes nothing that was
   const givenUp = assert.rejects(here.data.delete('b', 'k', { timeoutMs: 2000 }), {
     code: 'timeout'
   })
-  // It is looking for what there is to delete.
+  // The delete is now reading the key.
   await cluster.time.advance(20)
   first?.pause()
   await cluster.time.advance(30_000)
@@ -216,7 +216,7 @@ it('a delete that was given up while its node stood still takes nothing that was
   )
 })
 
-it('a write is not passed on to a replica that is about to stop, and lost with it', async () => {
+it('a write is not forwarded to a stopping replica', async () => {
   const { cluster, replicas, first } = await clusterWithDisks()
   const outsider = cluster.nodes.find((node) => !replicas.includes(node))?.node
   assert.ok(outsider)
@@ -227,7 +227,7 @@ it('a write is not passed on to a replica that is about to stop, and lost with i
   assert.equal((await cluster.settle(writing)).coordinator, replicas[1]?.id)
 })
 
-it('a write is passed on to the next replica where the first one cannot reach the others', async () => {
+it('a write is forwarded to the next replica if the first cannot reach its peers', async () => {
   const { cluster, replicas } = await clusterWithDisks()
   const [first, ...others] = replicas
   for (const { id } of others) cluster.network.cut(first?.id ?? '', id)
@@ -239,7 +239,7 @@ it('a write is passed on to the next replica where the first one cannot reach th
   assert.ok(others.some(({ id }) => id === coordinator))
 })
 
-it('a write that is passed on is answered with its expiry, also by a node of an earlier release', async () => {
+it('a forwarded write reports its expiry, even through an earlier release', async () => {
   const { cluster, replicas, first } = await clusterWithDisks()
   const { data, peers } = cluster.nodes.find((node) => !replicas.includes(node))?.node ?? first
   assert.notEqual(data, first.data)
@@ -258,7 +258,7 @@ it('a write that is passed on is answered with its expiry, also by a node of an 
   }
 })
 
-it('a write that a peer passes on leaves no row that nobody can read', async () => {
+it('a malformed forwarded write leaves no unreadable row', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 2, settings: ['replication.n=2'] })
   assert.ok(await cluster.start())
   const { data, peers } = cluster.nodeAt(0)
@@ -292,7 +292,7 @@ it('a write that a peer passes on leaves no row that nobody can read', async () 
   )
 })
 
-it('a node knows how late it is for another one, also after that was slow to say', async () => {
+it('the estimate of a peer clock stays accurate after a slow heartbeat', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 2, settings: ['replication.n=2'] })
   assert.ok(await cluster.start())
   await cluster.time.advance(10_000)
@@ -305,13 +305,13 @@ it('a node knows how late it is for another one, also after that was slow to say
   second.resume()
   for (let i = 0; i < 50; i++) {
     await cluster.time.advance(100)
-    // A write that is passed on may be carried out until then. Later on its client has given it up.
+    // The deadline of a forwarded write uses this estimate, so it must never be ahead.
     assert.ok(aheadMs() <= 0 && aheadMs() > -100, `${aheadMs()} ms`)
   }
 })
 
-describe('a node that is alone, with three replicas wished for', () => {
-  it('says that nodes are missing, and takes what one replica is enough for', async () => {
+describe('a single node with N=3', () => {
+  it('reports the missing nodes, and serves requests that need one replica', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 1 })
     assert.ok(await cluster.start(60_000))
     const { data } = cluster.nodeAt(0)
