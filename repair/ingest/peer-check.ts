@@ -1,35 +1,31 @@
 import { DecodeError } from '../../core/errors.ts'
-import type { Outcome } from '../../server/peers/peer-link.ts'
-import type { Peers } from '../../server/peers/peers.ts'
-import type { PeerCheckRequest } from '../../server/peers/wire/frames.ts'
+import type { Plain } from '../../core/protobuf.ts'
+import type { Consult, Consulted } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { encodeDots } from '../../storage/versions/dots-codec.ts'
 import { type Dot, formatDot } from '../../storage/versions/version-vector.ts'
+import type { KnownReports } from '../tombstones/known-reports.ts'
 import {
   decodeWatermark,
   descendsWatermark,
+  ended,
   type WatermarkVector
 } from '../tombstones/watermark-vector.ts'
-import {
-  type Conclusion,
-  type Conclusions,
-  conclude,
-  type Vote,
-  type Votes
-} from './ingest-rule.ts'
+import { type Conclusions, conclude, type Vote, type Votes } from './ingest-rule.ts'
 
-export interface PeerCheckOptions {
+interface PeerCheckOptions {
   readonly selfId: string
-  readonly peers: Pick<Peers, 'isUp' | 'request'>
+  readonly reports: KnownReports
   readonly replicasOf: (key: ObjectKey) => readonly string[]
-  readonly timeoutMs: number
-  readonly inFlightMax: number
+  /** Resolves with null if the peer does not answer. */
+  readonly request: (peer: string, body: Plain<Consult>) => Promise<Plain<Consulted> | null>
 }
 
-/** Wire form of an opinion. */
+/** The votes, indexed by their code on the wire. */
 export const voteCodes: readonly Vote[] = ['unknown', 'has', 'lacks', 'unsure', 'damaged']
+const inFlightMax = 256
 
-/** Asks other replicas about versions that came up although all were known to have had them. */
+/** Asks the other replicas whether versions were lost on one replica or deleted on all. */
 export class PeerCheck {
   readonly #options: PeerCheckOptions
   #inFlight = 0
@@ -38,16 +34,14 @@ export class PeerCheck {
     this.#options = options
   }
 
-  /** Whether so many wait for others that nobody is asked now, and everything refused. */
+  /** While true, `ask` refuses every version. */
   get isBusy(): boolean {
-    return this.#inFlight >= this.#options.inFlightMax
+    return this.#inFlight >= inFlightMax
   }
 
   /**
-   * What to make of each dot; see `conclude`. `sender`: where the versions came from, which does not count as one of the
-   * others. Whoever has a version must answer for all that `watermark` says: an old copy of a disk has what was deleted
-   * since. `own`: what this node says itself, where it is a replica that does not send, and does not know for certain that it
-   * lacks what it receives. `decide`: what follows from what they say.
+   * Collects votes on each dot and passes them to `decide`, the sender's vote separately. A holder
+   * counts fully only if its floor covers `watermark`. `own` adds this node's votes.
    */
   async ask(
     key: ObjectKey,
@@ -55,68 +49,57 @@ export class PeerCheck {
     sender: string | null,
     watermark: WatermarkVector,
     own: readonly Vote[] | null = null,
-    decide: typeof conclude = conclude
+    decide = conclude
   ): Promise<Conclusions> {
+    if (this.isBusy) return new Map(dots.map((dot) => [formatDot(dot), 'refuse']))
     const { selfId, replicasOf } = this.#options
-    const replicas = replicasOf(key).filter((id) => id !== selfId)
-    const others = replicas.filter((id) => id !== sender)
-    if (this.isBusy) return refuseAll(dots)
+    const peers = replicasOf(key).filter((id) => id !== selfId)
+    const asked = peers.map(async (id) => this.#weigh(await this.askOne(id, key, dots), watermark))
     this.#inFlight++
+    const answers = await Promise.all(asked).finally(() => this.#inFlight--)
+    const ofSender = answers.find((_, i) => peers[i] === sender)
+    const ofOthers = answers.filter((_, i) => peers[i] !== sender)
+    if (own !== null) ofOthers.push(own)
+    // A version that the sole replica lacks is in no row, so it comes from an old hint.
+    const outsider = peers.length === 0 ? 'lacks' : null
+    return new Map(
+      dots.map((dot, i) => {
+        const voteOf = (votes: readonly Vote[]) => votes[i] ?? 'unknown'
+        return [
+          formatDot(dot),
+          decide(ofOthers.map(voteOf), ofSender ? voteOf(ofSender) : outsider)
+        ]
+      })
+    )
+  }
+
+  /** Resolves with the unweighed votes of one replica, or null if it gives no valid answer. */
+  async askOne(
+    id: string,
+    { bucket, key }: ObjectKey,
+    dots: readonly Dot[]
+  ): Promise<Votes | null> {
+    const { request, reports } = this.#options
+    const answer = await request(id, { bucket, key, dots: encodeDots(dots) })
+    if (answer === null) return null
     try {
-      const asks = async (id: string) => {
-        const heard = await this.askOne(id, key, dots)
-        return heard === null ? [] : weighed(heard, watermark)
-      }
-      const isSenderAsked = sender !== null && replicas.includes(sender)
-      const [heard, ofSender] = await Promise.all([
-        Promise.all(others.map(asks)),
-        isSenderAsked ? asks(sender) : null
-      ])
-      const answers = own === null ? heard : [own, ...heard]
-      // What the only replica lacks no row has: it comes from an old hint.
-      const otherwise = replicas.length === 0 ? 'lacks' : null
-      const conclusions = new Map<string, Conclusion>()
-      for (const [i, dot] of dots.entries()) {
-        const votes = answers.map((all) => all[i] ?? 'unknown')
-        const senders = ofSender === null ? otherwise : (ofSender[i] ?? 'unknown')
-        conclusions.set(formatDot(dot), decide(votes, senders))
-      }
-      return conclusions
-    } finally {
-      this.#inFlight--
+      const votes = Array.from(answer.votes, (code) => voteCodes[code] ?? 'unknown')
+      return { votes, floor: decodeWatermark(answer.watermark, reports.archives) }
+    } catch (thrown) {
+      if (thrown instanceof DecodeError) return null
+      throw thrown
     }
   }
 
-  /** What one replica says of each dot, as it says it; null where it does not answer. */
-  askOne(id: string, key: ObjectKey, dots: readonly Dot[]): Promise<Votes | null> {
-    const { peers, timeoutMs } = this.#options
-    const { bucket } = key
-    const body: PeerCheckRequest = { kind: 'consult', bucket, key: key.key, dots: encodeDots(dots) }
-    if (!peers.isUp(id)) return Promise.resolve(null)
-    return new Promise((resolve) => {
-      peers.request(id, 'small', body, timeoutMs, (outcome) => resolve(heardOf(outcome)))
-    })
+  /** Downgrades the votes of a holder whose disk may be an old copy. */
+  #weigh(answer: Votes | null, watermark: WatermarkVector): readonly Vote[] {
+    if (answer === null) return []
+    const replace = (from: Vote, to: Vote) =>
+      answer.votes.map((vote) => (vote === from ? to : vote))
+    if (descendsWatermark(answer.floor, watermark)) return replace('damaged', 'has')
+    // An unknown entry may be an archive of the very entries that seem to be missing.
+    const { reports } = this.#options
+    const isOpaque = [...answer.floor].some(([id, at]) => at === ended && reports.upTo(id) === null)
+    return replace('has', isOpaque ? 'unknown' : 'claims')
   }
-}
-
-function heardOf(outcome: Outcome): Votes | null {
-  if (outcome.kind !== 'consulted') return null
-  try {
-    const votes = Array.from(outcome.votes, (code) => voteCodes[code] ?? 'unknown')
-    return { votes, floor: decodeWatermark(outcome.watermark) }
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return null
-    throw thrown
-  }
-}
-
-/** Whoever cannot answer for all that the watermark says merely claims to have what it has. */
-function weighed({ votes, floor }: Votes, watermark: WatermarkVector): readonly Vote[] {
-  const answersForIt = descendsWatermark(floor, watermark)
-  const [from, to] = answersForIt ? (['damaged', 'has'] as const) : (['has', 'claims'] as const)
-  return votes.map((vote) => (vote === from ? to : vote))
-}
-
-function refuseAll(dots: readonly Dot[]): Conclusions {
-  return new Map(dots.map((dot) => [formatDot(dot), 'refuse']))
 }

@@ -4,7 +4,7 @@ import {
   rowAfter,
   tombstoneRange
 } from '../../storage/rows/keys.ts'
-import type { NewRow, Store } from '../../storage/rows/store.ts'
+import type { Store } from '../../storage/rows/store.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
@@ -16,163 +16,115 @@ import type { Watermarks } from './watermarks.ts'
 
 export interface CollectionOptions {
   readonly store: Store
-  readonly watermarks: Pick<Watermarks, 'collectable'>
+  readonly watermarks: Pick<Watermarks, 'collectable' | 'reports'>
   readonly modeOf: (key: ObjectKey) => ConflictMode
-  /**
-   * By the earliest clock of the partition's replicas, since whatever was collected is gone, though the clock was wrong; 0 where
-   * one of them has not told yet.
-   */
+  /** The earliest clock among the partition's replicas; 0 until all of them are known. */
   readonly nowMsOf: (partition: number) => number
   readonly partitions: number
-  /** For the operator's comfort, not for safety: no tombstone goes before this age. */
+  /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
-  /** Partitions that this node holds. */
   readonly isReplica: (partition: number) => boolean
 }
 
-/** Tombstones and versions that expire, as the last sweep of each partition found them. */
-export interface TombstoneCounts {
-  readonly held: number
-  /** Since the node started. */
-  readonly collected: number
-  /** Proven everywhere, but younger than the grace period. */
-  readonly waitingForGrace: number
-  /** Not known yet to have reached all replicas, together with all that they bury. */
-  readonly notProven: number
-}
+type Waiting = Record<'waitingForGrace' | 'notProven', number>
+type Verdict = 'collect' | 'live' | keyof Waiting
 
-/** `live`: an expiry that has not come yet. */
-type Verdict = 'collect' | 'grace' | 'notProven' | 'live'
+const rowsAtOnce = 64
+const noneWaiting = (): Waiting => ({ waitingForGrace: 0, notProven: 0 })
 
-interface PartitionCounts {
-  held: number
-  grace: number
-  notProven: number
-}
-
-const nothingFound = (): PartitionCounts => ({ held: 0, grace: 0, notProven: 0 })
-
-/**
- * Removes tombstones where they stand once they and everything that they bury are known to have reached all replicas:
- * then nothing is left anywhere that they would have to hold down. Sweeps the index of tombstones, a few rows at a time.
- */
+/** Sweeps the tombstone index and deletes the dead versions that the watermark covers. */
 export class Collection {
   readonly #options: CollectionOptions
-  readonly #found = new Map<number, PartitionCounts>()
+  /** The result of the last complete sweep of each partition. */
+  readonly #waiting = new Map<number, Waiting>()
   #partition = 0
   #from: Buffer | null = null
-  #current = nothingFound()
+  #current = noneWaiting()
   #collected = 0
 
   constructor(options: CollectionOptions) {
     this.#options = options
   }
 
-  get counts(): TombstoneCounts {
-    let held = 0
-    let waitingForGrace = 0
-    let notProven = 0
-    for (const found of this.#found.values()) {
-      held += found.held
-      waitingForGrace += found.grace
-      notProven += found.notProven
+  /** Counts tombstones and expired versions. `collected` counts since startup. */
+  get counts(): Readonly<Waiting & { held: number; collected: number }> {
+    const sum = noneWaiting()
+    for (const { waitingForGrace, notProven } of this.#waiting.values()) {
+      sum.waitingForGrace += waitingForGrace
+      sum.notProven += notProven
     }
-    return { held, collected: this.#collected, waitingForGrace, notProven }
+    return { held: sum.waitingForGrace + sum.notProven, collected: this.#collected, ...sum }
   }
 
   /**
-   * Looks at up to `rowsMax` rows, going on where the last call ended and round and round. True where that has come to
-   * the end of the last partition. The caller decides how often, and does not call again before this has resolved.
-   *
-   * Errors: rejects with what the store has failed with, `overloaded` where too much waits to be written.
+   * Continues the sweep for up to `rowsMax` rows, and resolves with whether it has finished the last
+   * partition. Calls must not overlap. Errors: `overloaded`, or the store's failure.
    */
   async collectSome(rowsMax: number): Promise<boolean> {
     const { partitions, isReplica } = this.#options
-    let left = rowsMax
-    while (left > 0) {
-      if (this.#partition >= partitions) {
+    for (let left = rowsMax; left > 0; ) {
+      if (this.#partition === partitions) {
         this.#partition = 0
         return true
       }
-      if (isReplica(this.#partition)) left -= await this.#collectSlice(left)
-      else this.#leave()
-      if (this.#from === null) this.#partition++
+      if (isReplica(this.#partition)) left -= await this.#collectSlice(Math.min(left, rowsAtOnce))
+      else this.#finishPartition(noneWaiting())
     }
     return false
   }
 
-  /** A whole round over everything. */
-  async collectAll(): Promise<void> {
-    this.#partition = 0
+  #finishPartition(waiting: Waiting): void {
+    this.#waiting.set(this.#partition++, waiting)
     this.#from = null
-    while (!(await this.collectSome(rowsAtOnce))) {}
-  }
-
-  /** The partition is no longer this node's, perhaps in the middle of it. */
-  #leave(): void {
-    this.#found.delete(this.#partition)
-    this.#from = null
-    this.#current = nothingFound()
+    this.#current = noneWaiting()
   }
 
   async #collectSlice(limit: number): Promise<number> {
     const { store, partitions, nowMsOf } = this.#options
-    const range = tombstoneRange(this.#partition, partitions)
-    const from = this.#from ?? range.from
-    const slice = { from, to: range.to }
-    // A scrub puts back what is missing in the index.
-    const { rows, next } = await store.scanReadableSystemRows(slice, Math.min(limit, rowsAtOnce))
+    const { from, to } = tombstoneRange(this.#partition, partitions)
+    const range = { from: this.#from ?? from, to }
+    const { rows, next } = await store.scanReadableSystemRows(range, limit)
     const nowMs = nowMsOf(this.#partition)
     for (const { key } of rows) {
       this.#collectRow(key, nowMs)
-      // Where the next one cannot be changed for now, those that were counted are not met again.
+      // If the next row throws, the sweep must not count this one again.
       this.#from = rowAfter(key)
     }
     this.#from = next
-    if (next === null) {
-      this.#found.set(this.#partition, this.#current)
-      this.#current = nothingFound()
-    }
+    if (next === null) this.#finishPartition(this.#current)
     return Math.max(1, rows.length)
   }
 
   #collectRow(indexKey: Buffer, nowMs: number): void {
     const { store, modeOf } = this.#options
-    const partition = this.#partition
-    const objectKey = parseTombstoneRowKey(indexKey)
+    const key = parseTombstoneRowKey(indexKey)
     const { result } = store.mutate(
-      objectKey,
-      (row): { next: NewRow | null; result: readonly Verdict[] } => {
-        if (row === null) return { next: null, result: [] }
-        const verdicts = row.versions.map((version) => this.#judge(partition, version, nowMs))
+      key,
+      (row) => {
+        const held = row?.versions ?? []
+        const verdicts = held.map((version) => this.#judge(version, nowMs))
         if (!verdicts.includes('collect')) return { next: null, result: verdicts }
-        const mayGo = (version: Version) => verdicts[row.versions.indexOf(version)] === 'collect'
-        const versions = withoutCollectable(row.versions, modeOf(objectKey), mayGo)
-        // Once what was minted in between is gone, a run across it would claim what nobody had seen.
+        const mayGo = (version: Version) => verdicts[held.indexOf(version)] === 'collect'
+        const versions = withoutCollectable(held, modeOf(key), mayGo)
+        // The next write needs a new actor, or its interval would cover the collected dots.
         return { next: { versions, localActor: null }, result: verdicts }
       },
-      // The object's row has vanished, and may never have a tombstone again. A scrub puts back what is missed here.
+      // Drops the index entry of a vanished row. The scrub restores missing entries.
       (outcome) => (outcome.result.length > 0 ? [] : [{ type: 'del', key: indexKey }])
     )
-    for (const verdict of result) this.#count(verdict)
-  }
-
-  #judge(partition: number, version: Version, nowMs: number): Verdict {
-    const { watermarks, graceMs } = this.#options
-    if (isLive(version, nowMs)) return 'live'
-    // Some replica was not heard since this node started.
-    if (nowMs === 0) return 'notProven'
-    if (deadForMs(version, nowMs) < graceMs) return 'grace'
-    return watermarks.collectable(partition, version, nowMs) ? 'collect' : 'notProven'
-  }
-
-  #count(verdict: Verdict): void {
-    if (verdict === 'collect') this.#collected++
-    else if (verdict !== 'live') {
-      this.#current.held++
-      this.#current[verdict]++
+    for (const verdict of result) {
+      if (verdict === 'collect') this.#collected++
+      else if (verdict !== 'live') this.#current[verdict]++
     }
   }
-}
 
-const rowsAtOnce = 64
+  #judge(version: Version, nowMs: number): Verdict {
+    const { watermarks, graceMs } = this.#options
+    if (isLive(version, nowMs)) return 'live'
+    if (nowMs === 0) return 'notProven'
+    if (deadForMs(version, nowMs) < graceMs) return 'waitingForGrace'
+    if (watermarks.collectable(this.#partition, version, nowMs)) return 'collect'
+    watermarks.reports.noteOrphans(version)
+    return 'notProven'
+  }
+}

@@ -1,152 +1,103 @@
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
-import type { HintedDots } from './report-table.ts'
-import { WritesUnderWay } from './writes-in-flight.ts'
 
-type Least = Map<Incarnation, Map<number, number>>
+/** The least counters that hints hold, by partition and incarnation. */
+export type HintedDots = ReadonlyMap<number, ReadonlyMap<Incarnation, number>>
+type MutableDots = Map<number, Map<Incarnation, number>>
 
-/** What one member keeps as hints of this node's writes. */
-interface Holder {
-  /** Handed to it since it was last asked. */
-  since: Least
-  /** What it has said, and, while it is being asked, what was handed to it before. */
-  said: Least
-  /** Of which incarnations it has said something since this node started. */
-  readonly answered: Set<Incarnation>
-  asking: boolean
+class Holder {
+  /** Hints sent to the member since the last question. Its answer may not include them. */
+  recent: MutableDots = new Map()
+  /** Its last answer, and the hints sent before the last question if that is unanswered. */
+  older: MutableDots = new Map()
+  /** The incarnations that it has answered about since this node started. */
+  readonly answered = new Set<Incarnation>()
+  isBeingAsked = false
 }
 
 /**
- * What other members may still keep as hints of what this node has minted. A write that only this node's row and a hint
- * elsewhere hold has not come to stay: if this node lost its disk, and its report had passed the write, the hint would be
- * taken for something that everybody had once and has let go.
+ * Tracks this node's writes that other members may hold as hints, so that reports stay below them.
+ * Otherwise: a write is in this node's row and in one hint, the node reports it and loses its disk,
+ * the watermark passes the write, and the last copy is quarantined as a resurrected version.
  */
 export class HintsElsewhere {
-  readonly #underWay = new WritesUnderWay()
+  /** The counters of the writes in flight, in ascending order. */
+  readonly #inFlight = new Map<Incarnation, Set<number>>()
   readonly #holders = new Map<string, Holder>()
 
-  /** A write is minted; until `ended` nobody knows who will have to keep it. */
-  begun(dot: Dot): void {
-    this.#underWay.begin(incarnationOf(dot.actor), dot.counter)
+  /** Marks a write as in flight. Until `ended`, it may become a hint on any member. */
+  begun({ actor, counter }: Dot): void {
+    const id = incarnationOf(actor)
+    const counters = this.#inFlight.get(id)
+    if (counters === undefined) this.#inFlight.set(id, new Set([counter]))
+    else counters.add(counter)
   }
 
-  ended(dot: Dot): void {
-    this.#underWay.end(incarnationOf(dot.actor), dot.counter)
+  ended({ actor, counter }: Dot): void {
+    this.#inFlight.get(incarnationOf(actor))?.delete(counter)
   }
 
-  /** `holder` has confirmed that it keeps the write for a replica. */
-  kept(holder: string, partition: number, { actor, counter }: Dot): void {
-    note(this.#holder(holder).since, incarnationOf(actor), partition, counter)
+  /** The counter just below the oldest write in flight, or `last` if there is none. */
+  settledUpTo(id: Incarnation, last: number): number {
+    const [oldest = last + 1] = this.#inFlight.get(id) ?? []
+    return oldest - 1
+  }
+
+  /** Records that a member has stored the write as a hint. */
+  kept(member: string, partition: number, { actor, counter }: Dot): void {
+    lower(this.#holder(member).recent, partition, incarnationOf(actor), counter)
   }
 
   /**
-   * The holder is about to be asked what its hints hold of these incarnations. Answers with what to call then, with null
-   * where there was no answer; null itself where it is being asked already.
+   * Starts a question about a member's hints; returns null if one is open already. Call the result
+   * with the answer, or with null if none came.
    */
-  ask(
-    id: string,
-    incarnations: readonly Incarnation[]
-  ): ((answer: HintedDots | null) => void) | null {
-    const holder = this.#holder(id)
-    if (holder.asking) return null
-    holder.asking = true
-    const before = join(holder.said, holder.since)
-    holder.said = before
-    holder.since = new Map()
+  ask(member: string, ids: readonly Incarnation[]): ((answer: HintedDots | null) => void) | null {
+    const holder = this.#holder(member)
+    if (holder.isBeingAsked) return null
+    holder.isBeingAsked = true
+    holder.older = meetHintedDots(holder.older, holder.recent)
+    holder.recent = new Map()
     return (answer) => {
-      holder.asking = false
+      holder.isBeingAsked = false
       if (answer === null) return
-      const said: Least = new Map(before)
-      for (const incarnation of incarnations) {
-        said.delete(incarnation)
-        holder.answered.add(incarnation)
+      for (const id of ids) {
+        holder.answered.add(id)
+        for (const counters of holder.older.values()) counters.delete(id)
       }
-      for (const [partition, dots] of answer) {
-        for (const [incarnation, counter] of dots) note(said, incarnation, partition, counter)
-      }
-      holder.said = said
+      holder.older = meetHintedDots(holder.older, answer)
     }
   }
 
-  /** Whether each of these members has said since the start of this node what its hints hold of the incarnation. */
-  isKnownOf(incarnation: Incarnation, members: readonly string[]): boolean {
-    return members.every((id) => this.#holders.get(id)?.answered.has(incarnation) === true)
+  /** Whether all these members have answered about the incarnation since this node started. */
+  isKnownOf(id: Incarnation, members: readonly string[]): boolean {
+    return members.every((member) => this.#holder(member).answered.has(id))
   }
 
-  /** The counter up to which all writes of the incarnation have found their places; `counter` where none is under way. */
-  settledUpTo(incarnation: Incarnation, counter: number): number {
-    return this.#underWay.least(incarnation, counter + 1) - 1
+  least(members: readonly string[]): HintedDots {
+    const holders = members.map((member) => this.#holder(member))
+    return meetHintedDots(...holders.flatMap(({ older, recent }) => [older, recent]))
   }
 
-  /** The least counters that these members keep, by partition. */
-  least(incarnations: ReadonlySet<Incarnation>, members: readonly string[]): HintedDots {
-    const found = new Map<number, Map<Incarnation, number>>()
-    for (const id of members) {
-      const holder = this.#holders.get(id)
-      if (holder === undefined) continue
-      for (const least of [holder.said, holder.since]) {
-        for (const [incarnation, counters] of least) {
-          if (incarnations.has(incarnation)) {
-            for (const [partition, counter] of counters) {
-              lower(found, partition, incarnation, counter)
-            }
-          }
-        }
-      }
-    }
-    return found
-  }
-
-  #holder(id: string): Holder {
-    const known = this.#holders.get(id)
-    if (known !== undefined) return known
-    const holder: Holder = { since: new Map(), said: new Map(), answered: new Set(), asking: false }
-    this.#holders.set(id, holder)
+  #holder(member: string): Holder {
+    const holder = this.#holders.get(member) ?? new Holder()
+    this.#holders.set(member, holder)
     return holder
   }
 }
 
-/** The lesser number of two sources, wherever both have one. */
-export function meetHintedDots(a: HintedDots, b: HintedDots): HintedDots {
-  if (a.size === 0) return b
-  if (b.size === 0) return a
-  const met = new Map<number, Map<Incarnation, number>>()
-  for (const dots of [a, b]) {
+/** The least counters of all sources. */
+export function meetHintedDots(...sources: HintedDots[]): MutableDots {
+  const met: MutableDots = new Map()
+  for (const dots of sources) {
     for (const [partition, counters] of dots) {
-      for (const [incarnation, counter] of counters) lower(met, partition, incarnation, counter)
+      for (const [id, counter] of counters) lower(met, partition, id, counter)
     }
   }
   return met
 }
 
-function lower(
-  dots: Map<number, Map<Incarnation, number>>,
-  partition: number,
-  incarnation: Incarnation,
-  counter: number
-): void {
-  let counters = dots.get(partition)
-  if (counters === undefined) {
-    counters = new Map()
-    dots.set(partition, counters)
-  }
-  counters.set(incarnation, Math.min(counter, counters.get(incarnation) ?? counter))
-}
-
-function note(least: Least, incarnation: Incarnation, partition: number, counter: number): void {
-  let counters = least.get(incarnation)
-  if (counters === undefined) {
-    counters = new Map()
-    least.set(incarnation, counters)
-  }
-  counters.set(partition, Math.min(counter, counters.get(partition) ?? counter))
-}
-
-function join(a: Least, b: Least): Least {
-  const joined: Least = new Map()
-  for (const least of [a, b]) {
-    for (const [incarnation, counters] of least) {
-      for (const [partition, counter] of counters) note(joined, incarnation, partition, counter)
-    }
-  }
-  return joined
+function lower(dots: MutableDots, partition: number, id: Incarnation, counter: number): void {
+  const counters = dots.get(partition) ?? new Map<Incarnation, number>()
+  counters.set(id, Math.min(counter, counters.get(id) ?? counter))
+  dots.set(partition, counters)
 }

@@ -1,29 +1,21 @@
 import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
-import type { Reported, ReportRequest } from '../../server/peers/wire/frames.ts'
-import type { Incarnation } from '../../storage/versions/version-vector.ts'
+import type { Plain } from '../../core/protobuf.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   aboutMax,
-  decodeAbout,
   decodeHintedDots,
-  encodeAbout,
-  encodeHintedDots
+  decodeNames,
+  encodeHintedDots,
+  encodeNames
 } from './gossip-codec.ts'
-import { type HintsElsewhere, meetHintedDots } from './remote-hints.ts'
-import {
-  ended,
-  type HintedDots,
-  isSettled,
-  type OwnIncarnations,
-  reportOnRemoved,
-  reportOnSelf,
-  type Unsettled
-} from './report-table.ts'
+import { decodeIds, encodeIds } from './incarnation-archives.ts'
+import type { HintedDots } from './remote-hints.ts'
 import { decodeTable, encodeTable } from './report-table-codec.ts'
+import { Reporter, type ReporterOptions } from './reporter.ts'
 import type { FirstHearing } from './startup-read-gate.ts'
 import {
-  type ContentName,
   decodeWatermark,
   encodeWatermark,
   nameOf,
@@ -32,75 +24,52 @@ import {
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
-export interface ReportGossipOptions {
+type Report = Plain<schema.Report> & { readonly kind: 'report' }
+type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
+
+export interface ReportGossipOptions extends ReporterOptions {
   readonly watermarks: Watermarks
   readonly hearing: FirstHearing
   readonly partitions: number
-  /** What this node can vouch for at this moment; every counter up to the one it names is staged. */
-  readonly own: () => OwnIncarnations
-  /** What this node's hints hold of each of these incarnations; null: not known yet. */
-  readonly hinted: (incarnations: ReadonlySet<Incarnation>) => HintedDots | null
-  readonly elsewhere: HintsElsewhere
-  /** The other members of the ring, and those that were removed from it. */
-  readonly members: () => {
-    readonly others: readonly string[]
-    readonly removed: readonly string[]
-  }
-  /** Whether both this node and the peer are replicas. */
+  /** Whether both this node and the peer are replicas of the partition. */
   readonly isShared: (partition: number, peer: string) => boolean
-  readonly isUp: (id: string) => boolean
-  /** Calls back once; null where there was no answer. */
-  readonly request: (
-    peer: string,
-    body: ReportRequest,
-    done: (answer: Reported | null) => void
-  ) => void
+  readonly isUp: (peer: string) => boolean
+  /** Resolves with null if the peer does not answer. */
+  readonly request: (peer: string, body: Report) => Promise<Reported | null>
   readonly timers: Timers
   readonly random: RandomSource
-  /** How often it looks whom there is to ask, but for those that were not heard yet. */
   readonly lookEveryMs: number
 }
 
-/** Whom a refresh has reached. What a member that was missed wrote lately cannot be proven this time. */
-export interface Refreshed {
-  readonly reached: readonly string[]
-  readonly missed: readonly string[]
-}
-
-// While somebody who is up has not been heard since this node started: reads wait for it.
-const lookEveryMsAtFirst = 200
+/** The poll interval while reads wait for the first contact with a peer. */
+const startupPollMs = 200
 const refreshEveryMs = 30_000
-const nameBytes = 8
-// A vector takes some hundred bytes in a large cluster. An answer to many names may hold fewer: the rest is asked for again.
-const wantedAtOnceMax = 512
-const contentBytesMax = 64 * 1024
-const noName = Buffer.alloc(nameBytes)
+// Limits of one message. The receiver asks again for the rest.
+const wantedMax = 512
+const contentBytesMax = 256 * 1024
+const syncRoundsMax = 32
 
-/**
- * Keeps the table of reports up to date by asking the other members, and tells and hears what has been proven: a node
- * learns at its first contact that it is behind.
- */
+/** Spreads reports, archives and watermarks. A node learns at its first contact that it is behind. */
 export class ReportGossip {
   readonly #options: ReportGossipOptions
-  #heard = new Set<string>()
-  #looks = 0
+  readonly #reporter: Reporter
+  /** Peers that need no further contact in this refresh interval. */
+  readonly #fresh = new Set<string>()
+  #polls = 0
   #timer: TimerHandle | null = null
   #closed = false
 
   constructor(options: ReportGossipOptions) {
     this.#options = options
+    this.#reporter = new Reporter(options, options.watermarks.reports)
   }
 
   start(): void {
-    const { timers, random, lookEveryMs } = this.#options
+    const { timers, random, lookEveryMs, members, isUp, hearing } = this.#options
     if (this.#closed) return
-    this.#timer = timers.set(
-      () => {
-        this.#look()
-        this.start()
-      },
-      (this.#isAnyDue() ? lookEveryMsAtFirst : lookEveryMs) * (0.75 + random.fraction() / 2)
-    )
+    const isUrgent = members().others.some((peer) => isUp(peer) && !hearing.hasHeard(peer))
+    const delayMs = (isUrgent ? startupPollMs : lookEveryMs) * (0.75 + random.fraction() / 2)
+    this.#timer = timers.set(() => this.#poll(), delayMs)
   }
 
   close(): void {
@@ -108,250 +77,181 @@ export class ReportGossip {
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 
-  /** Asks all members that can be reached. The table that follows holds reports that were given after this call. */
-  async refresh(): Promise<Refreshed> {
-    this.#reportOnSelf()
-    const { others } = this.#options.members()
-    const answered = await Promise.all(others.map((peer) => this.exchangeWith(peer)))
-    return {
-      reached: others.filter((_, i) => answered[i] === true),
-      missed: others.filter((_, i) => answered[i] !== true)
-    }
+  /** Fetches new reports from all reachable members. */
+  async refresh(): Promise<void> {
+    this.#reporter.report()
+    await Promise.all(this.#options.members().others.map((peer) => this.exchangeWith(peer)))
   }
 
-  /** False where the peer could not be asked. */
+  /** Resolves with false if the peer gave no valid answer. */
   async exchangeWith(peer: string): Promise<boolean> {
     if (this.#closed || !this.#options.isUp(peer)) return false
-    const { watermarks } = this.#options
-    this.#reportOnSelf()
-    const answer = await this.#askAboutHints(peer)
-    if (answer === null || this.#closed) return false
     try {
-      watermarks.learnReports(decodeTable(answer))
-      // What the peer has said of its hints may let this node vouch for more.
-      this.#reportOnSelf()
-      const { settled, settledName } = encodeTable(watermarks.table)
-      const lacksSome = !settledName.equals(answer.settledName)
-      if (lacksSome) await this.#ask(peer, { ...this.#compose(peer, noBytes), settled })
-      if (await this.#hear(peer, answer.watermarks)) this.#heard.add(peer)
+      const answer = await this.#askAboutHints(peer)
+      if (answer === null) return false
+      this.#reportAndArchive()
+      await this.#syncSettled(peer, answer)
+      if (await this.#hear(peer, answer.watermarks)) this.#fresh.add(peer)
+      return true
     } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown
-      return false
+      if (thrown instanceof DecodeError) return false
+      throw thrown
     }
-    return true
   }
 
-  /** Errors: DecodeError for what no node sends. */
-  answer(request: ReportRequest, peer: string): Reported {
-    const { watermarks } = this.#options
-    const about = decodeAbout(request.about)
-    this.#reportOnSelf()
-    watermarks.learnReports(decodeTable(request))
+  /** Errors: DecodeError. */
+  answer(request: Report, peer: string): Reported {
+    const { watermarks, hinted, dotGenerator } = this.#options
+    const about = new Set(decodeIds(request.about, aboutMax))
+    this.#reporter.report()
+    const wantedArchives = this.#learn(request)
     void this.#hear(peer, request.watermarks).catch(() => {})
-    const { live, settled, settledName } = encodeTable(watermarks.table)
-    const isSame = settledName.equals(request.settledName)
+    const { live, settled, settledName } = encodeTable(watermarks.reports.table)
+    // The peer must not end the running incarnation as an orphan, even if a full table omits it.
+    const mayAnswer = about.size > 0 && !about.has(dotGenerator.incarnation)
     return {
       kind: 'reported',
       live,
       settledName,
-      settled: isSame ? noBytes : settled,
+      settled: settledName.equals(request.settledName) ? noBytes : settled,
       watermarks: this.#namesFor(peer),
-      content: this.#contentOf(request.wanted),
-      hinted: about.size === 0 ? noBytes : encodeHintedDots(this.#options.hinted(about))
+      content: this.#vectorsFor(request),
+      hinted: encodeHintedDots(mayAnswer ? hinted(about) : null),
+      archives: this.#archivesFor(request),
+      wantedArchives
     }
   }
 
-  #isAnyDue(): boolean {
-    const { members, isUp, hearing } = this.#options
-    return members().others.some((peer) => isUp(peer) && !hearing.hasHeard(peer))
-  }
-
-  #look(): void {
-    const { members, isUp, lookEveryMs } = this.#options
-    if (this.#looks++ % Math.ceil(refreshEveryMs / lookEveryMs) === 0) this.#heard.clear()
-    this.#reportOnSelf()
+  #poll(): void {
+    const { members, isUp, lookEveryMs, watermarks } = this.#options
+    // A sole replica concludes when the table changes, which a restart alone does not cause.
+    if (this.#polls === 0) watermarks.reevaluate()
+    if (this.#polls++ % Math.ceil(refreshEveryMs / lookEveryMs) === 0) this.#fresh.clear()
+    this.#reportAndArchive()
     for (const peer of members().others) {
-      if (!isUp(peer)) this.#heard.delete(peer)
-      else if (!this.#heard.has(peer)) void this.exchangeWith(peer)
+      if (!isUp(peer)) this.#fresh.delete(peer)
+      else if (!this.#fresh.has(peer)) void this.exchangeWith(peer)
     }
+    this.start()
   }
 
-  #reportOnSelf(): void {
-    const { watermarks, own, members } = this.#options
-    const { others, removed } = members()
-    const unsettled = this.#unsettled(others)
-    watermarks.learnReports(reportOnSelf(own(), unsettled, watermarks.table))
-    for (const id of removed)
-      watermarks.learnReports(reportOnRemoved(id, unsettled, watermarks.table))
-  }
-
-  #unsettled(others: readonly string[]): Unsettled {
-    const { elsewhere, hinted } = this.#options
-    return {
-      hinted: (incarnations) => {
-        const here = hinted(incarnations)
-        return here === null ? null : meetHintedDots(here, elsewhere.least(incarnations, others))
-      },
-      settledUpTo: (incarnation, upTo) => {
-        // Of what the present incarnation hands to others this node keeps count itself.
-        const isKnown = upTo !== ended || elsewhere.isKnownOf(incarnation, others)
-        return isKnown ? elsewhere.settledUpTo(incarnation, upTo) : 0
-      }
-    }
-  }
-
-  /** The incarnations whose hints this node has to ask for: its own, and those of members that cannot ask any more. */
-  #incarnationsToAskAbout(): Incarnation[] {
-    const { watermarks, own, members } = this.#options
-    const { member, present } = own()
-    const { removed } = members()
-    const found = [present]
-    for (const [incarnation, report] of watermarks.table) {
-      if (found.length === aboutMax) break
-      const isAsked = report.member === member || removed.includes(report.member)
-      if (isAsked && incarnation !== present && !isSettled(report)) found.push(incarnation)
-    }
-    return found
+  #reportAndArchive(): void {
+    this.#reporter.report()
+    // A peer can prove nothing with this node until it has the new archives.
+    if (this.#reporter.archive()) void this.refresh()
   }
 
   async #askAboutHints(peer: string): Promise<Reported | null> {
-    const incarnations = this.#incarnationsToAskAbout()
-    const answered = this.#options.elsewhere.ask(peer, incarnations)
-    const about = answered === null ? noBytes : encodeAbout(incarnations)
-    const answer = await this.#ask(peer, { ...this.#compose(peer, noBytes), about })
-    answered?.(answer === null ? null : hintedOf(answer))
-    return answer
-  }
-
-  #compose(peer: string, wanted: Uint8Array): ReportRequest {
-    const { live, settledName } = encodeTable(this.#options.watermarks.table)
-    // Whoever fetches names nothing itself, so that two sides do not go on asking each other back.
-    const watermarks = wanted.length > 0 ? noBytes : this.#namesFor(peer)
-    return {
-      kind: 'report',
-      live,
-      settledName,
-      settled: noBytes,
-      watermarks,
-      wanted,
-      about: noBytes
+    this.#reporter.report()
+    const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
+    const answered = this.#options.elsewhere.ask(peer, ids)
+    const about = answered === null ? noBytes : encodeIds(ids)
+    let hinted: HintedDots | null = null
+    try {
+      const answer = await this.#ask(peer, { about, watermarks: this.#namesFor(peer) })
+      if (answer === null) return null
+      this.#learn(answer)
+      hinted = decodeHintedDots(answer.hinted)
+      return answer
+    } finally {
+      answered?.(hinted)
     }
   }
 
-  #ask(peer: string, body: ReportRequest): Promise<Reported | null> {
-    return new Promise((resolve) => this.#options.request(peer, body, resolve))
+  /** Sends the settled reports if the peer's differ, and trades the archives that either lacks. */
+  async #syncSettled(peer: string, first: Reported): Promise<void> {
+    let answer: Reported | null = first
+    for (let round = 0; answer !== null && round < syncRoundsMax; round++) {
+      const wantedArchives = this.#learn(answer)
+      const archives = this.#archivesFor(answer)
+      const { settled, settledName } = encodeTable(this.#options.watermarks.reports.table)
+      const isProgress = round === 0 || archives.length + answer.archives.length > 0
+      if (!isProgress || settledName.equals(answer.settledName)) return
+      answer = await this.#ask(peer, { settled, archives, wantedArchives })
+    }
   }
 
-  /** Runs of partitions with the same watermark: how many, and its name; zeros where nothing is shared or proven. */
+  /** Merges the archives and reports of a message. Returns the ids of the archives to ask for. */
+  #learn(message: Report | Reported): Buffer {
+    const { reports } = this.#options.watermarks
+    const table = decodeTable(message)
+    for (const archive of message.archives) reports.archives.add(archive)
+    reports.learn(table)
+    return encodeIds(reports.missingArchives(table).slice(0, wantedMax))
+  }
+
+  async #ask(peer: string, fields: Partial<Report>): Promise<Reported | null> {
+    const { live, settledName } = encodeTable(this.#options.watermarks.reports.table)
+    const body = { ...emptyFields, live, settledName, ...fields }
+    const answer = await this.#options.request(peer, body)
+    return this.#closed ? null : answer
+  }
+
   #namesFor(peer: string): Buffer {
     const { watermarks, partitions, isShared } = this.#options
-    const writer = new ByteWriter(64)
-    let run = 0
-    let last: Buffer = noName
-    // Partitions mostly share one vector, whose name is then made into bytes once.
-    let lastTold: WatermarkVector | null = null
-    for (let partition = 0; partition < partitions; partition++) {
+    const names = Array.from({ length: partitions }, (_, partition) => {
       const vector = watermarks.vector(partition)
-      const isTold = vector.size > 0 && isShared(partition, peer)
-      const told = isTold ? vector : null
-      const name = told === lastTold ? last : told === null ? noName : nameBytesOf(told)
-      lastTold = told
-      if (run > 0 && !name.equals(last)) {
-        writer.varint(run).bytes(last)
-        run = 0
-      }
-      last = name
-      run++
-    }
-    return writer.varint(run).bytes(last).finish()
+      return vector.size > 0 && isShared(partition, peer) ? nameOfWatermark(vector) : null
+    })
+    return encodeNames(names)
   }
 
-  /** Takes note of the watermarks that a peer names, asking for those that are not known here. False: not of all. */
-  async #hear(peer: string, names: Uint8Array): Promise<boolean> {
-    const { watermarks, isShared, hearing } = this.#options
-    const byName = decodeNames(names, this.#options.partitions)
-    const vectors = await this.#vectorsNamed([...byName.keys()], peer)
-    if (this.#closed) return false
-    for (const [name, vector] of vectors) {
-      for (const partition of byName.get(name) ?? []) {
-        if (isShared(partition, peer)) watermarks.hear(partition, vector)
+  /** Notes a peer's watermarks. Resolves with whether all of them could be fetched. */
+  async #hear(peer: string, encoded: Uint8Array): Promise<boolean> {
+    const { watermarks, partitions, isShared, hearing } = this.#options
+    const names = decodeNames(encoded, partitions)
+    const missing = new Set(names.filter((name) => name !== null))
+    const vectors = new Map<string | null, WatermarkVector>()
+    for (const name of missing) {
+      const vector = watermarks.vectorNamed(name)
+      if (vector !== null && missing.delete(name)) vectors.set(name, vector)
+    }
+    for (let before = 0; missing.size > 0 && missing.size !== before; ) {
+      before = missing.size
+      const wanted = Buffer.from([...missing].slice(0, wantedMax).join(''), 'hex')
+      const reader = new ByteReader((await this.#ask(peer, { wanted }))?.content ?? noBytes)
+      while (reader.remaining > 0) {
+        const content = reader.lengthPrefixed()
+        const name = nameOf(content)
+        if (missing.delete(name)) vectors.set(name, decodeWatermark(content))
       }
     }
-    const isComplete = names.length > 0 && vectors.size === byName.size
+    names.forEach((name, partition) => {
+      const vector = vectors.get(name)
+      if (vector !== undefined && isShared(partition, peer)) watermarks.hear(partition, vector)
+    })
+    const isComplete = names.length > 0 && missing.size === 0
     if (isComplete) hearing.heard(peer)
     return isComplete
   }
 
-  /** The vectors with these names, asked for where they are not known here; fewer where the peer does not give them. */
-  async #vectorsNamed(
-    names: readonly ContentName[],
-    peer: string
-  ): Promise<Map<ContentName, WatermarkVector>> {
-    const { watermarks } = this.#options
-    const found = new Map<ContentName, WatermarkVector>()
-    let missing: ContentName[] = []
-    for (const name of names) {
-      const vector = watermarks.vectorNamed(name)
-      if (vector === null) missing.push(name)
-      else found.set(name, vector)
-    }
-    while (missing.length > 0) {
-      const wanted = missing.slice(0, wantedAtOnceMax)
-      const answer = await this.#ask(peer, this.#compose(peer, Buffer.from(wanted.join(''), 'hex')))
-      if (answer === null || this.#closed) break
-      const isWanted = new Set(wanted)
-      const reader = new ByteReader(answer.content)
-      while (reader.remaining > 0) {
-        const content = reader.lengthPrefixed()
-        const name = nameOf(content)
-        if (isWanted.has(name)) found.set(name, decodeWatermark(content))
-      }
-      const left = missing.filter((name) => !found.has(name))
-      if (left.length === missing.length) break
-      missing = left
-    }
-    return found
-  }
-
-  /** The contents that are known of those with these names, one after the other, as far as they fit into an answer. */
-  #contentOf(wanted: Uint8Array): Uint8Array {
+  #vectorsFor({ wanted }: Report): Buffer {
     const writer = new ByteWriter(64)
-    const end = Math.min(wanted.length, wantedAtOnceMax * nameBytes)
-    for (let at = 0; at + nameBytes <= end && writer.length < contentBytesMax; at += nameBytes) {
-      const name = toHex(wanted.subarray(at, at + nameBytes))
-      const vector = this.#options.watermarks.vectorNamed(name)
+    for (const id of decodeIds(wanted, wantedMax)) {
+      const vector = this.#options.watermarks.vectorNamed(toHex(encodeIds([id])))
       if (vector !== null) writer.lengthPrefixed(encodeWatermark(vector))
+      if (writer.length >= contentBytesMax) break
     }
     return writer.finish()
   }
-}
 
-/** What makes no sense tells nothing of the hints. */
-function hintedOf({ hinted }: Reported): HintedDots | null {
-  try {
-    return decodeHintedDots(hinted)
-  } catch (thrown) {
-    if (!(thrown instanceof DecodeError)) throw thrown
-    return null
+  #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {
+    const { archives } = this.#options.watermarks.reports
+    const found = decodeIds(wantedArchives, wantedMax).flatMap((id) => archives.bytesOf(id) ?? [])
+    let bytes = 0
+    return found.filter(({ length }) => {
+      bytes += length
+      return bytes <= contentBytesMax
+    })
   }
 }
 
-/** Partitions by the name of their watermark. Errors: DecodeError. */
-function decodeNames(bytes: Uint8Array, partitionCount: number): Map<string, number[]> {
-  const byName = new Map<string, number[]>()
-  const reader = new ByteReader(bytes)
-  let partition = 0
-  while (reader.remaining > 0) {
-    const end = partition + reader.varint()
-    const name = reader.bytes(nameBytes)
-    if (end > partitionCount) throw new DecodeError('watermarks of partitions that do not exist')
-    const partitions = byName.get(toHex(name)) ?? []
-    for (; partition < end; partition++) if (!name.equals(noName)) partitions.push(partition)
-    if (partitions.length > 0) byName.set(toHex(name), partitions)
-  }
-  return byName
-}
-
-function nameBytesOf(vector: WatermarkVector): Buffer {
-  return Buffer.from(nameOfWatermark(vector), 'hex')
-}
+const emptyFields = {
+  kind: 'report',
+  settled: noBytes,
+  watermarks: noBytes,
+  wanted: noBytes,
+  about: noBytes,
+  archives: [],
+  wantedArchives: noBytes
+} as const

@@ -1,169 +1,90 @@
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
 import { partitionsMax } from '../../ring/token.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
+import { memoize } from './memoize.ts'
 import {
-  ended,
   type IncarnationReport,
   isSettled,
   lowerNowhere,
   type ReportTable
 } from './report-table.ts'
-import { type ContentName, nameOf } from './watermark-vector.ts'
-
-/** The table in two parts: `live` changes all the time, `settled` (incarnations at infinity) only with restarts. */
-export interface TableParts {
-  readonly live: Uint8Array
-  readonly settled: Uint8Array
-}
-
-export interface EncodedTable extends TableParts {
-  /** 8 bytes that name `settled`, as `nameOf` does: every exchange of reports compares them. */
-  readonly settledName: Buffer
-}
-
-const encoded = new WeakMap<ReportTable, EncodedTable>()
+import { ended, nameOf, sortedByKey } from './watermark-vector.ts'
 
 /**
- * Canonical: equal tables give equal bytes. Worked out once for each table, which therefore must not change any more, nor
- * may the bytes: a table is told to every member in turn.
+ * Encodes a table canonically, as described in peer.proto. The `settled` part rarely changes, so
+ * gossip compares its hash first.
  */
-export function encodeTable(table: ReportTable): EncodedTable {
-  const known = encoded.get(table) ?? encodeAnew(table)
-  encoded.set(table, known)
-  return known
-}
-
-function encodeAnew(table: ReportTable): EncodedTable {
-  const entries = [...table].sort(([a], [b]) => (a < b ? -1 : 1))
+export const encodeTable = memoize((table: ReportTable) => {
   const live = new ByteWriter()
-  for (const [incarnation, report] of entries) {
-    if (!isSettled(report)) encodeLive(live, incarnation, report)
+  const entries = sortedByKey(table)
+  for (const [id, { member, upTo, lower }] of entries.filter(([, report]) => !isSettled(report))) {
+    live.latin1(id).string(member)
+    if (upTo === ended) live.uint8(1)
+    else live.uint8(0).varint(upTo)
+    live.varint(lower.size)
+    for (const [partition, counter] of sortedByKey(lower)) live.varint(partition).varint(counter)
   }
-  const byMember = new Map<string, Incarnation[]>()
-  for (const [incarnation, report] of entries) {
-    if (!isSettled(report)) continue
-    const incarnations = byMember.get(report.member) ?? []
-    incarnations.push(incarnation)
-    byMember.set(report.member, incarnations)
+  const writer = new ByteWriter()
+  const final = entries.filter(([, report]) => isSettled(report))
+  for (const [member, group] of sortedByKey(Map.groupBy(final, ([, report]) => report.member))) {
+    writer.string(member).varint(group.length)
+    for (const [id] of group) writer.latin1(id)
   }
-  const settled = new ByteWriter()
-  for (const [member, incarnations] of [...byMember].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    settled.string(member).varint(incarnations.length)
-    for (const incarnation of incarnations) settled.latin1(incarnation)
-  }
-  const settledBytes = ownBytes(settled.finish())
-  const settledName = ownBytes(Buffer.from(nameOf(settledBytes), 'hex'))
-  return { live: ownBytes(live.finish()), settled: settledBytes, settledName }
-}
+  const settled = ownBytes(writer.finish())
+  return { live: ownBytes(live.finish()), settled, settledName: ownBytes(hash64(settled)) }
+})
 
-function encodeLive(writer: ByteWriter, incarnation: Incarnation, report: IncarnationReport): void {
-  writer.latin1(incarnation).string(report.member)
-  // Zero is a number here, unlike in a watermark: an incarnation may have written nothing yet.
-  writer.uint8(report.upTo === ended ? 1 : 0)
-  if (report.upTo !== ended) writer.varint(report.upTo)
-  writer.varint(report.lower.size)
-  for (const [partition, counter] of [...report.lower].sort(([a], [b]) => a - b)) {
-    writer.varint(partition).varint(counter)
-  }
-}
-
-/** Errors: DecodeError for anything that `encodeTable` does not write. */
-export function decodeTable({ live, settled }: TableParts): ReportTable {
+/** Errors: DecodeError. */
+export function decodeTable(parts: { live: Uint8Array; settled: Uint8Array }): ReportTable {
   const table = new Map<Incarnation, IncarnationReport>()
-  decodeLive(new ByteReader(live), table)
-  decodeSettled(new ByteReader(settled), table)
+  const add = (id: Incarnation, report: IncarnationReport) => {
+    if (table.has(id)) throw new DecodeError('report table lists an incarnation twice')
+    if (table.size === vectorEntriesMax) throw new DecodeError('report table has too many entries')
+    table.set(id, report)
+  }
+  const live = new ByteReader(parts.live)
+  while (live.remaining > 0) add(live.latin1(incarnationLength), readLiveReport(live))
+  const settled = new ByteReader(parts.settled)
+  while (settled.remaining > 0) {
+    const report = { member: settled.string(), upTo: ended, lower: lowerNowhere }
+    for (let left = settled.varint(); left > 0; left--)
+      add(settled.latin1(incarnationLength), report)
+  }
   return table
 }
 
-function decodeLive(reader: ByteReader, table: Map<Incarnation, IncarnationReport>): void {
-  let previous = ''
-  while (reader.remaining > 0) {
-    const incarnation = reader.latin1(incarnationLength)
-    if (incarnation <= previous) throw new DecodeError('reports out of order')
-    previous = incarnation
-    const member = reader.string()
-    const flag = reader.uint8()
-    if (flag > 1) throw new DecodeError(`unknown flags ${flag} of a report`)
-    const upTo = flag === 1 ? ended : reader.varint()
-    const lower = decodeLower(reader, upTo)
-    if (upTo === ended && lower.size === 0) throw new DecodeError('a settled report among the live')
-    add(table, incarnation, { member, upTo, lower })
-  }
-}
-
-function decodeLower(reader: ByteReader, upTo: number): ReadonlyMap<number, number> {
-  const size = reader.varint()
-  if (size === 0) return lowerNowhere
-  if (size > partitionsMax) throw new DecodeError(`${size} partitions in a report`)
+function readLiveReport(reader: ByteReader): IncarnationReport {
+  const member = reader.string()
+  const flag = reader.uint8()
+  if (flag > 1) throw new DecodeError(`report has unknown flags ${flag}`)
+  const upTo = flag === 1 ? ended : reader.varint()
   const lower = new Map<number, number>()
-  let previous = -1
-  for (let i = 0; i < size; i++) {
+  for (let left = reader.varint(); left > 0; left--) {
     const partition = reader.varint()
     const counter = reader.varint()
-    if (partition <= previous || partition >= partitionsMax || counter >= upTo) {
-      throw new DecodeError('a report whose partitions make no sense')
+    if (partition >= partitionsMax || counter >= upTo) {
+      throw new DecodeError(`report has an invalid entry for partition ${partition}`)
     }
-    previous = partition
     lower.set(partition, counter)
   }
-  return lower
+  return { member, upTo, lower: lower.size === 0 ? lowerNowhere : lower }
 }
 
-function decodeSettled(reader: ByteReader, table: Map<Incarnation, IncarnationReport>): void {
-  let previousMember = ''
-  while (reader.remaining > 0) {
-    const member = reader.string()
-    if (member <= previousMember) throw new DecodeError('members out of order')
-    previousMember = member
-    const count = reader.varint()
-    if (count === 0 || count > vectorEntriesMax) throw new DecodeError(`${count} incarnations`)
-    let previous = ''
-    for (let i = 0; i < count; i++) {
-      const incarnation = reader.latin1(incarnationLength)
-      if (incarnation <= previous) throw new DecodeError('incarnations out of order')
-      previous = incarnation
-      add(table, incarnation, { member, upTo: ended, lower: lowerNowhere })
-    }
-  }
-}
-
-function add(
-  table: Map<Incarnation, IncarnationReport>,
-  incarnation: Incarnation,
-  report: IncarnationReport
-): void {
-  if (table.has(incarnation)) throw new DecodeError('two reports on one incarnation')
-  if (table.size >= vectorEntriesMax) throw new DecodeError('too many incarnations')
-  table.set(incarnation, report)
-}
-
-/** Both parts as one run of bytes, for a row or a message that wants the whole. */
-export function packTable(table: ReportTable): Buffer {
+/** Encodes both parts together, for the disk and for anti-entropy sessions. */
+export const packTable = memoize((table: ReportTable): Buffer => {
   const { live, settled } = encodeTable(table)
-  return new ByteWriter(16 + live.length + settled.length)
-    .lengthPrefixed(live)
-    .lengthPrefixed(settled)
-    .finish()
-}
+  return ownBytes(new ByteWriter().lengthPrefixed(live).lengthPrefixed(settled).finish())
+})
 
-/** Errors: DecodeError. */
+/** Errors: DecodeError unless the bytes are canonical. */
 export function unpackTable(bytes: Uint8Array): ReportTable {
   const reader = new ByteReader(bytes)
   const table = decodeTable({ live: reader.lengthPrefixed(), settled: reader.lengthPrefixed() })
-  reader.finish()
+  if (!packTable(table).equals(bytes)) throw new DecodeError('report table is not canonical')
   return table
 }
 
-const tableNames = new WeakMap<ReportTable, ContentName>()
-
-/** 8 bytes in hexadecimal digits that name a table in messages and rows. */
-export function nameOfTable(table: ReportTable): ContentName {
-  let name = tableNames.get(table)
-  if (name === undefined) {
-    name = nameOf(packTable(table))
-    tableNames.set(table, name)
-  }
-  return name
-}
+export const nameOfTable = memoize((table: ReportTable) => nameOf(packTable(table)))

@@ -1,9 +1,6 @@
 import type { Clock } from '../../core/ports.ts'
 
-/**
- * Since when each watermark may have been held up: since it last rose, or was last seen not to be held up. An upper
- * bound, which is as close as the looks are.
- */
+/** Tracks, as an upper bound, how long the watermark of each partition has been held up. */
 export class WatermarkAges {
   readonly #clock: Clock
   readonly #startedMs: number
@@ -18,12 +15,8 @@ export class WatermarkAges {
     return this.#clock.monotonic()
   }
 
-  rose(partitions: readonly number[]): void {
-    const nowMs = this.#clock.monotonic()
-    for (const partition of partitions) this.#sinceMs.set(partition, nowMs)
-  }
-
-  seenCurrent(partition: number): void {
+  /** Call when the watermark rises or is seen to be current. */
+  reset(partition: number): void {
     this.#sinceMs.set(partition, this.#clock.monotonic())
   }
 

@@ -1,17 +1,19 @@
-import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
+import { create, toBinary } from '@bufbuild/protobuf'
+import { ownBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { decodeMessage } from '../../core/protobuf.ts'
+import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type {
   AbsenceRule,
   FactKind,
-  FactName,
   FactOffer,
   PreparedProof,
   ProofNote
 } from '../anti-entropy/range-side.ts'
-import { makePair, type Pair, type PairProof } from './pair-proofs.ts'
-import { type ReportTable, vectorAt } from './report-table.ts'
+import { makePair } from './pair-proofs.ts'
+import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
 import {
   coversVersion,
@@ -21,243 +23,174 @@ import {
   joinWatermarks,
   nameOf,
   nameOfWatermark,
-  type WatermarkVector
+  noWatermark
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
 const factsKeptMax = 64
-const proofsInBundleMax = 4096
+const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
 
-/** What has been proven of one pair, as it is passed on. */
-interface PassedProof {
-  readonly pair: Pair
-  readonly table: ReportTable
-}
-
-/** The part of an exchange that speaks of watermarks: what each side tells the other, by names, and what comes of it. */
+/**
+ * Connects anti-entropy sessions to the watermarks. A session offers tables, watermarks and relayed
+ * proofs by name, transfers the unknown ones, and records its own proof at the end.
+ */
 export class WatermarkFacts {
   readonly #watermarks: Watermarks
-  readonly #tables = new Map<FactName, ReportTable>()
-  readonly #bundles = new Map<FactName, Uint8Array>()
-  readonly #joined = new Map<string, WatermarkVector>()
-  /** By peer, and by partition, how often damage had been found when the last exchange about it began. */
-  readonly #begun = new Map<string, Map<number, number>>()
+  readonly #tables = new Map<string, ReportTable>()
+  /** Tables with an archive that this node lacked when it received them. */
+  readonly #incomplete = new WeakSet<ReportTable>()
+  readonly #relayed = new Map<string, Uint8Array>()
+  /** `timesForgotten` at the start of the latest session, by peer and partition. */
+  readonly #damageAtStart = new Map<string, number>()
 
   constructor(watermarks: Watermarks) {
     this.#watermarks = watermarks
   }
 
+  /** Returns this node's facts at the start of a session. */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
-    this.#noteBeginning(partitions, peer)
-    const { table } = this.#watermarks
+    const watermarks = this.#watermarks
+    for (const partition of partitions) {
+      const times = watermarks.timesForgotten(partition)
+      if (times > 0) this.#damageAtStart.set(`${peer} ${partition}`, times)
+    }
+    const { table } = watermarks.reports
     keep(this.#tables, nameOfTable(table), table)
     const offers: FactOffer[] = [{ kind: 'table', name: nameOfTable(table), partitions }]
-    const byVector = new Map<FactName, number[]>()
-    for (const partition of partitions) {
-      const vector = this.#watermarks.vector(partition)
-      if (vector.size > 0) append(byVector, nameOfWatermark(vector), partition)
-    }
-    for (const [name, shared] of byVector) {
-      offers.push({ kind: 'watermark', name, partitions: shared })
+    for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.vector(one))) {
+      if (vector.size === 0) continue
+      offers.push({ kind: 'watermark', name: nameOfWatermark(vector), partitions: group })
     }
     return [...offers, ...this.#proofOffers(partitions, peer)]
   }
 
-  /** Whether the content is known here already; then it is taken note of at once. */
+  /** Applies an offered fact if its content is known here, and returns whether it is. */
   knows({ kind, name, partitions }: FactOffer): boolean {
     if (kind === 'table') {
-      const { table } = this.#watermarks
+      const { table } = this.#watermarks.reports
       const known = nameOfTable(table) === name ? table : this.#tables.get(name)
       if (known !== undefined) keep(this.#tables, name, known)
       return known !== undefined
     }
-    if (kind === 'watermark') {
-      const vector = this.#watermarks.vectorNamed(name)
-      if (vector === null) return false
-      for (const partition of partitions) this.#watermarks.hear(partition, vector)
-      return true
-    }
-    const bundle = this.#bundles.get(name)
-    if (bundle !== undefined) this.#hearBundle(bundle, partitions)
-    return bundle !== undefined
+    const content = this.fact(kind, name)
+    if (content !== null) this.learn({ kind, name, partitions }, content)
+    return content !== null
   }
 
-  fact(kind: FactKind, name: FactName): Uint8Array | null {
-    if (kind === 'proofs') return this.#bundles.get(name) ?? null
+  fact(kind: FactKind, name: string): Uint8Array | null {
+    if (kind === 'proofs') return this.#relayed.get(name) ?? null
     if (kind === 'watermark') {
       const vector = this.#watermarks.vectorNamed(name)
-      return vector === null ? null : encodeWatermark(vector)
+      return vector && encodeWatermark(vector)
     }
-    const table = this.#tables.get(name) ?? this.#watermarks.provenTable(name)
-    return table === null || table === undefined ? null : packTable(table)
+    const table = this.#tables.get(name)
+    return table === undefined ? null : packTable(table)
   }
 
-  /** Errors: DecodeError for bytes that are no such fact, or have another name. */
+  /** Errors: DecodeError if the content is malformed or does not match its name. */
   learn({ kind, name, partitions }: FactOffer, content: Uint8Array): void {
-    if (nameOf(content) !== name) throw new DecodeError(`a ${kind} that is not what its name says`)
+    const watermarks = this.#watermarks
+    if (nameOf(content) !== name) throw new DecodeError(`${kind} fact does not match its name`)
     if (kind === 'table') {
       const table = unpackTable(content)
-      this.#watermarks.learnReports(table)
+      if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
+      watermarks.reports.learn(table)
       keep(this.#tables, name, table)
     } else if (kind === 'watermark') {
-      const vector = decodeWatermark(content)
-      for (const partition of partitions) this.#watermarks.hear(partition, vector)
+      const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
+      for (const partition of partitions) watermarks.hear(partition, vector)
     } else {
-      this.#hearBundle(content, partitions)
-      keep(this.#bundles, name, ownBytes(content))
+      const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
+      const tables = relayed.tables.map((one) => this.#tables.get(nameOf(one)) ?? unpackTable(one))
+      for (const { a, b, tableIndex } of relayed.proofs) {
+        const table = tables[tableIndex]
+        if (table === undefined) throw new DecodeError('relayed proof refers to a missing table')
+        watermarks.hearProof({ pair: makePair(a, b), table, partitions })
+      }
+      keep(this.#relayed, name, ownBytes(content))
     }
   }
 
-  /** True also where the table is not known: then nothing counts as too new to matter. */
-  isReported(table: FactName, partition: number, dot: Dot): boolean {
-    const known = this.#tables.get(table)
-    return known === undefined || isAtOrBelow(vectorAt(known, partition), dot)
+  /** Whether a difference in this dot prevents the proof. True if the table is not fully known. */
+  isReported(name: string, partition: number, dot: Dot): boolean {
+    const table = this.#tables.get(name)
+    if (table === undefined || this.#incomplete.has(table)) return true
+    return isAtOrBelow(this.#watermarks.reports.vectorAt(table, partition), dot)
   }
 
-  /** By what both sides know together: either may have collected the version already. */
+  /** Whether either side may have collected the version already. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
-    const { watermark, nowMs, graceMs } = rule
-    if (deadForMs(version, nowMs) < graceMs) return false
-    return coversVersion(this.#joinedWith(partition, watermark), version)
+    if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
+    const theirs = this.#watermarks.vectorNamed(rule.watermark ?? '') ?? noWatermark
+    return coversVersion(joinWatermarks(this.#watermarks.vector(partition), theirs), version)
   }
 
   /**
-   * Answers with the partitions that may be proven. Errors: AnnealError `not_ready` where the exchange took so long that
-   * nobody knows any more what it was to prove.
+   * Returns the partitions that may be proven. Throws `not_ready` if the table is not fully known:
+   * the peer alone would record the proof, and this node would then take its disk for an old copy.
    */
-  prepareProof({ peer, partitions, table }: PreparedProof): readonly number[] {
-    const prepared = this.#tables.get(table)
-    // The peer alone would note the proof, and this node take its own disk for an old copy.
-    if (prepared === undefined) {
-      throw new AnnealError('not_ready', 'the exchange took too long for anything to be proven')
+  prepareProof({ peer, partitions, table: name }: PreparedProof): readonly number[] {
+    const table = this.#tables.get(name)
+    if (table === undefined) {
+      throw new AnnealError('not_ready', 'the session took too long to record its proof; retry')
     }
-    // Other exchanges bring tables of their own, and this one may have more to prove.
-    keep(this.#tables, table, prepared)
-    const sound = this.#sound(partitions, peer)
-    this.#watermarks.prepareProof(sound, peer, prepared)
-    return sound
+    if (this.#watermarks.reports.missingArchives(table).length > 0) {
+      throw new AnnealError('not_ready', `reports from node ${peer} are still incomplete; retry`)
+    }
+    keep(this.#tables, name, table)
+    const undamaged = this.#undamaged(partitions, peer)
+    this.#watermarks.prepareProof(undamaged, peer, table)
+    return undamaged
   }
 
-  noteProof({ peer, partitions, table, watermarks }: ProofNote): void {
-    const proven = this.#tables.get(table)
-    if (proven === undefined) return
-    const sound = this.#sound(partitions, peer)
-    this.#watermarks.noteProof(sound, peer, proven)
-    const equal = new Set(sound)
-    for (const { kind, name, partitions: named } of watermarks) {
-      const vector = kind === 'watermark' ? this.#watermarks.vectorNamed(name) : null
-      if (vector === null) continue
-      for (const partition of named) {
-        if (equal.has(partition)) this.#watermarks.join(partition, vector, proven)
+  noteProof({ peer, partitions, table: name, watermarks }: ProofNote): void {
+    const table = this.#tables.get(name)
+    if (table === undefined) return
+    const equal = new Set(this.#undamaged(partitions, peer))
+    this.#watermarks.noteProof([...equal], peer, table)
+    for (const offer of watermarks) {
+      const vector = offer.kind === 'watermark' ? this.#watermarks.vectorNamed(offer.name) : null
+      for (const partition of offer.partitions) {
+        if (vector !== null && equal.has(partition)) this.#watermarks.join(partition, vector, table)
       }
     }
   }
 
-  /** Those whose rows were not found damaged since the exchange began. */
-  #sound(partitions: readonly number[], peer: string): number[] {
-    const begun = this.#begun.get(peer)
-    return partitions.filter(
-      (partition) => (begun?.get(partition) ?? 0) === this.#watermarks.timesForgotten(partition)
-    )
-  }
-
-  #noteBeginning(partitions: readonly number[], peer: string): void {
-    const begun = this.#begun.get(peer) ?? new Map<number, number>()
-    for (const partition of partitions) {
-      const times = this.#watermarks.timesForgotten(partition)
-      if (times > 0) begun.set(partition, times)
-    }
-    if (begun.size > 0) this.#begun.set(peer, begun)
-  }
-
-  #proofOffers(partitions: readonly number[], peer: string): FactOffer[] {
-    const byPartition = new Map<number, PassedProof[]>()
-    for (const { pair, table, partitions: where } of this.#watermarks.proofsFor(peer, partitions)) {
-      for (const partition of where) {
-        const proofs = byPartition.get(partition)
-        if (proofs === undefined) byPartition.set(partition, [{ pair, table }])
-        else proofs.push({ pair, table })
-      }
-    }
-    const byBundle = new Map<string, { readonly proofs: PassedProof[]; readonly where: number[] }>()
-    for (const [partition, proofs] of byPartition) {
-      const what = proofs.map(({ pair, table }) => `${pair.a} ${pair.b} ${nameOfTable(table)}`)
-      const known = byBundle.get(what.join())
-      if (known === undefined) byBundle.set(what.join(), { proofs, where: [partition] })
-      else known.where.push(partition)
-    }
-    return [...byBundle.values()].map(({ proofs, where }) => {
-      const bundle = ownBytes(encodeBundle(proofs))
-      const name = nameOf(bundle)
-      keep(this.#bundles, name, bundle)
-      return { kind: 'proofs', name, partitions: where }
+  /** The partitions in which no damage was found during the session. */
+  #undamaged(partitions: readonly number[], peer: string): number[] {
+    return partitions.filter((partition) => {
+      const before = this.#damageAtStart.get(`${peer} ${partition}`) ?? 0
+      return before === this.#watermarks.timesForgotten(partition)
     })
   }
 
-  #hearBundle(bundle: Uint8Array, partitions: readonly number[]): void {
-    for (const { pair, table } of decodeBundle(bundle)) {
-      const proof: PairProof = { pair, table, partitions }
-      this.#watermarks.hearProof(proof)
-    }
-  }
-
-  #joinedWith(partition: number, name: FactName | null): WatermarkVector {
-    const own = this.#watermarks.vector(partition)
-    const theirs = name === null ? null : this.#watermarks.vectorNamed(name)
-    if (theirs === null || theirs === own) return own
-    const both = `${nameOfWatermark(own)} ${name}`
-    const known = this.#joined.get(both) ?? joinWatermarks(own, theirs)
-    keep(this.#joined, both, known)
-    return known
+  /** One offer for each group of partitions with the same proofs. */
+  #proofOffers(partitions: readonly number[], peer: string): FactOffer[] {
+    const proofsOf = (partition = 0) => this.#watermarks.proofsFor(peer, partition)
+    const groups = Map.groupBy(partitions, (partition) =>
+      proofsOf(partition)
+        .map(({ pair, table }) => `${pair.a} ${pair.b} ${nameOfTable(table)}`)
+        .sort()
+        .join()
+    )
+    groups.delete('')
+    return [...groups.values()].map((group) => {
+      const known = proofsOf(group[0])
+      const tables = new Map(known.map(({ table }) => [nameOfTable(table), packTable(table)]))
+      const indexOf = (table: ReportTable) => [...tables.keys()].indexOf(nameOfTable(table))
+      const proofs = known.map(({ pair, table }) => ({ ...pair, tableIndex: indexOf(table) }))
+      const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
+      const content = ownBytes(toBinary(RelayedProofsSchema, message))
+      keep(this.#relayed, nameOf(content), content)
+      return { kind: 'proofs', name: nameOf(content), partitions: group }
+    })
   }
 }
 
-/** The one used longest ago goes. */
+/** Stores a value and evicts the least recently stored one. */
 function keep<T>(map: Map<string, T>, name: string, value: T): void {
   map.delete(name)
   map.set(name, value)
-  for (const oldest of map.keys()) {
-    if (map.size <= factsKeptMax) return
-    map.delete(oldest)
-  }
-}
-
-function append(map: Map<string, number[]>, name: string, partition: number): void {
-  const partitions = map.get(name)
-  if (partitions === undefined) map.set(name, [partition])
-  else partitions.push(partition)
-}
-
-/** tables | proofs: a pair and the number of its table. Pairs mostly share one table. */
-function encodeBundle(proofs: readonly PassedProof[]): Buffer {
-  const tables = [...new Set(proofs.map(({ table }) => table))]
-  const writer = new ByteWriter().varint(tables.length)
-  for (const table of tables) writer.lengthPrefixed(packTable(table))
-  writer.varint(proofs.length)
-  for (const { pair, table } of proofs) {
-    writer.string(pair.a).string(pair.b).varint(tables.indexOf(table))
-  }
-  return writer.finish()
-}
-
-function decodeBundle(bytes: Uint8Array): PassedProof[] {
-  const reader = new ByteReader(bytes)
-  const tables: ReportTable[] = []
-  for (let left = countOf(reader); left > 0; left--)
-    tables.push(unpackTable(reader.lengthPrefixed()))
-  const proofs: PassedProof[] = []
-  for (let left = countOf(reader); left > 0; left--) {
-    const pair = makePair(reader.string(), reader.string())
-    const table = tables[reader.varint()]
-    if (table === undefined) throw new DecodeError('a proof without its table')
-    proofs.push({ pair, table })
-  }
-  reader.finish()
-  return proofs
-}
-
-function countOf(reader: ByteReader): number {
-  const count = reader.varint()
-  if (count > proofsInBundleMax) throw new DecodeError(`${count} proofs at once`)
-  return count
+  const [oldest = name] = map.keys()
+  if (map.size > factsKeptMax) map.delete(oldest)
 }

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
@@ -6,126 +6,121 @@ import type { Version } from '../../storage/versions/version.ts'
 import {
   type Dot,
   type Incarnation,
-  incarnationLength
+  incarnationLength,
+  incarnationOf
 } from '../../storage/versions/version-vector.ts'
+import type { IncarnationArchives } from './incarnation-archives.ts'
+import { memoize } from './memoize.ts'
 
 /**
- * For each incarnation the counter up to which all that it wrote in a partition is known to have reached all replicas
- * of the partition. Infinity for an incarnation that mints no more. An incarnation that is not named has zero.
+ * For each incarnation, the counter up to which its writes in a partition have reached all
+ * replicas. Immutable. Read it with `counterOf`, which looks into archives.
  */
-export type WatermarkVector = ReadonlyMap<Incarnation, number>
+export interface WatermarkVector extends ReadonlyMap<Incarnation, number> {
+  readonly archives?: IncarnationArchives | undefined
+}
 
 export const noWatermark: WatermarkVector = new Map()
 
-/** Whether the write is known to have reached all replicas: this is asked for every version that arrives. */
-export function isAtOrBelow(watermark: WatermarkVector, dot: Dot): boolean {
-  if (watermark.size === 0) return false
-  const counter = watermark.get(dot.actor.slice(0, incarnationLength))
-  return counter !== undefined && counter >= dot.counter
+/** The counter of an incarnation that writes no more. */
+export const ended = Number.POSITIVE_INFINITY
+
+export function makeWatermark(
+  entries: Iterable<readonly [Incarnation, number]>,
+  archives: IncarnationArchives | undefined
+): WatermarkVector {
+  return Object.assign(new Map(entries), { archives })
 }
 
-/** Whether the version and everything that its writer had seen are known to have reached all replicas. */
-export function coversVersion(
-  watermark: WatermarkVector,
-  { dot, causalContext }: Version
-): boolean {
-  if (!isAtOrBelow(watermark, dot)) return false
-  for (const [actor, counter] of causalContext) {
+export function counterOf(watermark: WatermarkVector, id: Incarnation): number {
+  return watermark.archives?.isArchivedIn(watermark, id) ? ended : (watermark.get(id) ?? 0)
+}
+
+/** Whether the write has reached all replicas. Runs for every incoming version. */
+export function isAtOrBelow(watermark: WatermarkVector, { actor, counter }: Dot): boolean {
+  return watermark.size > 0 && counterOf(watermark, incarnationOf(actor)) >= counter
+}
+
+/** Whether the version and its whole causal context have reached all replicas. */
+export function coversVersion(watermark: WatermarkVector, version: Version): boolean {
+  for (const [actor, counter] of version.causalContext) {
     if (!isAtOrBelow(watermark, { actor, counter })) return false
   }
-  return true
+  return isAtOrBelow(watermark, version.dot)
 }
 
-/** Whether `a` says at least what `b` says. */
-export function descendsWatermark(a: WatermarkVector, b: WatermarkVector): boolean {
+type Operation<Result> = (a: WatermarkVector, b: WatermarkVector) => Result
+
+// Partitions share their vectors. With thousands of entries that are not archived yet, computing
+// the same result for each partition would block the event loop for seconds.
+function memoizeLarge<Result>(compute: Operation<Result>): Operation<Result> {
+  const cached = memoize((a: WatermarkVector) => memoize((b: WatermarkVector) => compute(a, b)))
+  return (a, b) => (a.size + b.size > 1000 ? cached(a)(b) : compute(a, b))
+}
+
+/** Whether `a` is at least `b` for every incarnation. */
+export const descendsWatermark = memoizeLarge((a, b) => {
   if (a === b) return true
-  for (const [incarnation, counter] of b) {
-    if ((a.get(incarnation) ?? 0) < counter) return false
-  }
+  for (const [id, counter] of b) if (counterOf(a, id) < counter) return false
   return true
-}
+})
 
-/** What at least one of the two says; answers with one of them where it says it all. */
-export function joinWatermarks(a: WatermarkVector, b: WatermarkVector): WatermarkVector {
+/** The pointwise maximum. Returns `a` itself if `b` adds nothing. */
+export const joinWatermarks = memoizeLarge((a, b) => {
   if (descendsWatermark(a, b)) return a
   if (descendsWatermark(b, a)) return b
-  const joined = new Map(a)
-  for (const [incarnation, counter] of b) {
-    if ((joined.get(incarnation) ?? 0) < counter) joined.set(incarnation, counter)
-  }
-  return joined
-}
+  const archives = a.archives ?? b.archives
+  const kept = [...a].filter(([id]) => !archives?.isArchivedIn(b, id))
+  const raised = [...b].filter(([id, counter]) => counter > counterOf(a, id))
+  return makeWatermark([...kept, ...raised], archives)
+})
 
-/** What all of them say; nothing where there are none. */
-export function meetWatermarks(vectors: readonly WatermarkVector[]): WatermarkVector {
-  const [first, ...rest] = vectors
-  if (first === undefined) return noWatermark
-  if (rest.every((other) => other === first)) return first
+/** The pointwise minimum. */
+export const meetWatermarks = memoizeLarge((a, b) => {
+  if (descendsWatermark(b, a)) return a
+  if (descendsWatermark(a, b)) return b
   const met = new Map<Incarnation, number>()
-  for (const [incarnation, counter] of first) {
-    const least = rest.reduce(
-      (sofar, other) => Math.min(sofar, other.get(incarnation) ?? 0),
-      counter
-    )
-    if (least > 0) met.set(incarnation, least)
+  const queue = [...a]
+  for (const [id, counter] of queue) {
+    const least = Math.min(counter, counterOf(b, id))
+    if (least > 0) met.set(id, least)
+    // `b` may have some entries of an archive that it lacks.
+    else for (const entry of a.archives?.entriesOf(id) ?? []) queue.push([entry, ended])
   }
-  return met
+  return makeWatermark(met, a.archives)
+})
+
+export function sortedByKey<Key extends string | number, T>(map: ReadonlyMap<Key, T>): [Key, T][] {
+  return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Canonical: entries in the order of their incarnations; zero stands for infinity, which no counter is. */
-export function encodeWatermark(watermark: WatermarkVector): Buffer {
-  const writer = new ByteWriter(16 + watermark.size * 12)
-  const entries = [...watermark].sort(([a], [b]) => (a < b ? -1 : 1))
-  writer.varint(entries.length)
-  for (const [incarnation, counter] of entries) {
-    writer.latin1(incarnation)
-    writeCounter(writer, counter)
+/** The canonical encoding, described in peer.proto. */
+export const encodeWatermark = memoize((watermark: WatermarkVector): Buffer => {
+  const writer = new ByteWriter().varint(watermark.size)
+  for (const [id, counter] of sortedByKey(watermark)) {
+    writer.latin1(id).varint(counter === ended ? 0 : counter)
   }
-  return writer.finish()
-}
+  return ownBytes(writer.finish())
+})
 
-/** Errors: DecodeError, also where the entries are not in canonical order. */
-export function decodeWatermark(bytes: Uint8Array): WatermarkVector {
+/** Errors: DecodeError unless the bytes are canonical or empty. */
+export function decodeWatermark(
+  bytes: Uint8Array,
+  archives?: IncarnationArchives
+): WatermarkVector {
   if (bytes.length === 0) return noWatermark
   const reader = new ByteReader(bytes)
-  const size = reader.varint()
-  if (size > vectorEntriesMax) throw new DecodeError(`a watermark of ${size} entries`)
-  const watermark = new Map<Incarnation, number>()
-  let previous = ''
-  for (let i = 0; i < size; i++) {
-    const incarnation = reader.latin1(incarnationLength)
-    if (incarnation <= previous) throw new DecodeError('a watermark out of order')
-    previous = incarnation
-    watermark.set(incarnation, readCounter(reader))
-  }
-  reader.finish()
+  const length = reader.varint()
+  if (length > vectorEntriesMax) throw new DecodeError(`watermark has too many entries: ${length}`)
+  const readEntry = () => [reader.latin1(incarnationLength), reader.varint() || ended] as const
+  const watermark = makeWatermark(Array.from({ length }, readEntry), archives)
+  if (!encodeWatermark(watermark).equals(bytes)) throw new DecodeError('watermark is not canonical')
   return watermark
 }
 
-export function writeCounter(writer: ByteWriter, counter: number): void {
-  writer.varint(counter === Number.POSITIVE_INFINITY ? 0 : counter)
-}
-
-export function readCounter(reader: ByteReader): number {
-  const counter = reader.varint()
-  return counter === 0 ? Number.POSITIVE_INFINITY : counter
-}
-
-/** The name of content that is passed around by reference: 64 bits over its canonical bytes, as hexadecimal digits. */
-export type ContentName = string
-
-export function nameOf(content: Uint8Array): ContentName {
+/** The 64-bit hash, in hex, by which messages refer to a watermark or a table. */
+export function nameOf(content: Uint8Array): string {
   return toHex(hash64(content))
 }
 
-const names = new WeakMap<WatermarkVector, ContentName>()
-
-/** Worked out once for each vector, which therefore must not change any more. */
-export function nameOfWatermark(watermark: WatermarkVector): ContentName {
-  let name = names.get(watermark)
-  if (name === undefined) {
-    name = nameOf(encodeWatermark(watermark))
-    names.set(watermark, name)
-  }
-  return name
-}
+export const nameOfWatermark = memoize((vector: WatermarkVector) => nameOf(encodeWatermark(vector)))

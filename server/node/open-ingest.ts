@@ -1,124 +1,96 @@
-import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
+import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
 import { FirstHearing } from '../../repair/tombstones/startup-read-gate.ts'
+import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
-import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
-import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
-import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
-import type { ConflictMode } from '../../storage/versions/version.ts'
-import type { Peers } from '../peers/peers.ts'
+import { protobufRepairVersion } from '../peers/protocol-versions.ts'
+import type { NodeCore } from './open-core.ts'
 
-export interface IngestParts {
-  readonly selfId: string
-  readonly store: Store
-  readonly clock: Clock
-  readonly timers: Timers
-  readonly log: Log
-  /** See `IngestOptions`. */
-  readonly graceMs: number
-  readonly ring: () => Ring
-  readonly peers: Pick<Peers, 'isUp' | 'request'>
-  /** Up, or not tried yet. */
-  readonly isReachable: (id: string) => boolean
-  readonly modeOf: (key: ObjectKey) => ConflictMode
-  readonly checkRows: (key: ObjectKey) => Promise<boolean>
-  /** The watermarks of these partitions have changed. */
-  readonly onWatermarks: (partitions: readonly number[]) => void
-  /** See `WatermarksOptions`. */
-  readonly onLevel: (partition: number) => void
-}
+export type OpenedIngest = Awaited<ReturnType<typeof openIngest>>
 
-/** What decides about everything that arrives, with what it knows brought back from disk. */
-export interface OpenedIngest {
-  readonly clocks: PeerClocks
-  /** By the earliest clock of the partition's replicas; 0 before all of them have told. */
-  readonly nowMsOf: (partition: number) => number
-  /** By which clock what a key holds has expired for writers: as `nowMsOf`, by the replicas that have told. */
-  readonly expiryMsOf: (key: ObjectKey) => number
-  readonly ingest: Ingest
-  readonly peerCheck: PeerCheck
-  readonly watermarks: Watermarks
-  readonly hearing: FirstHearing
-  readonly facts: WatermarkFacts
-  readonly quarantine: QuarantineStore
-}
-
-const mebi = 1024 * 1024
-const quarantineBytesMax = 256 * mebi
+const quarantineBytesMax = 256 * 1024 * 1024
 const peerCheckTimeoutMs = 2000
-const peerChecksInFlightMax = 256
+const gossipTimeoutMs = 3000
 
-export async function openIngest(parts: IngestParts): Promise<OpenedIngest> {
-  const {
-    selfId,
-    store,
-    clock,
-    timers,
-    log,
-    ring,
-    peers,
-    modeOf,
-    checkRows,
-    onWatermarks,
-    onLevel
-  } = parts
-  const { partitions } = ring()
-  const replicasOf = (partition: number) => ring().replicas(partition)
-  const { isReachable } = parts
-  const hearing = new FirstHearing({ selfId, replicasOf, isReachable, timers })
+/** Loads the watermarks and the quarantine, and builds the ingest path on them. */
+export async function openIngest(core: NodeCore) {
+  const { selfId, store, clock, cluster, peers } = core
+  const { partitions } = cluster.ring
+  const replicasOf = (partition: number) => cluster.ring.replicas(partition)
+  const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
+  const hearing = new FirstHearing({ ...core, replicasOf, isReachable })
+  const watermarkAges = new WatermarkAges(clock)
   const watermarks = await openWatermarks({
-    selfId,
-    partitions,
+    ...core,
     replicasOf,
     store: new WatermarkStore(store, partitions),
-    timers,
-    log,
-    onWatermarks,
-    onLevel,
-    // What it mints from then on would be taken for written and deleted long ago.
+    onWatermark: (partition) => watermarkAges.reset(partition),
+    onLevel: (partition) => core.trees.confirm(partition),
+    // Later writes of this incarnation would be taken for resurrected versions.
     onReports: (reports) => {
       const { incarnation, counter } = store.dotGenerator
-      if ((reports.get(incarnation)?.upTo ?? 0) <= counter) return
-      store.renewIncarnation('a peer reports writes of this node that it does not remember')
+      if ((reports.upTo(incarnation) ?? 0) <= counter) return
+      store.renewIncarnation('a peer reports writes that this node does not remember')
     }
   })
+  cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const peerCheck = new PeerCheck({
     selfId,
-    peers,
+    reports: watermarks.reports,
     replicasOf: (key) => replicasOf(partitionOf(key.token, partitions)),
-    timeoutMs: peerCheckTimeoutMs,
-    inFlightMax: peerChecksInFlightMax
+    request: (peer, body) =>
+      new Promise((resolve) => {
+        if (!peers.isUp(peer)) return resolve(null)
+        peers.request(peer, 'small', { kind: 'consult', ...body }, peerCheckTimeoutMs, (outcome) =>
+          resolve(outcome.kind === 'consulted' ? outcome : null)
+        )
+      })
   })
   const clocks = new PeerClocks(clock)
   const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
   const expiryMsOf = ({ token }: ObjectKey) =>
     clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const ingest = new Ingest({
-    selfId,
-    store,
-    clock,
-    nowMsOf,
-    graceMs: parts.graceMs,
-    log,
-    partitions,
-    watermarks,
-    hearing,
-    quarantine,
-    peerCheck,
-    modeOf,
-    checkRows
-  })
+  const parts = { watermarks, hearing, quarantine, peerCheck, nowMsOf }
+  const checkRows = (key: ObjectKey) => core.keeper.check(key)
+  const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
   const facts = new WatermarkFacts(watermarks)
-  const told = { clocks, nowMsOf, expiryMsOf }
-  return { ingest, peerCheck, watermarks, hearing, facts, quarantine, ...told }
+  return { ...parts, ingest, facts, clocks, expiryMsOf, watermarkAges }
+}
+
+/** Connects report gossip to the cluster's members and the peer links. */
+export function createReportGossip(
+  options: NodeCore &
+    Pick<ReportGossipOptions, 'watermarks' | 'hearing' | 'hinted' | 'elsewhere' | 'lookEveryMs'>
+): ReportGossip {
+  const { selfId, cluster, store, peers } = options
+  const isHeldBy = (partition: number, id: string) => cluster.ring.replicas(partition).includes(id)
+  return new ReportGossip({
+    ...options,
+    dotGenerator: store.dotGenerator,
+    members: () => ({
+      others: cluster.ring.memberIds.filter((id) => id !== selfId),
+      removed: [...cluster.metadata.members.values()]
+        .filter(({ state }) => state === 'removed')
+        .map(({ id }) => id)
+    }),
+    isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
+    isUp: (peer) => peers.isUp(peer),
+    isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,
+    request: (peer, body) =>
+      new Promise((resolve) => {
+        peers.request(peer, 'bulk', body, gossipTimeoutMs, (outcome) =>
+          resolve(outcome.kind === 'reported' ? outcome : null)
+        )
+      })
+  })
 }

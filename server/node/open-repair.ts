@@ -17,8 +17,8 @@ import { NodeRangeSide } from '../replica/node-range-side.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
+import { createReportGossip } from './open-ingest.ts'
 import type { Replica } from './open-replica.ts'
-import { createReportGossip } from './report-requests.ts'
 
 interface RepairParts {
   readonly replica: Replica

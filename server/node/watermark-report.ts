@@ -53,7 +53,7 @@ export function watermarkReport(sources: WatermarkSources): WatermarkReport {
   for (const partition of partitions) {
     const { pairsWithoutProof, pairsNotUpToDate } = watermarks.holdup(partition)
     if (pairsWithoutProof.length + pairsNotUpToDate.length === 0) {
-      sources.arriving.watermarkAges.seenCurrent(partition)
+      sources.arriving.watermarkAges.reset(partition)
       continue
     }
     heldUp++

@@ -61,7 +61,6 @@ export class Store {
   readonly #systemRows: SystemRows
   readonly dotGenerator: DotGenerator
   readonly #onUnreadable: (range: RowRange, reason: string) => void
-  #writtenIncarnation = ''
   /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
   #closing = false
@@ -339,9 +338,7 @@ export class Store {
     isBarrier: boolean
   ): Promise<void> {
     for (const change of changes) operations.push(systemRowOperation(change))
-    if (this.dotGenerator.incarnation !== this.#writtenIncarnation) {
-      operations.push(this.#identityOperation(false))
-    }
+    if (!this.dotGenerator.isRecorded) operations.push(this.#identityOperation(false))
     const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
     const durable = this.#commit.add(operations, sync)
     if (sync) this.#options.trees?.noteBarrier()
@@ -351,7 +348,6 @@ export class Store {
   }
 
   #identityOperation(clean: boolean): DatabaseOperation {
-    this.#writtenIncarnation = this.dotGenerator.incarnation
     const value = encodeSealed(identityKey, encodeIdentity(this.dotGenerator.identity(clean)))
     return { type: 'put', key: identityKey, value }
   }

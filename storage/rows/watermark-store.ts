@@ -1,155 +1,128 @@
-import { ByteReader, toHex } from '../../core/bytes.ts'
+import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { RowRange } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
-/**
- * What a node has proven, by partition. The contents (tables of reports, watermarks) are bytes to this store and are
- * shared by most partitions: so each is kept once, under the name that its own hash gives it, and lists of names say
- * which partition has which.
- *
- *   k | t                          the table of all reports
- *   k | c | name 8                 a content
- *   k | l | list | 0 | chunk 2     the names for 256 partitions, 8 bytes each; zeros: none
- */
-const prefix = 0x6b
-/** All of it. */
-export const watermarkRows: RowRange = { from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }
-const tableKind = 0x74
-const contentKind = 0x63
-const listKind = 0x6c
+export const watermarkRows: RowRange = { from: Buffer.from('k'), to: Buffer.from('l') }
 
+const tableKey = Buffer.from('kt')
 const nameBytes = 8
+const noName = '00'.repeat(nameBytes)
 const chunkPartitions = 256
-const walkLimit = 256
-const noName = '0'.repeat(nameBytes * 2)
+const scanLimit = 256
 
-/** 16 hexadecimal digits. */
-type Name = string
-
-/** A list by its name, which holds no zero byte: the content that each partition has; null: none. */
-export type PartitionNames = ReadonlyMap<string, readonly (Name | null)[]>
-
-export interface StoredContents {
-  /** Null: none, or damaged. */
-  readonly table: Buffer | null
-  readonly contents: ReadonlyMap<Name, Buffer>
-  /** A damaged chunk counts as nothing known about its partitions. */
-  readonly lists: PartitionNames
-}
-
-/** What a partition of a list has from now on. */
-export interface ListChange {
+/** Sets or clears the content of one partition in a list. A list's name has no zero byte. */
+export interface ListChange<Content = Buffer | null> {
   readonly list: string
   readonly partition: number
-  readonly content: Buffer | null
+  readonly content: Content
 }
 
-/** Keeps what is known of watermarks on disk. Damage costs knowledge, which the next exchanges bring back. */
+/** Damaged rows are omitted. Gossip and anti-entropy sessions restore their contents. */
+export interface StoredWatermarks {
+  readonly table: Buffer | null
+  readonly archives: readonly Buffer[]
+  readonly entries: readonly ListChange<Buffer>[]
+}
+
+/**
+ * Stores reports, proofs and watermarks as opaque bytes. Most partitions share their content, so
+ * each content is stored once, named by its hash, and lists map partitions to names.
+ *
+ *     kt                        the report table
+ *     ka | name 8               an archive of incarnations
+ *     kc | name 8               a content
+ *     kl | list | 0 | chunk 2   the names for 256 partitions; zeros mean none
+ */
 export class WatermarkStore {
   readonly #store: Store
   readonly #partitions: number
-  readonly #lists = new Map<string, (Name | null)[]>()
-  readonly #onDisk = new Set<Name>()
+  /** The names in each list row, by its key in Latin-1. */
+  readonly #chunks = new Map<string, string[]>()
+  readonly #contents = new Set<string>()
+  readonly #archives = new Set<string>()
 
   constructor(store: Store, partitions: number) {
     this.#store = store
     this.#partitions = partitions
   }
 
-  async load(): Promise<StoredContents> {
-    const contents = new Map<Name, Buffer>()
-    for await (const [key, content] of this.#rows(contentKind)) {
-      const name = toHex(key.subarray(2))
-      this.#onDisk.add(name)
-      contents.set(name, content)
+  async load(): Promise<StoredWatermarks> {
+    const archives: Buffer[] = []
+    const contents = new Map<string, Buffer>()
+    const entries: ListChange<Buffer>[] = []
+    // Contents sort before the lists that refer to them.
+    for await (const [key, row] of this.#rows()) {
+      const kind = key.toString('latin1', 0, 2)
+      if (kind === 'ka') archives.push(row)
+      if (kind === 'kc') contents.set(toHex(key.subarray(2)), row)
+      if (kind !== 'kl') continue
+      const list = key.toString('latin1', 2, key.length - 3)
+      const first = key.readUInt16BE(key.length - 2) * chunkPartitions
+      const names = toHex(row).match(/.{16}/g) ?? []
+      this.#chunks.set(key.toString('latin1'), names)
+      for (const [i, name] of names.entries()) {
+        const content = contents.get(name)
+        if (content !== undefined) entries.push({ list, partition: first + i, content })
+      }
     }
-    for await (const [key, content] of this.#rows(listKind)) this.#loadChunk(key, content)
-    return { table: this.#store.readSystemRow(tableKey), contents, lists: this.#lists }
+    for (const name of contents.keys()) this.#contents.add(name)
+    for (const archive of archives) this.#archives.add(toHex(hash64(archive)))
+    return { table: this.#store.readSystemRow(tableKey), archives, entries }
   }
 
   saveTable(table: Uint8Array): void {
     this.#write([{ type: 'put', key: tableKey, content: table }])
   }
 
-  /** Written in one batch, behind everything that was staged before. */
+  saveArchive(content: Buffer): void {
+    const name = toHex(hash64(content))
+    if (!this.#archives.has(name)) this.#write([{ type: 'put', key: keyOf('ka', name), content }])
+  }
+
+  /** Writes the changes in one batch, and deletes the contents that no list refers to any more. */
   saveLists(changes: readonly ListChange[]): void {
+    if (changes.length === 0) return
     const rows: SystemRowChange[] = []
-    const chunks = new Map<string, { readonly list: string; readonly chunk: number }>()
-    for (const { list, partition, content } of changes) {
-      const name = content === null ? null : toHex(hash64(content))
-      if (name !== null && content !== null && !this.#onDisk.has(name)) {
-        this.#onDisk.add(name)
-        rows.push({ type: 'put', key: contentKey(name), content })
+    const hashed = new Map<Buffer | null, string>([[null, noName]])
+    for (const { content } of changes) {
+      if (content === null || hashed.has(content)) continue
+      const name = toHex(hash64(content))
+      hashed.set(content, name)
+      if (!this.#contents.has(name)) rows.push({ type: 'put', key: keyOf('kc', name), content })
+      this.#contents.add(name)
+    }
+    const length = Math.min(this.#partitions, chunkPartitions)
+    for (const [id, group] of Map.groupBy(changes, chunkOf)) {
+      const names = this.#chunks.get(id) ?? new Array<string>(length).fill(noName)
+      for (const { partition, content } of group) {
+        names[partition % chunkPartitions] = hashed.get(content) ?? noName
       }
-      this.#list(list)[partition] = name
-      const chunk = Math.floor(partition / chunkPartitions)
-      chunks.set(`${list} ${chunk}`, { list, chunk })
+      this.#chunks.set(id, names)
+      const content = Buffer.from(names.join(''), 'hex')
+      rows.push({ type: 'put', key: Buffer.from(id, 'latin1'), content })
     }
-    for (const { list, chunk } of chunks.values()) {
-      rows.push({
-        type: 'put',
-        key: chunkKey(list, chunk),
-        content: this.#encodeChunk(list, chunk)
-      })
+    const unused = new Set(this.#contents)
+    for (const names of this.#chunks.values()) for (const name of names) unused.delete(name)
+    for (const name of unused) {
+      this.#contents.delete(name)
+      rows.push({ type: 'del', key: keyOf('kc', name) })
     }
-    this.#write([...rows, ...this.#unnamed()])
+    this.#write(rows)
   }
 
-  /** Contents that no list names any more; looked for only where there are many. */
-  #unnamed(): SystemRowChange[] {
-    if (this.#onDisk.size <= contentsKeptMax) return []
-    const named = new Set([...this.#lists.values()].flat())
-    const rows: SystemRowChange[] = []
-    for (const name of this.#onDisk) {
-      if (named.has(name)) continue
-      this.#onDisk.delete(name)
-      rows.push({ type: 'del', key: contentKey(name) })
-    }
-    return rows
-  }
-
-  // A batch that fails stops the node, which says so itself; and what was learned in the moment that the store closed is
-  // forgotten, as a crash would have it.
+  // A failed batch stops the node anyway. A change made while the store closes is lost, as in a crash.
   #write(rows: readonly SystemRowChange[]): void {
-    if (rows.length === 0) return
     const change = async () => this.#store.changeSystemRows(rows)
     change().catch(() => {})
   }
 
-  #list(list: string): (Name | null)[] {
-    let names = this.#lists.get(list)
-    if (names === undefined) {
-      names = new Array<Name | null>(this.#partitions).fill(null)
-      this.#lists.set(list, names)
-    }
-    return names
-  }
-
-  #encodeChunk(list: string, chunk: number): Buffer {
-    const first = chunk * chunkPartitions
-    const names = this.#list(list).slice(first, first + chunkPartitions)
-    return Buffer.from(names.map((name) => name ?? noName).join(''), 'hex')
-  }
-
-  #loadChunk(key: Buffer, content: Buffer): void {
-    const reader = new ByteReader(key, 2)
-    const list = reader.latin1(reader.remaining - 3)
-    const first = key.readUInt16BE(key.length - 2) * chunkPartitions
-    const names = this.#list(list)
-    for (let i = 0; (i + 1) * nameBytes <= content.length; i++) {
-      const name = toHex(content.subarray(i * nameBytes, (i + 1) * nameBytes))
-      if (name !== noName && first + i < this.#partitions) names[first + i] = name
-    }
-  }
-
-  /** Damaged ones are deleted: perhaps nobody writes them again, and each start would find the same damage. */
-  async *#rows(kind: number): AsyncGenerator<readonly [Buffer, Buffer]> {
-    const range: RowRange = { from: Buffer.of(prefix, kind), to: Buffer.of(prefix, kind + 1) }
-    let from: Buffer | null = range.from
+  /** Yields the readable rows, and deletes damaged ones so that the next start does not find them. */
+  async *#rows(): AsyncGenerator<readonly [Buffer, Buffer]> {
+    let from: Buffer | null = watermarkRows.from
     while (from !== null) {
-      const { rows, next } = await this.#store.scanSystemRows({ from, to: range.to }, walkLimit)
+      const { rows, next } = await this.#store.scanSystemRows({ from, to: tableKey }, scanLimit)
       for (const { key, content } of rows) {
         if (content === null) this.#write([{ type: 'del', key }])
         else yield [key, content]
@@ -159,17 +132,11 @@ export class WatermarkStore {
   }
 }
 
-// Beyond it, what no list names is looked for and deleted.
-const contentsKeptMax = 64
-
-const tableKey = Buffer.of(prefix, tableKind)
-
-function contentKey(name: Name): Buffer {
-  return Buffer.concat([Buffer.of(prefix, contentKind), Buffer.from(name, 'hex')])
+function keyOf(kind: 'ka' | 'kc', name: string): Buffer {
+  return Buffer.concat([Buffer.from(kind), Buffer.from(name, 'hex')])
 }
 
-function chunkKey(list: string, chunk: number): Buffer {
-  const head = Buffer.of(prefix, listKind)
-  const tail = Buffer.of(0, chunk >>> 8, chunk & 0xff)
-  return Buffer.concat([head, Buffer.from(list, 'latin1'), tail])
+function chunkOf({ list, partition }: ListChange): string {
+  const chunk = Math.floor(partition / chunkPartitions)
+  return `kl${list}${String.fromCharCode(0, chunk >>> 8, chunk & 0xff)}`
 }

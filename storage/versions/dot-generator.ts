@@ -15,52 +15,56 @@ import {
   type VersionVector
 } from './version-vector.ts'
 
-/** What a node writes down of itself. */
+/** The content of the identity row. */
 export interface Identity {
   readonly incarnation: Incarnation
-  /** Left by a stop in order, and taken away by the next start. */
+  /** Set by a clean stop and cleared by the next start. */
   readonly clean: boolean
-  /** Incarnations that this data directory has had before; none of them mints any more. */
-  readonly ended: readonly Incarnation[]
+  /** The latest incarnations of this directory that generated a dot. */
+  readonly writers: readonly Incarnation[]
 }
 
 /** A row before a write. */
 export interface GeneratedOn {
   /** See `Row`. */
   readonly localActor: Actor | null
-  /** All that it knows of. */
+  /** The join of its dots and causal contexts. */
   readonly context: VersionVector
   /** The latest time of its versions. */
   readonly timeMs: number
   readonly mode: ConflictMode
 }
 
-/** A new dot, and the actor under which this node goes on with the row: see `Row`. */
+/** A new dot, and the row's `localActor` from now on. */
 export interface Generated {
   readonly dot: Dot
   readonly localActor: Actor
 }
 
 const format = 1
+// Older writers are in the report table. Any that never got there is ended later as an orphan.
+const writersMax = 16
 
 /**
- * Mints dots. The counter is the node's own, is never read from a record and never goes back; a new incarnation is
- * drawn at every start and whenever the node may have forgotten something it had minted (damage, its own actor seen
- * above its own counter). Otherwise a counter would be used twice, or a version vector would claim what is gone. A stop
- * in order is no exception: the data directory may be an old copy of one that was stopped in order.
+ * Generates dots. The counter is never read from a row and never decreases.
+ *
+ * The node draws a new incarnation whenever it may have forgotten one of its dots. Otherwise it
+ * would reuse a counter, or a version vector would cover a lost write. That includes every start,
+ * even after a clean stop, because the directory may be an old copy.
  */
 export class DotGenerator {
   readonly #random: RandomSource
   #incarnation: Incarnation
   #counter = 0
-  #ended: readonly Incarnation[]
+  readonly #ended: Incarnation[]
+  #recorded = ''
   readonly #generated: RecentDots
 
-  /** `last`: what this node had written down of itself; null where there is nothing that can be read. */
+  /** `last` is the stored identity, or null if there is no readable one. */
   constructor(random: RandomSource, last: Identity | null, generated = new RecentDots()) {
     this.#random = random
     this.#generated = generated
-    this.#ended = last === null ? [] : [...last.ended, last.incarnation]
+    this.#ended = last?.writers.slice(-writersMax) ?? []
     this.#incarnation = drawIncarnation(random)
   }
 
@@ -68,33 +72,40 @@ export class DotGenerator {
     return this.#incarnation
   }
 
-  /** What the present incarnation has minted so far. */
+  /** The last counter that the running incarnation has used. */
   get counter(): number {
     return this.#counter
   }
 
-  /** The incarnations that this data directory remembers to have had. */
+  /** Recent incarnations that wrote and have ended. */
   get ended(): readonly Incarnation[] {
     return this.#ended
   }
 
-  identity(clean: boolean): Identity {
-    return { incarnation: this.#incarnation, clean, ended: this.#ended }
+  /** False from an incarnation's first dot until the next call of `identity`. */
+  get isRecorded(): boolean {
+    return this.#counter === 0 || this.#recorded === this.#incarnation
   }
 
-  /** Ends the present incarnation. The caller writes the identity with the next batch. */
+  /** Returns the identity for the caller to write. */
+  identity(clean: boolean): Identity {
+    if (this.#counter > 0) this.#recorded = this.#incarnation
+    const writers = this.#counter > 0 ? [...this.#ended, this.#incarnation] : this.#ended
+    return { incarnation: this.#incarnation, clean, writers: writers.slice(-writersMax) }
+  }
+
+  /** Ends the running incarnation and draws a new one. */
   renew(): void {
-    this.#ended = [...this.#ended, this.#incarnation]
+    if (this.#counter > 0) this.#ended.push(this.#incarnation)
     this.#incarnation = drawIncarnation(this.#random)
     this.#counter = 0
   }
 
   /**
-   * Mints the next dot on a row. `unseen`: the versions that stay beside the new one, as its writer has not seen them.
+   * Generates the next dot for a row. `unseen` lists the siblings that the writer has not seen.
    *
-   * A dot stands for an interval of counters: whoever holds it, and the versions that came with it, knows all that this
-   * node has minted on the row from the epoch on. The interval begins after the unseen versions, so that no dot alone
-   * claims one of them.
+   * A dot stands for the interval of this node's writes to the row from the actor's epoch on. The
+   * interval starts after the unseen siblings, so that the dot covers none of them.
    */
   generateDot(key: ObjectKey, row: GeneratedOn, unseen: Versions = []): Generated {
     const incarnation = this.#incarnation
@@ -109,9 +120,8 @@ export class DotGenerator {
   }
 
   /**
-   * The actor since which this node knows of all that it has minted on the row; null where it may have forgotten something,
-   * as on a row that came from elsewhere or was gone in between. A row that does not know of what was minted there last, or
-   * of anything later where the latest write wins, has turned into what it was before.
+   * The actor since whose epoch the row reflects all writes of this node. Null if it may lack one:
+   * the row came from another node, was deleted in between, or has reverted to an older state.
    */
   #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: GeneratedOn): Actor | null {
     let newest: Actor | null = null
@@ -128,12 +138,12 @@ export class DotGenerator {
     return last > 0 ? newest : null
   }
 
-  /** What was minted for the row is on it. A dot that no row was given stays unused. */
+  /** Records that a generated dot was applied to its row. */
   noteOnRow(key: ObjectKey, { dot, timeMs }: Version, mode: ConflictMode): void {
     this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter)
   }
 
-  /** Whether a vector speaks of counters of this incarnation that this node does not remember to have used. */
+  /** Whether a vector has a counter of the running incarnation that this node has not used. */
   isAheadOfMe(vector: VersionVector): boolean {
     for (const [actor, counter] of vector) {
       if (counter > this.#counter && isOfIncarnation(actor, this.#incarnation)) return true
@@ -141,7 +151,7 @@ export class DotGenerator {
     return false
   }
 
-  /** As `isAheadOfMe`, for the dots and pasts of what arrives. */
+  /** Like `isAheadOfMe`, for the dots and causal contexts of incoming versions. */
   hasForgotten(versions: Versions): boolean {
     for (const { dot, causalContext } of versions) {
       if (dot.counter > this.#counter && isOfIncarnation(dot.actor, this.#incarnation)) return true
@@ -158,20 +168,20 @@ function drawIncarnation(random: RandomSource): Incarnation {
 export function encodeIdentity(identity: Identity): Buffer {
   const writer = new ByteWriter()
   writer.uint8(format).uint8(identity.clean ? 1 : 0)
-  writer.latin1(identity.incarnation).varint(identity.ended.length)
-  for (const incarnation of identity.ended) writer.latin1(incarnation)
+  writer.latin1(identity.incarnation).varint(identity.writers.length)
+  for (const incarnation of identity.writers) writer.latin1(incarnation)
   return writer.finish()
 }
 
 export function decodeIdentity(bytes: Uint8Array): Identity {
   const reader = new ByteReader(bytes)
   const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`identity format ${found}, where ${format} is known`)
+  if (found !== format) throw new DecodeError(`unknown identity format ${found}`)
   const flags = reader.uint8()
   if (flags > 1) throw new DecodeError(`unknown identity flags ${flags}`)
   const incarnation = reader.latin1(incarnationLength)
-  const ended: Incarnation[] = []
-  for (let left = reader.varint(); left > 0; left--) ended.push(reader.latin1(incarnationLength))
+  const writers: Incarnation[] = []
+  for (let left = reader.varint(); left > 0; left--) writers.push(reader.latin1(incarnationLength))
   reader.finish()
-  return { incarnation, clean: flags === 1, ended }
+  return { incarnation, clean: flags === 1, writers }
 }

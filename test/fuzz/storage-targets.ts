@@ -140,7 +140,10 @@ export function identityTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const corpus = Array.from({ length: 40 }, (_, index) => {
     const dotGenerator = new DotGenerator(random, null)
-    for (let renewals = index % 7; renewals > 0; renewals--) dotGenerator.renew()
+    for (let renewals = index % 7; renewals > 0; renewals--) {
+      dotGenerator.generateDot(objectKey, newRow)
+      dotGenerator.renew()
+    }
     return encodeIdentity(dotGenerator.identity(index % 2 === 0))
   })
   const run = (input: Buffer): Verdict => {

@@ -1,5 +1,5 @@
 import { isKnown } from '../../repair/ingest/ingest-rule.ts'
-import { mergeTables, type ReportTable, vectorAt } from '../../repair/tombstones/report-table.ts'
+import type { ReportTable } from '../../repair/tombstones/report-table.ts'
 import {
   coversVersion,
   isAtOrBelow,
@@ -28,6 +28,7 @@ import { type SeededRandom, seededRandom } from './seeded-random.ts'
 
 export interface ProvingFaults {
   readonly crash?: boolean
+  readonly crashLoop?: boolean
   readonly forget?: boolean
   readonly oldDisk?: boolean
 }
@@ -125,13 +126,14 @@ class Running {
       mode: this.#mode,
       durability: this.#durability,
       random: this.#random,
+      memberIds: ['n1', 'n2', 'n3', 'n4', 'n5'],
       replicaIds: ['n1', 'n2', 'n3'],
       nodeOf: (id) => byId.get(id) as ProvingNode,
       nowMs: () => this.#nowMs,
       graceMs: this.#graceMs,
       onReceived: (node, union, quarantined) => this.#checkDrops(node, union, quarantined)
     }
-    for (const id of ['n1', 'n2', 'n3', 'n4', 'n5']) {
+    for (const id of life.memberIds) {
       const node = await ProvingNode.open(id, life)
       byId.set(id, node)
       if (node.isReplica) this.#replicas.push(node)
@@ -166,6 +168,7 @@ class Running {
       }
       for (const { to, versions } of this.#inFlight.splice(0)) await to.receive(versions, null)
       await this.#settle()
+      for (const node of this.#nodes) await node.gossip.refresh()
       for (const a of this.#replicas) for (const b of this.#replicas) await this.#session(a, b)
       for (const replica of this.#replicas) await this.#collect(replica)
       await this.#settle()
@@ -338,19 +341,13 @@ class Running {
   }
 
   async #suffer(dice: number): Promise<void> {
-    const { crash, forget, oldDisk } = this.#faults
+    const { crash, crashLoop, forget, oldDisk } = this.#faults
     const [first, , last] = this.#replicas
     if (dice < 52 && crash === true) await this.#any(this.#nodes).crash()
+    else if (dice < 54 && crashLoop === true) await this.#any(this.#nodes).crashLoop()
     else if (dice < 54 && forget === true) await first?.forget()
     else if (dice < 56 && oldDisk === true) last?.copyDisk()
     else if (dice < 58 && oldDisk === true) await last?.returnOldDisk()
-    this.#hearOfStarts()
-  }
-
-  /** A node that starts is linked to its peers, and tells them of its new incarnation, before it is lost again. */
-  #hearOfStarts(): void {
-    const tables = this.#nodes.map((node) => node.report())
-    for (const node of this.#nodes) for (const table of tables) node.watermarks.learnReports(table)
   }
 
   async #handOff(fallback: ProvingNode, replica: ProvingNode): Promise<void> {
@@ -372,7 +369,9 @@ class Running {
   /** An exchange of two replicas as the protocol has it: reports, differences both ways, sync, proof, join. */
   async #session(a: ProvingNode, b: ProvingNode): Promise<void> {
     if (a === b || !a.up || !b.up) return
-    const table = this.#refresh(a, b)
+    await a.gossip.refresh()
+    const { table } = a.watermarks.reports
+    b.watermarks.reports.learn(table)
     const [vectorOfA, vectorOfB] = [a.watermarks.vector(partition), b.watermarks.vector(partition)]
     a.watermarks.hear(partition, vectorOfB)
     b.watermarks.hear(partition, vectorOfA)
@@ -381,6 +380,7 @@ class Running {
       await this.#exchange(a, b)
       if (!this.#isEqual(a, b, table)) return
     }
+    if (b.watermarks.reports.missingArchives(table).length > 0) return
     if (this.#rules.watermarkNeedsSyncedRows) {
       await a.sync()
       await b.sync()
@@ -388,18 +388,10 @@ class Running {
     b.watermarks.noteProof([partition], a.id, table)
     if (this.#random.below(8) === 0) return // the answer is lost
     a.watermarks.noteProof([partition], b.id, table)
-    for (const proof of b.watermarks.proofsFor(a.id, [partition])) a.watermarks.hearProof(proof)
-    for (const proof of a.watermarks.proofsFor(b.id, [partition])) b.watermarks.hearProof(proof)
+    relayProofs(b, a)
+    relayProofs(a, b)
     a.watermarks.join(partition, vectorOfB, table)
     b.watermarks.join(partition, vectorOfA, table)
-  }
-
-  #refresh(a: ProvingNode, b: ProvingNode): ReportTable {
-    let table = a.report()
-    for (const node of this.#nodes) if (node.up) table = mergeTables(table, node.report())
-    a.watermarks.learnReports(table)
-    b.watermarks.learnReports(table)
-    return table
   }
 
   async #exchange(a: ProvingNode, b: ProvingNode): Promise<void> {
@@ -432,7 +424,7 @@ class Running {
   }
 
   #isEqual(a: ProvingNode, b: ProvingNode, table: ReportTable): boolean {
-    const reported = vectorAt(table, partition)
+    const reported = a.watermarks.reports.vectorAt(table, partition)
     const differences = [...this.#lackedBy(a, b), ...this.#lackedBy(b, a)]
     return !differences.some(({ dot }) => isAtOrBelow(reported, dot))
   }
@@ -440,4 +432,10 @@ class Running {
 
 function nameOf({ dot }: Version): string {
   return formatDot(dot)
+}
+
+function relayProofs(from: ProvingNode, to: ProvingNode): void {
+  for (const proof of from.watermarks.proofsFor(to.id, partition)) {
+    to.watermarks.hearProof({ ...proof, partitions: [partition] })
+  }
 }

@@ -15,6 +15,7 @@ export const soundProvingKinds: readonly ProvingKind[] = (['siblings', 'lww'] as
   (mode) => [
     { name: `${mode}: lost and late messages, pauses, fallbacks`, mode },
     { name: `${mode}: old disks come back`, mode, faults: { oldDisk: true } },
+    { name: `${mode}: crash loops, old disks`, mode, faults: { crashLoop: true, oldDisk: true } },
     { name: `${mode}: a replica forgets its row`, mode, faults: { forget: true } },
     {
       name: `${mode}: crashes, fsync`,

@@ -2,11 +2,8 @@ import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import {
-  type HintedDots,
-  type ReportTable,
-  reportOnSelf
-} from '../../repair/tombstones/report-table.ts'
+import { type HintedDots, HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
+import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
@@ -28,6 +25,7 @@ import {
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
 import { nobodyReachable } from '../repair/open-replica.ts'
+import { newRow } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 
@@ -58,6 +56,7 @@ export interface ProvingLife {
   readonly mode: ConflictMode
   readonly durability: 'fsync' | 'os'
   readonly random: SeededRandom
+  readonly memberIds: readonly string[]
   readonly replicaIds: readonly string[]
   readonly nodeOf: (id: string) => ProvingNode
   readonly nowMs: () => number
@@ -71,6 +70,7 @@ export const key = makeObjectKey(Buffer.alloc(8, 7), Buffer.from('bucket'), Buff
 export const partition = 0
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
+const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 const quarantineBytesMax = 1 << 30
 
 /** What runs between two starts. */
@@ -81,6 +81,7 @@ interface Session {
   readonly quarantine: QuarantineStore
   readonly ingest: Ingest
   readonly collection: Collection
+  readonly gossip: ReportGossip
 }
 
 /** A replica, or a fallback whose row stands for its hints: the real code over a disk that can fail. */
@@ -173,24 +174,28 @@ export class ProvingNode {
     this.#session.disk.sync()
   }
 
-  /** What this node vouches for, and all reports that it has heard. */
-  report(): ReportTable {
-    const { store, watermarks } = this.#session
-    const { incarnation, counter, ended } = store.dotGenerator
-    const own = { member: this.id, present: incarnation, counter, ended }
-    const hinted = () => (this.#life.rules.reportBelowOwnHints ? this.#hinted() : new Map())
-    // Nobody keeps a write of somebody else's for a replica here.
-    const unsettled = { hinted, settledUpTo: (_: Incarnation, upTo: number) => upTo }
-    watermarks.learnReports(reportOnSelf(own, unsettled, watermarks.table))
-    return watermarks.table
+  get gossip(): ReportGossip {
+    return this.#session.gossip
+  }
+
+  /** Goes through incarnations that each write to another key. Only some of them get to report. */
+  async crashLoop(): Promise<void> {
+    const { store } = this.#session
+    for (let left = this.#life.random.below(80); left > 0; left--) {
+      store.dotGenerator.generateDot(key, newRow)
+      store.renewIncarnation('a restart')
+      if (this.up && left % 16 === 0) await this.gossip.refresh()
+    }
+    await this.sync()
+    await this.crash()
   }
 
   quarantined(): Promise<readonly Quarantined[]> {
     return this.#session.quarantine.list(1000)
   }
 
-  collect(): Promise<void> {
-    return this.#session.collection.collectAll()
+  collect(): Promise<boolean> {
+    return this.#session.collection.collectSome(Infinity)
   }
 
   letGo(): void {
@@ -219,9 +224,9 @@ export class ProvingNode {
     if (image !== null) await this.#reopen(image)
   }
 
-  #hinted(): HintedDots {
+  hinted(): HintedDots {
     const least = new Map<Incarnation, number>()
-    if (this.isReplica) return new Map()
+    if (this.isReplica || !this.#life.rules.reportBelowOwnHints) return new Map()
     for (const { dot } of this.held()) {
       const incarnation = incarnationOf(dot.actor)
       least.set(incarnation, Math.min(dot.counter, least.get(incarnation) ?? dot.counter))
@@ -237,7 +242,6 @@ export class ProvingNode {
 async function openSession(id: string, life: ProvingLife, image: DiskImage): Promise<Session> {
   const disk = await SimulatedDisk.open(image)
   const clock = { now: life.nowMs, monotonic: life.nowMs }
-  const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
   const store = await Store.open({
     database: disk,
     timers,
@@ -254,42 +258,64 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
       }
     }
   })
-  const watermarks = await openWatermarks({
-    selfId: id,
-    partitions: 1,
-    replicasOf: () => life.replicaIds,
-    store: new WatermarkStore(store, 1),
-    timers,
-    log: silent
-  })
-  const quarantine = new QuarantineStore(store, quarantineBytesMax)
-  await quarantine.load()
-  const ingest = new Ingest({
+  const common = {
     selfId: id,
     store,
     clock,
-    nowMsOf: clock.now,
-    graceMs: life.graceMs,
+    timers,
     log: silent,
     partitions: 1,
+    graceMs: life.graceMs,
+    nowMsOf: life.nowMs,
+    modeOf: () => life.mode,
+    replicasOf: () => life.replicaIds
+  }
+  const watermarks = await openWatermarks({ ...common, store: new WatermarkStore(store, 1) })
+  const quarantine = new QuarantineStore(store, quarantineBytesMax)
+  await quarantine.load()
+  const ingest = new Ingest({
+    ...common,
     watermarks: life.rules.checkWatermarkOnArrival ? watermarks : unwatched(watermarks),
     hearing: nobodyReachable,
     quarantine,
-    peerCheck: peerCheckOf(id, life),
-    modeOf: () => life.mode
+    peerCheck: peerCheckOf(id, life, watermarks),
+    checkRows: async () => true
   })
   const collection = new Collection({
-    store,
+    ...common,
     watermarks: life.rules.collectOnlyBelowWatermark
       ? watermarks
-      : { collectable: (_, version, nowMs) => !isLive(version, nowMs) },
-    modeOf: () => life.mode,
-    nowMsOf: () => clock.now(),
-    partitions: 1,
-    graceMs: life.graceMs,
+      : { reports: watermarks.reports, collectable: (_, dead, nowMs) => !isLive(dead, nowMs) },
     isReplica: () => life.replicaIds.includes(id)
   })
-  return { disk, store, watermarks, quarantine, ingest, collection }
+  const gossip = gossipOf(id, life, store, watermarks)
+  return { disk, store, watermarks, quarantine, ingest, collection, gossip }
+}
+
+function gossipOf(
+  id: string,
+  life: ProvingLife,
+  store: Store,
+  watermarks: Watermarks
+): ReportGossip {
+  return new ReportGossip({
+    selfId: id,
+    dotGenerator: store.dotGenerator,
+    watermarks,
+    hearing: nobodyReachable,
+    partitions: 1,
+    hinted: () => life.nodeOf(id).hinted(),
+    elsewhere: new HintsElsewhere(),
+    members: () => ({ others: life.memberIds.filter((other) => other !== id), removed: [] }),
+    // Here, only sessions carry watermarks.
+    isShared: () => false,
+    isUp: (peer) => life.nodeOf(peer).up,
+    isUpgraded: () => true,
+    request: async (peer, body) => life.nodeOf(peer).gossip.answer(body, id),
+    timers,
+    random: life.random,
+    lookEveryMs: 1000
+  })
 }
 
 /** The mutant: nothing that arrives is ever at or below the watermark. */
@@ -303,22 +329,16 @@ function unwatched(watermarks: Watermarks): Watermarks {
   })
 }
 
-function peerCheckOf(id: string, life: ProvingLife): PeerCheck {
+function peerCheckOf(id: string, life: ProvingLife, { reports }: Watermarks): PeerCheck {
   const peerCheck = new PeerCheck({
     selfId: id,
     replicasOf: () => life.replicaIds,
-    timeoutMs: 1,
-    inFlightMax: 1000,
-    peers: {
-      isUp: (other) => life.nodeOf(other).up,
-      request: (other, _channel, body, _timeoutMs, callback) => {
-        if (body.kind !== 'consult') throw new Error('only consultations are sent here')
-        const asked = life.nodeOf(other).ingest.votes(key, decodeDots(body.dots))
-        void asked.then(({ votes, floor }) => {
-          const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
-          callback({ kind: 'consulted', votes: codes, watermark: encodeWatermark(floor) })
-        })
-      }
+    reports,
+    request: async (peer, { dots }) => {
+      if (!life.nodeOf(peer).up) return null
+      const { votes, floor } = await life.nodeOf(peer).ingest.votes(key, decodeDots(dots))
+      const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
+      return { votes: codes, watermark: encodeWatermark(floor) }
     }
   })
   if (!life.rules.consultBeforeQuarantine) {

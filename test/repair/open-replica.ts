@@ -1,6 +1,8 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Vote } from '../../repair/ingest/ingest-rule.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
+import { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
+import { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { FirstHearing } from '../../repair/tombstones/startup-read-gate.ts'
 import { encodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
@@ -34,6 +36,8 @@ export const nobodyReachable = new FirstHearing({
   timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 })
 
+export const noReports = () => new KnownReports(new IncarnationArchives(() => {}), () => {})
+
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** Asks on behalf of n1; whom it has asked is added to `asked`. */
@@ -41,16 +45,13 @@ export function consult(replicas: readonly string[], answers: Answers, asked: st
   return new PeerCheck({
     selfId: 'n1',
     replicasOf: () => replicas,
-    timeoutMs: 1,
-    inFlightMax: 10,
-    peers: {
-      isUp: (id) => answers.has(id),
-      request: (id, _channel, _body, _timeoutMs, callback) => {
-        asked.push(id)
-        const { vote, floor } = answers.get(id) ?? { vote: 'unknown', floor: new Map() }
-        const votes = Uint8Array.of(voteCodes.indexOf(vote))
-        callback({ kind: 'consulted', votes, watermark: encodeWatermark(floor) })
-      }
+    reports: noReports(),
+    request: async (id) => {
+      const answer = answers.get(id)
+      if (answer === undefined) return null
+      asked.push(id)
+      const votes = Uint8Array.of(voteCodes.indexOf(answer.vote))
+      return { votes, watermark: encodeWatermark(answer.floor) }
     }
   })
 }

@@ -1,3 +1,4 @@
+import { keyOf, newRow } from '../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from './life-parameters.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { SimCluster } from './sim-cluster.ts'
@@ -65,6 +66,7 @@ export class FaultInjector {
     this.#repeat(faults.diskFull, () => this.#fillDisk())
     this.#repeat(faults.lossy, () => this.#forget())
     this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
+    this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
     if (this.#parameters.replicas.length > 1)
       this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
@@ -123,6 +125,13 @@ export class FaultInjector {
     this.#mayLoseUnsynced()
     node.crash()
     this.#startLater(node)
+  }
+
+  /** Leaves the same trace in the reports as a write and a restart, at a fraction of the cost. */
+  #renewIncarnation(): void {
+    const store = this.#anyNode().node?.store
+    store?.dotGenerator.generateDot(keyOf('unused'), newRow)
+    store?.dotGenerator.renew()
   }
 
   #startLater(node: SimNode): void {

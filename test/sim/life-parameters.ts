@@ -88,6 +88,8 @@ export interface LifeParameters {
   readonly repeatProbability: number
   /** How often the process of a node is stopped for a while, in a virtual minute, on average. */
   readonly pausesPerMinute: number
+  /** How often a running node takes a new incarnation. */
+  readonly incarnationsPerMinute: number
   /** How often a region is cut off from the others, in a virtual minute, on average. */
   readonly regionCutsPerMinute: number
   /** What repair of one node may send to other regions in a second. */
@@ -158,6 +160,7 @@ export function drawParameters(seed: number): LifeParameters {
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
     loseProbability: sometimes(0.3, 0.02),
     repeatProbability: sometimes(0.4, 0.1),
+    incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
     pausesPerMinute: drawPauses(new SeededRandom(seed).fork('pauses')),
     regionCutsPerMinute: new SeededRandom(seed).fork('region cuts').pick([0, 1, 3]),
     bytesAcrossRegionsMax: new SeededRandom(seed).fork('across').pick([4096, 65_536, 16_777_216]),

@@ -2,6 +2,7 @@ import { identityMutants } from './identity-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { operatorMutants } from './operator-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
+import { restartMutants } from './restart-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 import { writeOrderMutants } from './write-order-mutants.ts'
@@ -12,6 +13,7 @@ export const mutants: readonly Mutant[] = [
   ...writeOrderMutants,
   ...serverMutants,
   ...repairMutants,
+  ...restartMutants,
   ...identityMutants,
   ...operatorMutants
 ]

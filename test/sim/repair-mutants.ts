@@ -48,9 +48,9 @@ export const repairMutants: readonly Mutant[] = [
     situation: slowHintsAndLostDisks,
     edits: [
       {
-        file: 'repair/tombstones/report-gossip.ts',
-        find: 'upTo !== ended || elsewhere.isKnownOf(incarnation, others)',
-        replace: 'true'
+        file: 'repair/tombstones/reporter.ts',
+        find: 'isRunning || elsewhere.isKnownOf(id, others)',
+        replace: '!this.#reports.orphans.has(id) || elsewhere.isKnownOf(id, others)'
       }
     ]
   },
@@ -60,9 +60,9 @@ export const repairMutants: readonly Mutant[] = [
     test: 'test/repair/hints/hinted-handoff.slow.test.ts',
     edits: [
       {
-        file: 'repair/tombstones/report-gossip.ts',
-        find: 'meetHintedDots(here, elsewhere.least(incarnations, others))',
-        replace: 'here'
+        file: 'repair/tombstones/reporter.ts',
+        find: 'meetHintedDots(local, elsewhere.least(others))',
+        replace: 'local'
       }
     ]
   },
@@ -146,8 +146,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: collection,
-        find: "return watermarks.collectable(partition, version, nowMs) ? 'collect' : 'notProven'",
-        replace: "return watermarks && partition >= 0 ? 'collect' : 'notProven'"
+        find: 'watermarks.collectable(this.#partition, version, nowMs)',
+        replace: 'true'
       }
     ]
   },
@@ -158,7 +158,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: 'return !isLive(version, nowMs) && this.covers(partition, version)',
+        find: 'return !isLive(version, nowMs) && coversVersion(this.vector(partition), version)',
         replace: 'return !isLive(version, nowMs) && this.atOrBelow(partition, version.dot)'
       }
     ]
@@ -256,9 +256,9 @@ export const repairMutants: readonly Mutant[] = [
     situation: slowHints,
     edits: [
       {
-        file: 'repair/tombstones/report-gossip.ts',
-        find: 'const here = hinted(incarnations)',
-        replace: 'const here = hinted(incarnations) && new Map()'
+        file: 'repair/tombstones/reporter.ts',
+        find: 'meetHintedDots(local, elsewhere.least(others))',
+        replace: 'elsewhere.least(others)'
       }
     ]
   },
@@ -269,8 +269,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: 'return this.#ahead.size > 0 && this.#ahead.has(partition)',
-        replace: 'return this.#ahead.size < 0 && this.#ahead.has(partition)'
+        find: 'return ahead !== undefined &&',
+        replace: 'return false &&'
       }
     ]
   },

@@ -238,6 +238,15 @@ export const regionsThatFail: Situation = ({ faults, healing }) => ({
 /** Keys that were written through so many incarnations that no context of theirs is whole. */
 export const oldKeys: Situation = () => ({ contextEntriesMax: 0 })
 
+/** Nodes go through thousands of incarnations that write, so that reports are archived all the time. */
+export const crashLoops: Situation = ({ faults, healing }) => ({
+  incarnationsPerMinute: 1000,
+  durationMs: 120_000,
+  deletes: true,
+  faults: { ...faults, crash: 3, restart: 3 },
+  healing: { ...healing, intervalMs: 3000, graceMs: 0 }
+})
+
 /** Two clusters meet all the time. */
 export const twoClusters: Situation = ({ faults }) => ({
   meetingsPerMinute: 12,
@@ -268,5 +277,6 @@ export const situations: Readonly<Record<string, Situation>> = {
   mixedReleases,
   bucketsThatChange,
   regionsThatFail,
+  crashLoops,
   twoClusters
 }

@@ -31,7 +31,7 @@ export const identities: fc.Arbitrary<Identity> = fc.record(
   {
     incarnation: incarnations,
     clean: fc.boolean(),
-    ended: fc.array(incarnations, { maxLength: 4 })
+    writers: fc.array(incarnations, { maxLength: 4 })
   },
   { noNullPrototype: true }
 )

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import { PeerClocks } from '../../../repair/tombstones/peer-clocks.ts'
-import { ended } from '../../../repair/tombstones/report-table.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
+import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import {
   NodeRangeSide,

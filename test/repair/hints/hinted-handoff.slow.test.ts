@@ -70,8 +70,8 @@ async function heardOf({ cluster }: Ready, other: SimNode, nodes: readonly SimNo
   const { watermarks } = up(other).arriving
   const incarnation = up(other).store.dotGenerator.incarnation
   const reportedTo = (node: SimNode) =>
-    up(node).arriving.watermarks.table.get(incarnation)?.upTo === reported?.upTo
-  const reported = watermarks.table.get(incarnation)
+    up(node).arriving.watermarks.reports.table.get(incarnation)?.upTo === reported?.upTo
+  const reported = watermarks.reports.table.get(incarnation)
   assert.equal(await cluster.time.runUntil(() => nodes.every(reportedTo), 10_000), true)
 }
 

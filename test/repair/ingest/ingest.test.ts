@@ -5,7 +5,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import { inlineValueBytesMax } from '../../../core/limits.ts'
 import { Collection } from '../../../repair/tombstones/collection.ts'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
-import { ended, type ReportTable } from '../../../repair/tombstones/report-table.ts'
+import type { ReportTable } from '../../../repair/tombstones/report-table.ts'
+import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import { decodeObject, encodeObject } from '../../../storage/versions/object-codec.ts'
@@ -230,11 +231,9 @@ describe('a node that starts again', () => {
     await before.settle()
     const after = await openReplica(database)
     const [version] = versions
-    assert.ok(version !== undefined && after.watermarks.covers(0, version))
-    assert.deepEqual([...after.watermarks.table.keys()], [...table.keys()])
-    const proofs = [...after.watermarks.proofsFor('n9', [0])].map(
-      ({ pair }) => `${pair.a}${pair.b}`
-    )
+    assert.ok(version !== undefined && after.watermarks.atOrBelow(0, version.dot))
+    assert.deepEqual([...after.watermarks.reports.table.keys()], [...table.keys()])
+    const proofs = after.watermarks.proofsFor('n9', 0).map(({ pair }) => `${pair.a}${pair.b}`)
     assert.deepEqual(proofs.sort(), ['n1n2', 'n1n3', 'n2n3'])
     assert.equal(after.quarantine.count, 1)
     const [entry] = await after.quarantine.list(10)
@@ -264,14 +263,14 @@ describe('collection', () => {
     const versions = await writtenElsewhere('value', null)
     assert.equal(versions.length, 2, 'a blind delete stands beside the value')
     await replica.ingest.receive(key, versions, null)
-    await collection.collectAll()
+    await collection.collectSome(Infinity)
     const { held, notProven, waitingForGrace } = collection.counts
     assert.deepEqual([held, notProven, waitingForGrace], [1, 0, 1])
     replica.clock.nowMs += 1000
-    await collection.collectAll()
+    await collection.collectSome(Infinity)
     assert.deepEqual([collection.counts.held, collection.counts.notProven], [1, 1])
     prove(replica, versions)
-    await collection.collectAll()
+    await collection.collectSome(Infinity)
     assert.deepEqual(valuesOf(replica.store, key), ['value'])
     assert.deepEqual([collection.counts.held, collection.counts.collected], [0, 1])
   })
@@ -293,7 +292,7 @@ describe('collection', () => {
     put(replica.store, keyOf('another'), writeOf('minted'))
     await replica.settle()
     const { incarnation } = replica.store.dotGenerator
-    await collection.collectAll()
+    await collection.collectSome(Infinity)
     assert.equal(replica.store.read(key), null)
     assert.notEqual(replica.store.dotGenerator.incarnation, incarnation, 'it may have minted there')
   })
@@ -321,7 +320,7 @@ describe('collection', () => {
     await replica.ingest.receive(key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
-    await collection.collectAll()
+    await collection.collectSome(Infinity)
     assert.equal(replica.store.read(key), null)
   })
 })

@@ -14,6 +14,7 @@ import {
   valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
+import { noReports } from '../open-replica.ts'
 
 test('a sweep goes on where the partition that it is in the middle of is taken from the node', async () => {
   const { store, settle } = await openStore(await memoryDatabase())
@@ -34,7 +35,7 @@ test('nothing stays in the index of a tombstone whose row has vanished', async (
   await settle()
   await database.batch([{ type: 'del', key: keyOf('vanished').row }], { sync: true })
   const collection = collectionOf(store)
-  await collection.collectAll()
+  await collection.collectSome(Infinity)
   await settle()
   const index = await rowsUnder(database, 't')
   assert.deepEqual(
@@ -55,13 +56,13 @@ test('an expiring value that was damaged is in the index again once it is whole'
   assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
   let nowMs = 0
   const collection = collectionOf(store, {
-    watermarks: { collectable: () => true },
+    watermarks: { reports: noReports(), collectable: () => true },
     nowMsOf: () => nowMs
   })
-  await collection.collectAll()
+  await collection.collectSome(Infinity)
   take(store, key, versions)
   nowMs = Date.now() + 3_600_000
-  await collection.collectAll()
+  await collection.collectSome(Infinity)
   assert.deepEqual(valuesOf(store, key), [])
 })
 
@@ -75,10 +76,10 @@ test('what an expired value had replaced does not come back once that one is col
   take(c, key, put(a, key, writeOf('last')).result.versions)
   const nowMs = Date.now() + 3_600_000
   const collection = collectionOf(a, {
-    watermarks: { collectable: () => true },
+    watermarks: { reports: noReports(), collectable: () => true },
     nowMsOf: () => nowMs
   })
-  await collection.collectAll()
+  await collection.collectSome(Infinity)
   assert.deepEqual(valuesOf(a, key), ['first', 'last'])
   // Somebody who was shown these two merges them, and a late copy of what `brief` had replaced reaches another replica.
   const shown = (a.read(key)?.versions ?? []).map(seen)
@@ -105,7 +106,7 @@ function seen({
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
     store,
-    watermarks: { collectable: () => false },
+    watermarks: { reports: noReports(), collectable: () => false },
     modeOf: () => 'siblings',
     nowMsOf: () => Date.now(),
     partitions: 1,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { ended } from '../../../repair/tombstones/report-table.ts'
+import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
 it('writes outlive a peer that reports more of their node than it has written', async () => {
@@ -10,7 +10,7 @@ it('writes outlive a peer that reports more of their node than it has written', 
   const { data, store } = cluster.nodeAt(1)
   const report = { member: 'n2', upTo: ended, lower: new Map() }
   const { watermarks } = cluster.nodeAt(0).arriving
-  watermarks.learnReports(new Map([[store.dotGenerator.incarnation, report]]))
+  watermarks.reports.learn(new Map([[store.dotGenerator.incarnation, report]]))
   await cluster.time.advance(20_000)
   const value = Buffer.from('x')
   await cluster.settle(data.put('b', 'k', { contentType: 'text/plain', meta: [], value }))

@@ -4,20 +4,22 @@ import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
 import {
   aboutMax,
-  decodeAbout,
   decodeHintedDots,
-  encodeAbout,
   encodeHintedDots
 } from '../../../repair/tombstones/gossip-codec.ts'
-import { HintsElsewhere, meetHintedDots } from '../../../repair/tombstones/remote-hints.ts'
-import { ended, type HintedDots } from '../../../repair/tombstones/report-table.ts'
-import { WritesUnderWay } from '../../../repair/tombstones/writes-in-flight.ts'
+import { decodeIds, encodeIds } from '../../../repair/tombstones/incarnation-archives.ts'
+import {
+  type HintedDots,
+  HintsElsewhere,
+  meetHintedDots
+} from '../../../repair/tombstones/remote-hints.ts'
+import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const incarnations = ['incarn.1', 'incarn.2']
 const present = 'incarn.1'
-const presentOnly = new Set([present])
+const decodeAbout = (bytes: Uint8Array) => new Set(decodeIds(bytes, aboutMax))
 const dotOf = (counter: number) => ({ actor: makeActor(present, 1), counter })
 const leastAt = (dots: HintedDots, partition: number) => dots.get(partition)?.get(present) ?? null
 const hints = (partition: number, counter: number): HintedDots =>
@@ -37,7 +39,7 @@ describe('writes under way', () => {
     const steps = fc.array(fc.tuple(fc.boolean(), fc.nat(300)), { maxLength: 600 })
     fc.assert(
       fc.property(steps, (steps) => {
-        const writes = new WritesUnderWay()
+        const writes = new HintsElsewhere()
         const open: number[] = []
         let counter = 0
         for (const [begins, which] of steps) {
@@ -45,14 +47,14 @@ describe('writes under way', () => {
             // Counters may be left out: a write that fails at once has none under way.
             counter += 1 + (which % 3)
             open.push(counter)
-            writes.begin(present, counter)
+            writes.begun(dotOf(counter))
           } else if (open.length > 0) {
             const [ending = 0] = open.splice(which % open.length, 1)
-            writes.end(present, ending)
-            writes.end(present, ending)
+            writes.ended(dotOf(ending))
+            writes.ended(dotOf(ending))
           }
-          assert.equal(writes.least(present, -1), open.length > 0 ? Math.min(...open) : -1)
-          assert.equal(writes.least('incarn.2', -1), -1)
+          assert.equal(writes.settledUpTo(present, ended), Math.min(...open) - 1)
+          assert.equal(writes.settledUpTo('incarn.2', ended), ended)
         }
       }),
       lawRuns(200)
@@ -77,7 +79,7 @@ describe('hints elsewhere', () => {
     const elsewhere = new HintsElsewhere()
     elsewhere.kept('b', 7, dotOf(5))
     elsewhere.kept('b', 7, dotOf(4))
-    const least = () => leastAt(elsewhere.least(presentOnly, ['b', 'c']), 7)
+    const least = () => leastAt(elsewhere.least(['b', 'c']), 7)
     assert.equal(least(), 4)
     elsewhere.ask('c', [present])?.(new Map())
     assert.equal(least(), 4, 'somebody else has nothing')
@@ -97,13 +99,13 @@ describe('hints elsewhere', () => {
     elsewhere.kept('b', 7, dotOf(5))
     assert.equal(elsewhere.ask('b', [present]), null, 'one question at a time')
     answer?.(new Map())
-    assert.equal(leastAt(elsewhere.least(presentOnly, ['b']), 7), 5)
+    assert.equal(leastAt(elsewhere.least(['b']), 7), 5)
   })
 
   it('of members that have been removed count no more', () => {
     const elsewhere = new HintsElsewhere()
     elsewhere.kept('b', 7, dotOf(5))
-    assert.equal(leastAt(elsewhere.least(presentOnly, ['c']), 7), null)
+    assert.equal(leastAt(elsewhere.least(['c']), 7), null)
   })
 
   it('are known of an incarnation once every member has answered about it', () => {
@@ -145,7 +147,7 @@ describe('what peers say of their hints', () => {
     )
     assert.equal(decodeHintedDots(encodeHintedDots(null)), null)
     assert.deepEqual(decodeHintedDots(encodeHintedDots(new Map())), new Map())
-    assert.deepEqual(decodeAbout(encodeAbout(incarnations)), new Set(incarnations))
+    assert.deepEqual(decodeAbout(encodeIds(incarnations)), new Set(incarnations))
   })
 
   it('is refused with a DecodeError where it makes no sense', () => {

@@ -36,15 +36,17 @@ function openNode(selfId: string, peer: () => Node): Node {
     watermarks,
     hearing,
     partitions,
-    own: () => ({ member: selfId, present: `incarn${selfId}`, counter: 0, ended: [] }),
+    selfId,
+    dotGenerator: { incarnation: `incarn${selfId}`, counter: 0, ended: [] },
+    isUpgraded: () => true,
     hinted: () => new Map(),
     elsewhere: new HintsElsewhere(),
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
     isShared: () => true,
     isUp: () => true,
-    request: (_peer, body, done) => {
+    request: async (_peer, body) => {
       asked.push(body)
-      queueMicrotask(() => done(peer().exchange.answer(body, selfId)))
+      return peer().exchange.answer(body, selfId)
     },
     timers,
     random: { fraction: () => 0, bytes: (length) => Buffer.alloc(length) },

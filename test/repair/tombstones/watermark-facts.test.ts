@@ -72,7 +72,7 @@ test('an exchange that proves something now and then is remembered, on both side
 describe('what an exchange tells', () => {
   test('lets the third replica conclude, and is not sent again', () => {
     const [n1, n3] = [node('n1'), node('n3')]
-    n1.watermarks.learnReports(tableOf(9))
+    n1.watermarks.reports.learn(tableOf(9))
     n1.watermarks.noteProof(partitions, 'n2', tableOf(9))
     n3.watermarks.noteProof(partitions, 'n2', tableOf(8))
     const { offers, unknown } = tell(n1, n3, 'n1', 'n3')
@@ -91,7 +91,7 @@ describe('what an exchange tells', () => {
 
   test('is no proof where damage was found since the exchange began', () => {
     const n1 = node('n1')
-    n1.watermarks.learnReports(tableOf(9))
+    n1.watermarks.reports.learn(tableOf(9))
     const note = () => {
       const [offer] = n1.facts.offers(partitions, 'n2')
       return { peer: 'n2', partitions, table: offer?.name ?? '', watermarks: [] }
@@ -101,11 +101,11 @@ describe('what an exchange tells', () => {
     const sound = partitions.filter((partition) => partition !== 1)
     assert.deepEqual(n1.facts.prepareProof(begun), sound, 'nor may the peer note it')
     n1.facts.noteProof(begun)
-    const pair = makePair('n1', 'n2')
-    assert.equal(n1.watermarks.tableOf(pair, 0).size, 1)
-    assert.equal(n1.watermarks.tableOf(pair, 1).size, 0)
+    const proofsOf = (partition: number) => n1.watermarks.proofsFor('n3', partition)
+    assert.equal(proofsOf(0).length, 1)
+    assert.equal(proofsOf(1).length, 0)
     n1.facts.noteProof(note())
-    assert.equal(n1.watermarks.tableOf(pair, 1).size, 1)
+    assert.equal(proofsOf(1).length, 1)
   })
 
   test('lets an equal partition join the watermark that was named, and only that partition', () => {
@@ -135,7 +135,7 @@ describe('what an exchange tells', () => {
 
   test('is refused under another name', () => {
     const [n1, n3] = [node('n1'), node('n3')]
-    n1.watermarks.learnReports(tableOf(9))
+    n1.watermarks.reports.learn(tableOf(9))
     const [offer] = n1.facts.offers(partitions, 'n3')
     assert.ok(offer !== undefined)
     const content = n1.facts.fact(offer.kind, offer.name) ?? new Uint8Array()

@@ -2,13 +2,20 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { leavesPerPartition, vectorEntriesMax } from '../../../core/limits.ts'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
-import { ended, type ReportTable } from '../../../repair/tombstones/report-table.ts'
-import { decodeTable, encodeTable } from '../../../repair/tombstones/report-table-codec.ts'
+import type { ReportTable } from '../../../repair/tombstones/report-table.ts'
 import {
+  decodeTable,
+  encodeTable,
+  packTable
+} from '../../../repair/tombstones/report-table-codec.ts'
+import {
+  encodeWatermark,
+  ended,
   nameOfWatermark,
   type WatermarkVector
 } from '../../../repair/tombstones/watermark-vector.ts'
-import { type WatermarkChange, Watermarks } from '../../../repair/tombstones/watermarks.ts'
+import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
+import type { ListChange } from '../../../storage/rows/watermark-store.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { type Actor, makeActor } from '../../../storage/versions/version-vector.ts'
 import { memoryDatabase } from '../../storage/open-store.ts'
@@ -24,13 +31,15 @@ const tableOf = (upTo: number, lower: [number, number][] = []): ReportTable =>
 const vectorOf = (counter: number): WatermarkVector => new Map([[incarnation, counter]])
 
 function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) {
-  const changes: WatermarkChange[] = []
+  const changes: ListChange[] = []
   const level: number[] = []
   const watermarks = new Watermarks({
     selfId,
     partitions: all.length,
     replicasOf: (partition) => (partition === 3 ? ['n7', 'n8', 'n9'] : replicas),
-    onChange: (change) => changes.push(change),
+    onChange: (change) => {
+      if (change !== 'table' && 'list' in change) changes.push(change)
+    },
     onLevel: (partition) => level.push(partition)
   })
   return { watermarks, changes, level }
@@ -69,7 +78,7 @@ describe('a partition is level', () => {
 
   test('where there is no other replica', () => {
     const { watermarks, level } = open('n1', ['n1'])
-    watermarks.ringChanged()
+    watermarks.reevaluate()
     assert.deepEqual(level, [0, 1, 2])
   })
 })
@@ -84,8 +93,8 @@ describe('a watermark', () => {
     assert.equal(watermarks.floor(0).size, 0)
     assert.equal(watermarks.atOrBelow(1, { actor, counter: 7 }), true, 'only of this partition')
     assert.deepEqual(
-      changes.map(({ kind }) => kind),
-      ['doubts', 'kept', 'proofs', 'kept', 'proofs', 'watermarks']
+      changes.map(({ list }) => list),
+      ['doubt', 'kept n1 n2', 'proof n1 n2', 'kept n1 n3', 'proof n1 n3', 'watermark']
     )
     // What others prove among themselves does not bring it back; an exchange of its own with each of them does.
     watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(9), partitions: [0] })
@@ -101,7 +110,7 @@ describe('a watermark', () => {
     watermarks.prepareProof(all, 'n2', tableOf(6))
     watermarks.forget(0)
     assert.equal(watermarks.floor(0).size, 0)
-    assert.deepEqual(watermarks.floor(1), vectorOf(6))
+    assert.deepEqual(new Map(watermarks.floor(1)), vectorOf(6))
   })
 
   test('that was forgotten does not come back with one peer, which may have lost the same', () => {
@@ -202,18 +211,18 @@ describe('a watermark', () => {
       const names = Array.from({ length: count }, (_, i) => String(from + i).padStart(8, '0'))
       return new Map(names.map((name) => [name, { member: 'n2', upTo: ended, lower: new Map() }]))
     }
-    watermarks.learnReports(tableOf(7))
-    watermarks.learnReports(settled(0, 40_000))
-    watermarks.learnReports(settled(40_000, 40_000))
-    watermarks.learnReports(tableOf(9))
-    const table = decodeTable(encodeTable(watermarks.table))
+    watermarks.reports.learn(tableOf(7))
+    watermarks.reports.learn(settled(0, 40_000))
+    watermarks.reports.learn(settled(40_000, 40_000))
+    watermarks.reports.learn(tableOf(9))
+    const table = decodeTable(encodeTable(watermarks.reports.table))
     assert.equal(table.size, vectorEntriesMax)
     assert.equal(table.get(incarnation)?.upTo, 9)
   })
 
   test('of the only replica is not forgotten: nobody could bring it level', () => {
     const { watermarks } = open('n1', ['n1'])
-    watermarks.learnReports(tableOf(7))
+    watermarks.reports.learn(tableOf(7))
     watermarks.forget(0)
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 7 }), true)
   })
@@ -243,8 +252,12 @@ describe('a watermark', () => {
     const { watermarks, changes } = open('n1')
     proveAll(watermarks, tableOf(9))
     assert.equal(watermarks.vector(0), watermarks.vector(1))
-    const risen = changes.filter(({ kind }) => kind === 'watermarks')
-    assert.deepEqual(risen, [{ kind: 'watermarks', partitions: [0, 1, 2] }])
+    const risen = changes.filter(({ list }) => list === 'watermark')
+    assert.deepEqual(
+      risen.map(({ partition }) => partition),
+      [0, 1, 2]
+    )
+    assert.ok(risen.every(({ content }) => content === encodeWatermark(watermarks.vector(0))))
   })
 
   test('of itself a node believes no hearsay', () => {
@@ -258,7 +271,7 @@ describe('a watermark', () => {
 
   test('the only replica has nobody to prove anything with', () => {
     const { watermarks } = open('n1', ['n1'])
-    watermarks.learnReports(tableOf(5))
+    watermarks.reports.learn(tableOf(5))
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 5 }), true)
   })
 
@@ -271,7 +284,7 @@ describe('a watermark', () => {
 
   test('says what it waits for', () => {
     const { watermarks } = open('n1')
-    watermarks.learnReports(tableOf(9))
+    watermarks.reports.learn(tableOf(9))
     watermarks.noteProof(all, 'n2', tableOf(8))
     const { pairsWithoutProof, pairsNotUpToDate } = watermarks.holdup(0)
     assert.deepEqual(pairsNotUpToDate, [makePair('n1', 'n2')])
@@ -323,11 +336,11 @@ describe('a node is behind', () => {
     const { watermarks, changes } = open('n1')
     watermarks.noteProof(all, 'n3', tableOf(6))
     watermarks.prepareProof([0, 1], 'n2', tableOf(6))
-    assert.deepEqual(changes.at(-1), {
-      kind: 'prepared',
-      pair: makePair('n1', 'n2'),
-      partitions: [0, 1]
-    })
+    const saved = { list: 'prepared n1 n2', content: packTable(tableOf(6)) }
+    assert.deepEqual(
+      changes.slice(-2),
+      [0, 1].map((partition) => ({ ...saved, partition }))
+    )
     watermarks.hear(0, vectorOf(6))
     assert.equal(watermarks.isBehind(0), false)
     watermarks.hear(2, vectorOf(6))

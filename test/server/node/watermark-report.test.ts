@@ -54,9 +54,9 @@ test('the age counts from when the watermark last rose, or was last seen free', 
   isHeldUp = true
   nowMs = 107_000
   assert.equal(watermarkReport(sources).oldestSeconds, 7)
-  sources.arriving.watermarkAges.rose([0])
+  sources.arriving.watermarkAges.reset(0)
   nowMs = 110_000
   assert.equal(watermarkReport(sources).oldestSeconds, 10, 'partition 1 has not risen')
-  sources.arriving.watermarkAges.rose([1])
+  sources.arriving.watermarkAges.reset(1)
   assert.equal(watermarkReport(sources).oldestSeconds, 3)
 })

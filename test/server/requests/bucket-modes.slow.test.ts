@@ -165,12 +165,12 @@ describe('an lww bucket', () => {
     await cluster.change('lww')
     const sweeps = cluster.nodes.map(({ node }) => {
       const { collection } = (node as Node).repair
-      const collectAll = collection.collectAll.bind(collection)
       const collectSome = collection.collectSome.bind(collection)
       collection.collectSome = async () => false
       return async () => {
         collection.collectSome = collectSome
-        await cluster.settle(collectAll())
+        // The first call finishes the sweep in progress.
+        for (let call = 0; call < 2; call++) await cluster.settle(collectSome(Infinity))
         collection.collectSome = async () => false
       }
     })

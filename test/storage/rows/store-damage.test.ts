@@ -75,7 +75,7 @@ describe('a damaged row', () => {
   test('that is read again and again does not draw an incarnation each time', async () => {
     const { store } = await openDamaged()
     for (let i = 0; i < 100; i++) assert.throws(() => store.read(key), DamagedRowError)
-    const { ended } = store.dotGenerator.identity(false)
+    const { ended } = store.dotGenerator
     assert.ok(ended.length <= 2, `${ended.length} incarnations have ended over one damaged row`)
   })
 

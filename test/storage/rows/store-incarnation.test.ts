@@ -64,7 +64,7 @@ describe('an incarnation', () => {
 
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).ended, [first.store.dotGenerator.incarnation])
+    assert.deepEqual(identityOn(database).writers, [first.store.dotGenerator.incarnation])
     assert.equal(identityOn(database).clean, false, 'running: a crash now is no stop in order')
   })
 
@@ -75,7 +75,7 @@ describe('an incarnation', () => {
     await first.settle()
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).ended, [first.store.dotGenerator.incarnation])
+    assert.deepEqual(identityOn(database).writers, [first.store.dotGenerator.incarnation])
     const { dot } = put(store, key, writeOf('two')).result.version
     assert.ok(isOfIncarnation(dot.actor, store.dotGenerator.incarnation))
   })
@@ -107,7 +107,7 @@ describe('an incarnation', () => {
     assert.equal(store.dotGenerator.isAheadOfMe(new Map([[actor, 1]])), false)
     put(store, key, writeOf('two', { context: new Map([[actor, 900]]) }))
     assert.notEqual(store.dotGenerator.incarnation, incarnation)
-    assert.deepEqual(store.dotGenerator.identity(false).ended, [incarnation])
+    assert.deepEqual(store.dotGenerator.ended, [incarnation])
   })
 
   test('ends once for all the damage that is found before it mints again', async () => {
@@ -134,14 +134,28 @@ describe('an incarnation', () => {
   test('that was renewed is on disk with the batch of the next write', async () => {
     const database = await memoryDatabase()
     const { store, settle, told } = await openStore(database)
-    const before = store.dotGenerator.incarnation
     store.renewIncarnation('a test asks for it')
     assert.equal(told.incarnations, 1)
     const { durable } = put(store, key, writeOf('one'))
     await settle()
     await durable
     assert.equal(identityOn(database).incarnation, store.dotGenerator.incarnation)
-    assert.deepEqual(identityOn(database).ended, [before])
+    assert.deepEqual(identityOn(database).writers, [store.dotGenerator.incarnation])
+  })
+
+  test('is recorded only if it writes, and the record has a bounded size', async () => {
+    const database = await lastingDatabase()
+    const writers: string[] = []
+    for (let start = 0; start < 60; start++) {
+      const { store, settle } = await openStore(database)
+      assert.deepEqual(store.dotGenerator.ended, writers.slice(-16))
+      if (start % 2 === 0) {
+        put(store, keyOf(`key ${start}`), writeOf('value'))
+        writers.push(store.dotGenerator.incarnation)
+      }
+      await settle()
+      if (start % 3 === 0) await store.close()
+    }
   })
 })
 

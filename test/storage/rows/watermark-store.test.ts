@@ -11,17 +11,19 @@ test('what is known of watermarks comes back from disk', async () => {
   const { store, settle } = await openStore(database)
   const kept = new WatermarkStore(store, partitions)
   kept.saveTable(Buffer.from('table'))
+  kept.saveArchive(Buffer.from('archive'))
+  kept.saveLists([{ list: 'l', partition: 2, content: Buffer.from('replaced') }])
   kept.saveLists([{ list: 'l', partition: 2, content }])
   await settle()
   await store.close()
   const { store: again } = await openStore(database)
-  const { table, lists, contents } = await new WatermarkStore(again, partitions).load()
-  const names = lists.get('l') ?? []
-  assert.equal(String(table), 'table')
-  assert.deepEqual(
-    names.map((name) => (name === null ? null : String(contents.get(name)))),
-    [null, null, 'proven', null]
-  )
+  const loaded = await new WatermarkStore(again, partitions).load()
+  assert.deepEqual(loaded, {
+    table: Buffer.from('table'),
+    archives: [Buffer.from('archive')],
+    entries: [{ list: 'l', partition: 2, content }]
+  })
+  assert.equal((await rowsUnder(database, 'k')).length, 4, 'the replaced content is deleted')
 })
 
 test('damage is found once, and not by each start', async () => {
@@ -39,8 +41,8 @@ test('damage is found once, and not by each start', async () => {
   const found: number[] = []
   for (let starts = 0; starts < 2; starts++) {
     const opened = await openStore(database)
-    const { contents, lists } = await new WatermarkStore(opened.store, partitions).load()
-    assert.deepEqual([contents.size, lists.size], [0, 0])
+    const { entries } = await new WatermarkStore(opened.store, partitions).load()
+    assert.deepEqual(entries, [])
     found.push(opened.told.systemRowDamage.length)
     await opened.settle()
     await opened.store.close()

@@ -151,7 +151,9 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       settled: bytes,
       watermarks: bytes,
       wanted: bytes,
-      about: bytes
+      about: bytes,
+      archives: fc.array(bytes, { maxLength: 2 }),
+      wantedArchives: bytes
     },
     plain
   ),
@@ -163,7 +165,9 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       settled: bytes,
       watermarks: bytes,
       content: bytes,
-      hinted: bytes
+      hinted: bytes,
+      archives: fc.array(bytes, { maxLength: 2 }),
+      wantedArchives: bytes
     },
     plain
   ),

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCL7AQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJItEKCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASQAoTbGVnYWN5X2FudGlfZW50cm9weRgKIAEoCzIhLmFubmVhbC5wZWVyLnYxLkxlZ2FjeUFudGlFbnRyb3B5SAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEioKB2NvbnN1bHQYDCABKAsyFy5hbm5lYWwucGVlci52MS5Db25zdWx0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASKAoGc3VydmV5GA4gASgLMhYuYW5uZWFsLnBlZXIudjEuU3VydmV5SAASNQoNZmV0Y2hfYnVja2V0cxgPIAEoCzIcLmFubmVhbC5wZWVyLnYxLkZldGNoQnVja2V0c0gAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASLgoJY29uc3VsdGVkGBwgASgLMhkuYW5uZWFsLnBlZXIudjEuQ29uc3VsdGVkSAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAQgYKBGJvZHlKBAgbEBwiyAEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLaAQoEUG9uZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiSAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCCJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCL+AgoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoABCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkipQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SEQoJam9pbmVkX2F0GAkgASgEEhIKCnJlbW92ZWRfYXQYCiABKAQibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIjQKB0NvbnN1bHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIi0KCUNvbnN1bHRlZBINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwicAoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwiCAoGU3VydmV5IqQBCghTdXJ2ZXllZBIPCgdyZWxlYXNlGAEgASgJEg0KBXN0YXRlGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgNEg0KBWVwb2NoGAQgASgJEgoKAnVwGAUgAygJEgwKBGRvd24YBiADKAkSDQoFaGludHMYByABKA0SEwoLcXVhcmFudGluZWQYCCABKA0SEwoLcmVwYWlyX2hlbGQYCSABKAkidAoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMIhkKEUxlZ2FjeUFudGlFbnRyb3B5SgQIARAEIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCL7AQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJItEKCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASQAoTbGVnYWN5X2FudGlfZW50cm9weRgKIAEoCzIhLmFubmVhbC5wZWVyLnYxLkxlZ2FjeUFudGlFbnRyb3B5SAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEioKB2NvbnN1bHQYDCABKAsyFy5hbm5lYWwucGVlci52MS5Db25zdWx0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASKAoGc3VydmV5GA4gASgLMhYuYW5uZWFsLnBlZXIudjEuU3VydmV5SAASNQoNZmV0Y2hfYnVja2V0cxgPIAEoCzIcLmFubmVhbC5wZWVyLnYxLkZldGNoQnVja2V0c0gAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASLgoJY29uc3VsdGVkGBwgASgLMhkuYW5uZWFsLnBlZXIudjEuQ29uc3VsdGVkSAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAQgYKBGJvZHlKBAgbEBwiyAEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLaAQoEUG9uZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiSAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCCJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCL+AgoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoABCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkipQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SEQoJam9pbmVkX2F0GAkgASgEEhIKCnJlbW92ZWRfYXQYCiABKAQibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIjQKB0NvbnN1bHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIi0KCUNvbnN1bHRlZBINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iCAoGU3VydmV5IqQBCghTdXJ2ZXllZBIPCgdyZWxlYXNlGAEgASgJEg0KBXN0YXRlGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgNEg0KBWVwb2NoGAQgASgJEgoKAnVwGAUgAygJEgwKBGRvd24YBiADKAkSDQoFaGludHMYByABKA0SEwoLcXVhcmFudGluZWQYCCABKA0SEwoLcmVwYWlyX2hlbGQYCSABKAkiGQoRTGVnYWN5QW50aUVudHJvcHlKBAgBEAQiOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -1483,22 +1483,93 @@ export const ConsultedSchema: GenMessage<Consulted> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
- * What members vouch for of their incarnations, as far as the sender knows; and what it knows to have reached all
- * replicas. The answer is the receiver's after merging.
+ * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
+ *
+ * Tables, watermarks and archives are identified by a hash of their bytes and stored in that form, so they need a
+ * canonical encoding, which protobuf does not define. In the layouts below, an id or a name is 8 bytes, a number is a
+ * varint, a string has a length prefix, and entries are in ascending order.
  *
  * @generated from message anneal.peer.v1.Report
  */
 export type Report = Message<"anneal.peer.v1.Report"> & {
   /**
-   * Canonical bytes of the reports that change.
+   * The unsettled reports. Each is: incarnation id, member, either the byte 1 (ended) or the byte 0 and a counter, a
+   * count, and that many pairs of a partition and its lower counter.
    *
    * @generated from field: bytes live = 1;
    */
   live: Uint8Array;
 
   /**
-   * Name of the reports that stay, and, where the other side lacks some, their canonical bytes.
+   * The hash of `settled`.
    *
+   * @generated from field: bytes settled_name = 2;
+   */
+  settledName: Uint8Array;
+
+  /**
+   * The settled reports, sent only if the hashes differ. For each member: its name, a count, and that many ids. The
+   * members "#1" to "#8" list the archives of that level.
+   *
+   * @generated from field: bytes settled = 3;
+   */
+  settled: Uint8Array;
+
+  /**
+   * The sender's watermarks, run-length encoded: pairs of a partition count and a name. Zeros mean none.
+   *
+   * @generated from field: bytes watermarks = 4;
+   */
+  watermarks: Uint8Array;
+
+  /**
+   * The names of the watermarks whose content the sender wants.
+   *
+   * @generated from field: bytes wanted = 5;
+   */
+  wanted: Uint8Array;
+
+  /**
+   * The ids of the incarnations to describe in `Reported.hinted`.
+   *
+   * @generated from field: bytes about = 6;
+   */
+  about: Uint8Array;
+
+  /**
+   * The archives that the peer's previous message wanted. Each is its level as one byte, then ids. Since version 5.
+   *
+   * @generated from field: repeated bytes archives = 7;
+   */
+  archives: Uint8Array[];
+
+  /**
+   * The ids of the archives that the sender lacks. Since version 5.
+   *
+   * @generated from field: bytes wanted_archives = 8;
+   */
+  wantedArchives: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Report.
+ * Use `create(ReportSchema)` to create a new message.
+ */
+export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 35);
+
+/**
+ * The receiver's state after merging a Report. Fields of the same name have the same meaning.
+ *
+ * @generated from message anneal.peer.v1.Reported
+ */
+export type Reported = Message<"anneal.peer.v1.Reported"> & {
+  /**
+   * @generated from field: bytes live = 1;
+   */
+  live: Uint8Array;
+
+  /**
    * @generated from field: bytes settled_name = 2;
    */
   settledName: Uint8Array;
@@ -1509,33 +1580,98 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
   settled: Uint8Array;
 
   /**
-   * The names of watermarks, by runs of partitions.
-   *
    * @generated from field: bytes watermarks = 4;
    */
   watermarks: Uint8Array;
 
   /**
-   * The name of a watermark or table that is wanted.
+   * The wanted watermarks, each with a length prefix. A watermark is a count, and that many pairs of an id and a
+   * counter. The counter 0 means ended.
    *
-   * @generated from field: bytes wanted = 5;
+   * @generated from field: bytes content = 5;
    */
-  wanted: Uint8Array;
+  content: Uint8Array;
 
   /**
-   * Incarnations, one after the other, of which the asking side wants to know what hints hold.
+   * The least counters in the receiver's hints; empty if it cannot tell. A count of partitions, then for each, in any
+   * order: its number, a count, and that many pairs of an id and a counter.
    *
-   * @generated from field: bytes about = 6;
+   * @generated from field: bytes hinted = 6;
    */
-  about: Uint8Array;
+  hinted: Uint8Array;
+
+  /**
+   * @generated from field: repeated bytes archives = 7;
+   */
+  archives: Uint8Array[];
+
+  /**
+   * @generated from field: bytes wanted_archives = 8;
+   */
+  wantedArchives: Uint8Array;
 };
 
 /**
- * Describes the message anneal.peer.v1.Report.
- * Use `create(ReportSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.Reported.
+ * Use `create(ReportedSchema)` to create a new message.
  */
-export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 36);
+
+/**
+ * The content of a `proofs` fact in an anti-entropy session.
+ *
+ * @generated from message anneal.peer.v1.RelayedProofs
+ */
+export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
+  /**
+   * Each table is `Report.live` and `Report.settled`, both with a length prefix. A `table` fact has the same form.
+   *
+   * @generated from field: repeated bytes tables = 1;
+   */
+  tables: Uint8Array[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.RelayedProofs.Proof proofs = 2;
+   */
+  proofs: RelayedProofs_Proof[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.RelayedProofs.
+ * Use `create(RelayedProofsSchema)` to create a new message.
+ */
+export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 37);
+
+/**
+ * Nodes `a` and `b` were equal up to the counters of a table.
+ *
+ * @generated from message anneal.peer.v1.RelayedProofs.Proof
+ */
+export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> & {
+  /**
+   * @generated from field: string a = 1;
+   */
+  a: string;
+
+  /**
+   * @generated from field: string b = 2;
+   */
+  b: string;
+
+  /**
+   * @generated from field: uint32 table_index = 3;
+   */
+  tableIndex: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.RelayedProofs.Proof.
+ * Use `create(RelayedProofs_ProofSchema)` to create a new message.
+ */
+export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 37, 0);
 
 /**
  * Asks a member how it is and whom it sees, for people who look at the cluster.
@@ -1550,7 +1686,7 @@ export type Survey = Message<"anneal.peer.v1.Survey"> & {
  * Use `create(SurveySchema)` to create a new message.
  */
 export const SurveySchema: GenMessage<Survey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.Surveyed
@@ -1619,53 +1755,7 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
  * Use `create(SurveyedSchema)` to create a new message.
  */
 export const SurveyedSchema: GenMessage<Surveyed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
-
-/**
- * @generated from message anneal.peer.v1.Reported
- */
-export type Reported = Message<"anneal.peer.v1.Reported"> & {
-  /**
-   * @generated from field: bytes live = 1;
-   */
-  live: Uint8Array;
-
-  /**
-   * @generated from field: bytes settled_name = 2;
-   */
-  settledName: Uint8Array;
-
-  /**
-   * @generated from field: bytes settled = 3;
-   */
-  settled: Uint8Array;
-
-  /**
-   * @generated from field: bytes watermarks = 4;
-   */
-  watermarks: Uint8Array;
-
-  /**
-   * What was wanted; empty where it is not known here.
-   *
-   * @generated from field: bytes content = 5;
-   */
-  content: Uint8Array;
-
-  /**
-   * The least counters that hints hold of what was asked about; empty where that is not known yet.
-   *
-   * @generated from field: bytes hinted = 6;
-   */
-  hinted: Uint8Array;
-};
-
-/**
- * Describes the message anneal.peer.v1.Reported.
- * Use `create(ReportedSchema)` to create a new message.
- */
-export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * An anti-entropy request of protocol version 3 or 4. The response is a Failure that asks for an upgrade.
@@ -1680,7 +1770,7 @@ export type LegacyAntiEntropy = Message<"anneal.peer.v1.LegacyAntiEntropy"> & {
  * Use `create(LegacyAntiEntropySchema)` to create a new message.
  */
 export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -1711,7 +1801,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * What nodes say to each other. One stream of LinkMessages in each direction; after the handshake, requests and

@@ -1,0 +1,123 @@
+import { asBuffer } from '../../core/bytes.ts'
+import { hash64 } from '../../core/hash.ts'
+import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
+import type { Incarnation } from '../../storage/versions/version-vector.ts'
+import { archiveLevelMax } from './incarnation-archives.ts'
+import type { KnownReports } from './known-reports.ts'
+import { type HintedDots, type HintsElsewhere, meetHintedDots } from './remote-hints.ts'
+import { archiveLevelOf, type IncarnationReport, isSettled, lowerNowhere } from './report-table.ts'
+import { ended } from './watermark-vector.ts'
+
+export interface ReporterOptions {
+  readonly selfId: string
+  readonly dotGenerator: Pick<DotGenerator, 'incarnation' | 'counter' | 'ended'>
+  /** The least counters in this node's hints; null until the hints are indexed. */
+  readonly hinted: (incarnations: ReadonlySet<Incarnation>) => HintedDots | null
+  readonly elsewhere: HintsElsewhere
+  readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
+  /** Whether the peer is connected and its release supports archives. */
+  readonly isUpgraded: (peer: string) => boolean
+}
+
+const archiveEntriesMin = 16
+const archiveEntriesMax = 4096
+
+/** Writes this node's entries in the report table, and archives settled entries. */
+export class Reporter {
+  readonly #options: ReporterOptions
+  readonly #reports: KnownReports
+  readonly #placeholders = new Map<string, Incarnation>()
+
+  constructor(options: ReporterOptions, reports: KnownReports) {
+    this.#options = options
+    this.#reports = reports
+  }
+
+  /**
+   * The unsettled incarnations that this node reports on, each with its member: its own, those of
+   * removed members, and orphans. The table supplies own ones that a lost or old disk forgot.
+   */
+  unsettled(): Map<Incarnation, string> {
+    const { selfId, dotGenerator, members } = this.#options
+    const { table, orphans } = this.#reports
+    const owners = [selfId, ...members().removed]
+    const found = new Map<Incarnation, string>()
+    if (dotGenerator.counter > 0) found.set(dotGenerator.incarnation, selfId)
+    for (const [id, report] of table) {
+      if (isSettled(report) || !owners.includes(report.member)) continue
+      if (id !== this.#placeholderOf(report.member)) found.set(id, report.member)
+    }
+    for (const id of dotGenerator.ended) if (this.#reports.upTo(id) === null) found.set(id, selfId)
+    for (const id of orphans) {
+      if (found.has(id) || this.#reports.upTo(id) !== null) orphans.delete(id)
+      else if (this.#isClusterUpgraded()) found.set(id, selfId)
+    }
+    return found
+  }
+
+  report(): void {
+    const { selfId, dotGenerator, members, hinted, elsewhere } = this.#options
+    const { others } = members()
+    const unsettled = this.unsettled()
+    const local = hinted(new Set(unsettled.keys()))
+    const hints = local && meetHintedDots(local, elsewhere.least(others))
+    const table = new Map([[this.#placeholderOf(selfId), plainReport(selfId, 0)]])
+    for (const [id, member] of unsettled) {
+      const isRunning = id === dotGenerator.incarnation
+      // This node tracks the hints of its running incarnation. For the others it must ask.
+      const areHintsKnown = isRunning || elsewhere.isKnownOf(id, others)
+      // Until all members have answered, an orphan may be the running incarnation of one of them.
+      if (!areHintsKnown && this.#reports.orphans.has(id)) continue
+      const last = isRunning ? dotGenerator.counter : ended
+      const upTo = hints !== null && areHintsKnown ? elsewhere.settledUpTo(id, last) : 0
+      const lower = new Map<number, number>()
+      for (const [partition, counters] of hints ?? []) {
+        const least = counters.get(id)
+        if (least !== undefined && least <= upTo) lower.set(partition, least - 1)
+      }
+      table.set(id, { member, upTo, lower })
+    }
+    this.#reports.learn(table)
+  }
+
+  /**
+   * Replaces settled entries with archives and returns whether there were enough of them. Any member
+   * could do this safely; only the one with the least id does, to avoid overlapping archives.
+   */
+  archive(): boolean {
+    const { selfId, members } = this.#options
+    const { table, archives } = this.#reports
+    if (members().others.some((peer) => peer < selfId) || !this.#isClusterUpgraded()) return false
+    const settled = [...table].filter(
+      ([id, report]) => isSettled(report) && id !== this.#placeholderOf(report.member)
+    )
+    const created = new Map<Incarnation, IncarnationReport>()
+    for (const [level, entries] of Map.groupBy(
+      settled,
+      ([, report]) => archiveLevelOf(report) + 1
+    )) {
+      while (level <= archiveLevelMax && entries.length >= archiveEntriesMin) {
+        const ids = entries.splice(0, archiveEntriesMax).map(([id]) => id)
+        created.set(archives.create(level, ids), plainReport(`#${level}`, ended))
+      }
+    }
+    this.#reports.learn(created)
+    return created.size > 0
+  }
+
+  #isClusterUpgraded(): boolean {
+    return this.#options.members().others.every(this.#options.isUpgraded)
+  }
+
+  /** The id of an entry that shows that the member reports, even if it never writes. */
+  #placeholderOf(member: string): Incarnation {
+    const id =
+      this.#placeholders.get(member) ?? asBuffer(hash64(Buffer.from(member))).toString('latin1')
+    this.#placeholders.set(member, id)
+    return id
+  }
+}
+
+function plainReport(member: string, upTo: number): IncarnationReport {
+  return { member, upTo, lower: lowerNowhere }
+}

@@ -1,0 +1,111 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { HintsElsewhere } from '../../../repair/tombstones/remote-hints.ts'
+import { Reporter, type ReporterOptions } from '../../../repair/tombstones/reporter.ts'
+import { counterOf, ended } from '../../../repair/tombstones/watermark-vector.ts'
+import { makeActor } from '../../../storage/versions/version-vector.ts'
+import { noReports } from '../open-replica.ts'
+
+const reportOf = (member: string, upTo: number) => ({ member, upTo, lower: new Map() })
+
+/** Node n1 in its incarnation `running.`, with the peers n2 and n3. */
+function open(options: Partial<ReporterOptions> = {}) {
+  const reports = noReports()
+  const elsewhere = new HintsElsewhere()
+  const defaults = {
+    selfId: 'n1',
+    dotGenerator: { incarnation: 'running.', counter: 7, ended: ['previous'] },
+    hinted: () => new Map(),
+    elsewhere,
+    members: () => ({ others: ['n2', 'n3'], removed: ['n9'] }),
+    isUpgraded: () => true
+  }
+  const reporter = new Reporter({ ...defaults, ...options }, reports)
+  /** Reports after these peers have answered that they hold no hints. */
+  const reportAfter = (...peers: string[]) => {
+    for (const peer of peers) elsewhere.ask(peer, [...reporter.unsettled().keys()])?.(new Map())
+    reporter.report()
+  }
+  const counter = (id: string, partition = 0) =>
+    counterOf(reports.vectorAt(reports.table, partition), id)
+  return { reports, elsewhere, reporter, reportAfter, counter }
+}
+
+describe('a report', () => {
+  test('stays below hinted writes, of ended incarnations too', () => {
+    const { reportAfter, counter } = open({
+      hinted: () => new Map([[2, new Map([['previous', 5]])]])
+    })
+    reportAfter('n2', 'n3')
+    assert.deepEqual(
+      [counter('previous', 2), counter('previous'), counter('running.', 2)],
+      [4, ended, 7]
+    )
+  })
+
+  test('claims nothing until the local hints are indexed', () => {
+    const { reportAfter, counter } = open({ hinted: () => null })
+    reportAfter('n2', 'n3')
+    assert.deepEqual([counter('previous'), counter('running.')], [0, 0])
+  })
+
+  test('stays below the writes in flight of each incarnation', () => {
+    const { elsewhere, reportAfter, counter } = open()
+    elsewhere.begun({ actor: makeActor('previous', 1), counter: 3 })
+    elsewhere.begun({ actor: makeActor('running.', 1), counter: 6 })
+    reportAfter('n2', 'n3')
+    assert.deepEqual([counter('previous'), counter('running.')], [2, 5])
+  })
+
+  test('ends forgotten incarnations and those of removed members once all peers have answered', () => {
+    const { reports, reporter, reportAfter, counter } = open()
+    const members = ['n1', 'n9', 'n2']
+    reports.learn(new Map(members.map((member) => [`owner ${member}`, reportOf(member, 3)])))
+    const counters = () => members.map((member) => counter(`owner ${member}`))
+    reportAfter('n2')
+    assert.deepEqual(counters(), [3, 3, 3])
+    reportAfter('n3')
+    assert.deepEqual(counters(), [ended, ended, 3])
+    assert.deepEqual([...reporter.unsettled().keys()], ['running.'])
+  })
+
+  test('omits an incarnation that has not written', () => {
+    const { reports, reportAfter } = open({
+      dotGenerator: { incarnation: 'running.', counter: 0, ended: [] }
+    })
+    reportAfter('n2', 'n3')
+    assert.equal(reports.upTo('running.'), null)
+  })
+
+  test('ends an orphan only if all peers have answered and none has reported it', () => {
+    const { reports, reportAfter, counter } = open()
+    reports.orphans.add('orphaned').add('owner n3')
+    reportAfter('n2')
+    assert.equal(reports.upTo('orphaned'), null)
+    reports.learn(new Map([['owner n3', reportOf('n3', 1)]]))
+    reportAfter('n3')
+    assert.deepEqual([counter('orphaned'), counter('owner n3')], [ended, 1])
+  })
+})
+
+describe('archiving', () => {
+  const ids = Array.from({ length: 20 }, (_, i) => String(i).padStart(8, '0'))
+  const settled = new Map(ids.map((id) => [id, reportOf('n2', ended)]))
+
+  test('replaces settled reports only, and changes no counter', () => {
+    const { reports, reporter, counter } = open()
+    reports.learn(settled)
+    reports.learn(new Map([['hinted..', { ...reportOf('n2', ended), lower: new Map([[0, 4]]) }]]))
+    assert.equal(reporter.archive(), true)
+    reports.learn(settled)
+    assert.equal(reports.table.size, 2)
+    assert.ok(ids.every((id) => counter(id) === ended))
+    assert.deepEqual([counter('hinted..'), counter('unknown.')], [4, 0])
+  })
+
+  test('waits until all peers are upgraded', () => {
+    const { reports, reporter } = open({ isUpgraded: (peer) => peer !== 'n3' })
+    reports.learn(settled)
+    assert.equal(reporter.archive(), false)
+  })
+})
