@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import { tickMsMax, type WorkShare } from '../pacing/work-share.ts'
+import { tickMsMax, type WorkShare } from '../pacing/budget.ts'
 import { Gate } from './gate.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type { RangeSide, RowOutcome, ShippedRow, SliceRequest, WantedRow } from './range-side.ts'

@@ -4,7 +4,7 @@ import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { WorkShare } from '../pacing/work-share.ts'
+import type { WorkShare } from '../pacing/budget.ts'
 import { hintAgeMs, routeHint } from './hint-route.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 

@@ -2,7 +2,7 @@ import type { Clock, Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { ForegroundLatency } from './foreground-latency.ts'
 import { type Load, type Pace, RateControl, type RateLimits } from './rate-control.ts'
 import { TokenBucket } from './token-bucket.ts'
-import { WorkShare } from './work-share.ts'
+import { WorkShare } from './budget.ts'
 
 export interface GovernorOptions extends RateLimits {
   readonly clock: Clock

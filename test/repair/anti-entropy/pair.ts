@@ -15,7 +15,7 @@ import type {
 import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
 import type { SessionSpec } from '../../../repair/anti-entropy/session-context.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
-import { WorkShare } from '../../../repair/pacing/work-share.ts'
+import { WorkShare } from '../../../repair/pacing/budget.ts'
 import {
   decodeLinkMessage,
   encodeFrame,

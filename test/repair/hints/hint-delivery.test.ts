@@ -6,7 +6,7 @@ import {
   HintDelivery,
   type HintDeliveryOptions
 } from '../../../repair/hints/hint-delivery.ts'
-import { WorkShare } from '../../../repair/pacing/work-share.ts'
+import { WorkShare } from '../../../repair/pacing/budget.ts'
 import { HintStore } from '../../../storage/hints/hint-store.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
