@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import { tickMsMax, type WorkShare } from '../pacing/budget.ts'
+import { type Budget, tickMsMax } from '../pacing/budget.ts'
 import { Gate } from './gate.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type { RangeSide, RowOutcome, ShippedRow, SliceRequest, WantedRow } from './range-side.ts'
@@ -13,9 +13,7 @@ export interface SessionPorts {
   readonly locks: PartitionLocks
   readonly clock: Clock
   readonly timers: Timers
-  readonly share: WorkShare
-  /** Resolves when `bytes` may move between this node and the peer, or when they are no longer wanted. */
-  readonly budget: (bytes: number, peer: string, isWanted: () => boolean) => Promise<void>
+  readonly budget: Budget
 }
 
 /** The number of rows or partitions that are processed between two looks at the clock. */
@@ -57,14 +55,14 @@ export class SessionWorker {
   /** Resolves in a later tick, when repair may use the processor. */
   async resume(): Promise<void> {
     this.checkRunning()
-    await new Promise<void>((resolve) => this.#ports.share.next(resolve))
+    await this.#ports.budget.rest()
     this.checkRunning()
     this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
   /** Charges the time since the session last resumed. */
   suspend(): void {
-    this.#ports.share.worked(this.#busySinceMs)
+    this.#ports.budget.worked(this.#busySinceMs)
     this.#busySinceMs = this.#ports.clock.monotonic()
   }
 
@@ -109,7 +107,7 @@ export class SessionWorker {
       const timeout = Promise.withResolvers<boolean>()
       const timer = timeoutMs ? this.setTimer(() => timeout.resolve(false), timeoutMs) : null
       let isWaiting = true
-      const granted = this.#ports.budget(bytes, this.#peer, () => isWaiting && !this.#stopped)
+      const granted = this.#ports.budget.take(bytes, this.#peer, () => isWaiting && !this.#stopped)
       const isGranted = await Promise.race([granted.then(() => true), timeout.promise])
       isWaiting = false
       if (timer !== null) this.clearTimer(timer)
@@ -119,7 +117,7 @@ export class SessionWorker {
 
   /** Charges bytes that have already moved. The next reservation waits for them. */
   charge(bytes: number): void {
-    void this.#ports.budget(bytes, this.#peer, () => true)
+    void this.#ports.budget.take(bytes, this.#peer, () => true)
   }
 
   /** Copies trees without resting, because every write between the snapshots of the two sides makes a leaf differ. */
@@ -165,13 +163,13 @@ export class SessionWorker {
     work: (part: Part) => Promise<readonly Result[]>,
     restPerWorkMax?: number
   ): Promise<Result[]> {
-    const { clock, share } = this.#ports
+    const { clock, budget } = this.#ports
     const results: Result[] = []
     let sinceMs = clock.monotonic()
     for (const part of parts) {
       this.checkRunning()
       for (const result of await work(part)) results.push(result)
-      sinceMs = await share.giveWay(sinceMs, restPerWorkMax)
+      sinceMs = await budget.giveWay(sinceMs, restPerWorkMax)
     }
     return results
   }

@@ -4,7 +4,8 @@ import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { WorkShare } from '../pacing/budget.ts'
+import type { Budget } from '../pacing/budget.ts'
+import { rateFractionMin } from '../pacing/rate-control.ts'
 import { hintAgeMs, routeHint } from './hint-route.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 
@@ -39,11 +40,7 @@ export interface HintDeliveryOptions {
   ) => void
   /** Whether this node's own row already covers the versions. */
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
-  /** Resolves when the governor allows these bytes. */
-  readonly budget: (bytes: number, to: string) => Promise<void>
-  readonly share: WorkShare
-  /** The fraction of the full rate that the governor allows. */
-  readonly rateLeft: () => number
+  readonly budget: Budget
   /** A hint went to other replicas, so its target needs anti-entropy in the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
 }
@@ -73,7 +70,6 @@ const flushMsMax = 10_000
 const burstWhenBusy = 32
 /** Lower than for anti-entropy, because most of the work here is waiting for the target. */
 const restPerWorkMax = 2
-const rateLeftMin = 1 / 64
 
 /**
  * Delivers hints to their targets in token order, within the repair budget. Every step can be
@@ -181,12 +177,15 @@ export class HintDelivery {
 
   /** Rests between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the rest. */
   async #yieldToClients(queue: TargetQueue, workingSinceMs: number): Promise<number> {
-    const { share, rateLeft } = this.#options
-    if (share.isBusy) {
+    const { budget } = this.#options
+    if (budget.isBusy) {
       if (queue.window.canExtendBurst(burstWhenBusy)) return workingSinceMs
       await this.#drain(queue)
     }
-    return share.giveWay(workingSinceMs, restPerWorkMax / Math.max(rateLeft(), rateLeftMin))
+    return budget.giveWay(
+      workingSinceMs,
+      restPerWorkMax / Math.max(budget.rateFraction, rateFractionMin)
+    )
   }
 
   async #deliver(hint: Hint, queue: TargetQueue, left: Leftovers): Promise<void> {
@@ -230,7 +229,7 @@ export class HintDelivery {
     const { failures } = this.#counters
     const { window } = queue
     await this.#until(queue, () => window.hasRoom)
-    await budget(hint.bytes, to)
+    await budget.take(hint.bytes, to)
     if (this.#isHalted(queue)) return
     window.onSend(hint.bytes)
     send(to, hint.key, hint.versions, window.bytesInFlight, ({ verdict, reason }) => {

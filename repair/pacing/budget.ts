@@ -1,71 +1,107 @@
-import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
+import { TokenBucket } from './token-bucket.ts'
 
-export interface WorkShareOptions {
+export interface BudgetOptions {
   readonly clock: Clock
   readonly timers: Timers
-  /** Requests of users that this node has lately had a part in, in a second. */
-  readonly requestsPerSecond: () => number
+  readonly bytesPerSecondMax: number
+  readonly bytesPerSecondMaxAcrossRegions: number
+  /** Whether the peer is in another region. */
+  readonly isFar: (peer: string) => boolean
 }
 
-/** Work of one turn of the event loop, after which everybody else has one. */
+interface BudgetOwner {
+  readonly requestsPerSecond: () => number
+  readonly onTake: () => void
+}
+
+/** Repair yields to the event loop after this much work. */
 export const tickMsMax = 2
-/** For each millisecond of work so many of rest, where users are hard at work: a fifth of the time is left to repair. */
-const restPerWorkMax = 4
-/** With so many requests there is as much rest as work, with twice as many twice as much. */
-const requestsPerRest = 50
-/** With fewer, users are not taken to be at work. */
-const busyRequests = 10
-/** Longer work is followed by no longer a rest, or one slow disk would let an exchange starve. */
+/** Under heavy load, repair gets a fifth of the time. */
+const restPerWorkDefault = 4
+/** At this request rate, repair rests as long as it works. The rest grows in proportion. */
+const requestsAtEqualRest = 50
+const busyRequestsMin = 10
+/** Keeps one slow disk read from starving a session. */
 const restMsMax = 100
-/** Less is not worth a timer. */
-const restMsMin = 1
 
 /**
- * Keeps the repair of one node to a share of its time while users are at work, the smaller the more they ask for: what is
- * worked is followed by a rest, and time in which an exchange waits for its peer counts as rest too. Bytes have a budget
- * of their own, but what an exchange costs a node is mostly looking for what differs.
+ * The bytes and processor time that all repair on a node shares. Time counts as well as bytes,
+ * because finding differences costs more than shipping them.
  */
-export class WorkShare {
-  readonly #options: WorkShareOptions
+export class Budget {
+  readonly #options: BudgetOptions
+  readonly #owner: BudgetOwner
+  readonly #all: TokenBucket
+  readonly #acrossRegions: TokenBucket
+  #rateFraction = 1
   #restUntilMs = 0
 
-  constructor(options: WorkShareOptions) {
+  constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options
+    this.#owner = owner
+    this.#all = new TokenBucket(options, options.bytesPerSecondMax)
+    this.#acrossRegions = new TokenBucket(options, options.bytesPerSecondMaxAcrossRegions)
   }
 
+  /** The fraction of the full rates that the governor allows; 0 while paused. */
+  get rateFraction(): number {
+    return this.#rateFraction
+  }
+
+  set rateFraction(fraction: number) {
+    this.#rateFraction = fraction
+    this.#all.setRate(fraction * this.#options.bytesPerSecondMax)
+    this.#acrossRegions.setRate(fraction * this.#options.bytesPerSecondMaxAcrossRegions)
+  }
+
+  /** Whether there are enough client requests for repair to rest. */
   get isBusy(): boolean {
-    return this.#options.requestsPerSecond() >= busyRequests
+    return this.#owner.requestsPerSecond() >= busyRequestsMin
   }
 
-  /**
-   * Something was done from then until now, by monotonic time. Work of which a good part is waiting for others is followed
-   * by less rest than other work: `restPerWorkAtMost`.
-   */
-  worked(sinceMs: number, restPerWorkAtMost = restPerWorkMax): void {
-    const { clock, requestsPerSecond } = this.#options
-    const nowMs = clock.monotonic()
-    const requests = requestsPerSecond()
-    if (nowMs <= sinceMs || requests < busyRequests) return
-    const restPerWork = Math.min(requests / requestsPerRest, restPerWorkAtMost)
-    const untilMs = Math.max(this.#restUntilMs, nowMs) + (nowMs - sinceMs) * restPerWork
-    this.#restUntilMs = Math.min(untilMs, nowMs + restMsMax)
+  get takenBytes() {
+    return { all: this.#all.takenBytes, acrossRegions: this.#acrossRegions.takenBytes }
   }
 
-  /** As `worked`, and leaves the node to others, where work has lasted for a turn. Answers since when it is worked now. */
-  async giveWay(sinceMs: number, restPerWorkAtMost = restPerWorkMax): Promise<number> {
+  /** Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. */
+  async take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void> {
+    this.#owner.onTake()
+    if (this.#options.isFar(peer)) await this.#acrossRegions.take(bytes, isWanted)
+    await this.#all.take(bytes, isWanted)
+  }
+
+  /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as rest. */
+  worked(sinceMs: number, restPerWorkMax = restPerWorkDefault): void {
+    const nowMs = this.#options.clock.monotonic()
+    if (nowMs <= sinceMs || !this.isBusy) return
+    const demand = this.#owner.requestsPerSecond() / requestsAtEqualRest
+    const restMs = (nowMs - sinceMs) * Math.min(demand, restPerWorkMax)
+    this.#restUntilMs = Math.min(Math.max(this.#restUntilMs, nowMs) + restMs, nowMs + restMsMax)
+  }
+
+  /** Resolves in a later tick, after the rest that is due. */
+  rest(): Promise<void> {
+    const { clock, timers } = this.#options
+    const restMs = this.#restUntilMs - clock.monotonic()
+    return new Promise((resolve) => {
+      if (restMs >= 1) timers.set(resolve, restMs)
+      else timers.atEndOfTick(resolve)
+    })
+  }
+
+  /** Charges the work and rests if it has filled a tick. Returns the next `sinceMs`. */
+  async giveWay(sinceMs: number, restPerWorkMax?: number): Promise<number> {
     const { clock } = this.#options
     if (clock.monotonic() < sinceMs + tickMsMax) return sinceMs
-    this.worked(sinceMs, restPerWorkAtMost)
-    await new Promise<void>((resolve) => this.next(resolve))
+    this.worked(sinceMs, restPerWorkMax)
+    await this.rest()
     return clock.monotonic()
   }
 
-  /** Calls back in another turn of the event loop, after the rest that is due. Null where no timer was needed. */
-  next(callback: () => void): TimerHandle | null {
-    const { clock, timers } = this.#options
-    const restMs = this.#restUntilMs - clock.monotonic()
-    if (restMs >= restMsMin) return timers.set(callback, restMs)
-    timers.atEndOfTick(callback)
-    return null
+  /** Releases all callers of `take`. */
+  close(): void {
+    this.#all.close()
+    this.#acrossRegions.close()
   }
 }

@@ -1,32 +1,24 @@
-import type { Clock, Log, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Log, TimerHandle } from '../../core/ports.ts'
+import { Budget, type BudgetOptions } from './budget.ts'
 import { ForegroundLatency } from './foreground-latency.ts'
 import { type Load, type Pace, RateControl, type RateLimits } from './rate-control.ts'
-import { TokenBucket } from './token-bucket.ts'
-import { WorkShare } from './budget.ts'
 
-export interface GovernorOptions extends RateLimits {
-  readonly clock: Clock
-  readonly timers: Timers
+export interface GovernorOptions extends RateLimits, BudgetOptions {
   readonly log: Log
-  readonly bytesPerSecondMaxAcrossRegions: number
-  /** Whether the peer is in another region. */
-  readonly isFar: (peer: string) => boolean
   readonly sample: () => Pick<Load, 'eventLoopDelayMs' | 'pendingBytes' | 'isUrgent'>
 }
 
 const stepMs = 250
 
 /**
- * The one budget of a node's background work. Anti-entropy, hint delivery and the scrub all draw on
- * it, and it shrinks when client requests slow down. Its timer runs only while there is load.
+ * Adjusts the budget of anti-entropy, hint delivery and the scrub to the load on the node. Its
+ * timer runs only while there is load.
  */
 export class Governor {
   readonly foreground: ForegroundLatency
-  readonly share: WorkShare
+  readonly budget: Budget
   readonly #options: GovernorOptions
   readonly #control: RateControl
-  readonly #all: TokenBucket
-  readonly #acrossRegions: TokenBucket
   #load: Load
   #timer: TimerHandle | null = null
   #isClosed = false
@@ -34,13 +26,11 @@ export class Governor {
   constructor(options: GovernorOptions) {
     this.#options = options
     this.foreground = new ForegroundLatency(options.clock, () => this.#wake())
-    this.share = new WorkShare({
-      ...options,
+    this.budget = new Budget(options, {
+      onTake: () => this.#wake(),
       requestsPerSecond: () => this.foreground.requestsPerSecond
     })
     this.#control = new RateControl(options)
-    this.#all = new TokenBucket(options, options.bytesPerSecondMax)
-    this.#acrossRegions = new TokenBucket(options, options.bytesPerSecondMaxAcrossRegions)
     this.#load = this.#sample()
   }
 
@@ -52,11 +42,6 @@ export class Governor {
     return this.#options.bytesPerSecondMax
   }
 
-  /** The current rate as a fraction of the full rate. */
-  get rateFraction(): number {
-    return this.pace.bytesPerSecond / this.bytesPerSecondMax
-  }
-
   /** The latest sample. An idle governor takes one on demand. */
   get load(): Load {
     const ageMs = Math.abs(this.#options.clock.now() - this.#load.nowMs)
@@ -64,23 +49,10 @@ export class Governor {
     return this.#load
   }
 
-  get takenBytes(): { readonly all: number; readonly acrossRegions: number } {
-    return { all: this.#all.takenBytes, acrossRegions: this.#acrossRegions.takenBytes }
-  }
-
-  /** Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. */
-  async take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void> {
-    this.#wake()
-    if (this.#options.isFar(peer)) await this.#acrossRegions.take(bytes, isWanted)
-    await this.#all.take(bytes, isWanted)
-  }
-
-  /** Releases all waiting callers. */
   close(): void {
     this.#isClosed = true
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
-    this.#all.close()
-    this.#acrossRegions.close()
+    this.budget.close()
   }
 
   #wake(): void {
@@ -89,13 +61,12 @@ export class Governor {
   }
 
   #step(): void {
-    const { log, bytesPerSecondMaxAcrossRegions } = this.#options
+    const { log, bytesPerSecondMax } = this.#options
     const before = this.pace
     this.#timer = null
     this.#load = this.#sample()
     const pace = this.#control.step(this.#load)
-    this.#all.setRate(pace.bytesPerSecond)
-    this.#acrossRegions.setRate(bytesPerSecondMaxAcrossRegions * this.rateFraction)
+    this.budget.rateFraction = pace.bytesPerSecond / bytesPerSecondMax
     if (pace.state !== before.state) log.info({ ...pace }, `repair is ${pace.state}`)
     if (!this.#control.isAtRest || this.#load.foregroundP99Ms !== null) this.#wake()
   }

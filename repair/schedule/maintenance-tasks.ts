@@ -36,7 +36,7 @@ export function maintenanceTasks(parts: MaintenanceParts) {
       return pollMs
     },
     async scrub() {
-      const rowsMax = Math.floor(parts.scrubRowsPerSecond * governor.rateFraction * seconds)
+      const rowsMax = Math.floor(parts.scrubRowsPerSecond * governor.budget.rateFraction * seconds)
       if (rowsMax === 0) return pollMs
       const { rows, differing, finishedRound } = await keeper.scrubSome(rowsMax)
       scrubbed.rows += rows

@@ -39,9 +39,7 @@ export async function openHints(core: NodeCore, replica: Replica, governor: Gove
   const delivery = new HintDelivery({
     ...parts,
     hints,
-    budget: (bytes, to) => governor.take(bytes, to),
-    share: governor.share,
-    rateLeft: () => governor.rateFraction,
+    budget: governor.budget,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     ringEpoch: () => cluster.ring.epoch,

@@ -98,8 +98,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     ...core,
     side: new NodeRangeSide({ ...core, ...replica, ...config.tombstones }),
     locks: new PartitionLocks(),
-    share: governor.share,
-    budget: governor.take.bind(governor)
+    budget: governor.budget
   }
   const initiator = new Initiator({
     ...sessionParts,

@@ -89,8 +89,8 @@ export function governorMetrics({ repair: { service, governor } }: Node): Metric
     anneal_repair_paced_bytes_total: [
       'Bytes that the governor granted to repair and hints',
       () => [
-        ['all', governor.takenBytes.all],
-        ['across_regions', governor.takenBytes.acrossRegions]
+        ['all', governor.budget.takenBytes.all],
+        ['across_regions', governor.budget.takenBytes.acrossRegions]
       ],
       'scope'
     ],

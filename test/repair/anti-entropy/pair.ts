@@ -15,13 +15,13 @@ import type {
 import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
 import type { SessionSpec } from '../../../repair/anti-entropy/session-context.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
-import { WorkShare } from '../../../repair/pacing/budget.ts'
 import {
   decodeLinkMessage,
   encodeFrame,
   encodeLinkMessage
 } from '../../../server/peers/wire/frame-codec.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
+import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './side.ts'
 
 interface Timer {
@@ -119,7 +119,7 @@ export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
 
 type Body = RequestFrame | ResponseFrame | FailureFrame
 
-type Budget = InitiatorOptions['budget']
+type Budget = InitiatorOptions['budget']['take']
 
 /** Two sides, and between them a network that counts bytes and does what a test wants of it. */
 export class Pair {
@@ -150,26 +150,23 @@ export class Pair {
   constructor(ours: RangeSide, theirs: RangeSide) {
     const { time } = this
     const requestsPerSecond = () => this.requestsPerSecond
-    const share = () => new WorkShare({ clock: time, timers: time, requestsPerSecond })
     const ports = { clock: time, timers: time }
     this.responder = new Responder({
       ...ports,
-      share: share(),
-      budget: (...claim) => {
-        this.budgets.push(claim[0])
-        return this.theirBudget(...claim)
-      },
+      budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
+        this.budgets.push(bytes)
+        return this.theirBudget(bytes, peer, isWanted)
+      }),
       side: theirs,
       locks: this.theirLocks,
       onEnd: (report) => this.reports.push(report)
     })
     this.runner = new Initiator({
       ...ports,
-      share: share(),
-      budget: (...claim) => {
-        this.budgets.push(claim[0])
-        return this.ourBudget(...claim)
-      },
+      budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
+        this.budgets.push(bytes)
+        return this.ourBudget(bytes, peer, isWanted)
+      }),
       side: ours,
       locks: this.ourLocks,
       random: new SeededRandom('pair'),

@@ -6,7 +6,6 @@ import {
   HintDelivery,
   type HintDeliveryOptions
 } from '../../../repair/hints/hint-delivery.ts'
-import { WorkShare } from '../../../repair/pacing/budget.ts'
 import { HintStore } from '../../../storage/hints/hint-store.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -15,6 +14,7 @@ import { formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 import { VirtualTime } from '../../sim/virtual-time.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
+import { timeBudget } from '../pacing/time-budget.ts'
 
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 const acknowledged: DeliveryOutcome = { verdict: 'acknowledged', reason: 'acknowledged' }
@@ -42,7 +42,7 @@ class Bench {
   overlapping = 0
   held = false
   isBusy = false
-  rateLeft = 1
+  readonly budget
   answer: (sent: Sent) => DeliveryOutcome = () => acknowledged
   readonly hints: HintStore
   readonly delivery: HintDelivery
@@ -81,11 +81,10 @@ class Bench {
         }, 5)
       },
       isHeldHere: () => this.held,
-      budget: () => Promise.resolve(),
-      share: new WorkShare({ ...time, requestsPerSecond: () => (this.isBusy ? 1000 : 0) }),
-      rateLeft: () => this.rateLeft,
+      budget: timeBudget(time, () => (this.isBusy ? 1000 : 0)),
       onRangeMissed: (partition, target) => this.missed.push(`${target}/${partition}`)
     }
+    this.budget = options.budget
     this.delivery = new HintDelivery(options)
   }
 
@@ -171,9 +170,9 @@ describe('hints are delivered', () => {
 
   it('more slowly when the governor lowers the rate', async () => {
     const tookMs: number[] = []
-    for (const rateLeft of [1, 1 / 4, 0]) {
+    for (const rateFraction of [1, 1 / 4, 0]) {
       const bench = await Bench.open()
-      bench.rateLeft = rateLeft
+      bench.budget.rateFraction = rateFraction
       tookMs.push(await bench.deliverWhileBusy(1000))
       bench.delivery.close()
     }

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { WorkShare } from '../../../repair/pacing/budget.ts'
 import { VirtualTime } from '../../sim/virtual-time.ts'
+import { timeBudget } from './time-budget.ts'
 
-/** Works in turns of `tickMs` for as long as given, and answers how much of that was work. */
+/** Works in ticks of `tickMs` for as long as given, and answers how much of that was work. */
 async function workFor(
   durationMs: number,
   {
@@ -18,28 +18,28 @@ async function workFor(
   let workedMs = 0
   let longestRestMs = 0
   const clock = { now: () => 0, monotonic: () => time.nowMs + workedAheadMs }
-  // Work takes no virtual time: the clock is set ahead by it, and time catches up before the next turn.
+  // Work takes no virtual time: the clock is set ahead by it, and time catches up before the next tick.
   let workedAheadMs = 0
-  const share = new WorkShare({ clock, timers, requestsPerSecond: () => requests })
-  const turn = () => {
+  const budget = timeBudget({ clock, timers }, () => requests)
+  const tick = () => {
     const sinceMs = clock.monotonic()
     workedAheadMs = tickMs
     workedMs += tickMs
-    share.worked(sinceMs, restAtMost)
+    budget.worked(sinceMs, restAtMost)
     const beganRestMs = clock.monotonic()
     timers.set(() => {
       workedAheadMs = 0
       timers.set(
         () =>
-          share.next(() => {
+          void budget.rest().then(() => {
             longestRestMs = Math.max(longestRestMs, clock.monotonic() - beganRestMs)
-            turn()
+            tick()
           }),
         waitMs
       )
     }, tickMs)
   }
-  turn()
+  tick()
   await time.run(durationMs)
   return { part: workedMs / durationMs, longestRestMs }
 }
@@ -54,7 +54,7 @@ describe('the share of repair', () => {
     for (const tickMs of [2, 4, 20]) {
       for (const requests of [200, 10_000]) {
         const { part } = await workFor(10_000, { tickMs, requests })
-        assert.ok(part > 0.17 && part < 0.21, `turns of ${tickMs} ms: ${part}`)
+        assert.ok(part > 0.17 && part < 0.21, `ticks of ${tickMs} ms: ${part}`)
       }
     }
   })

@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Governor } from '../../../repair/pacing/governor.ts'
+import { VirtualTime } from '../../sim/virtual-time.ts'
+
+function setUp() {
+  const time = new VirtualTime()
+  const node = { samples: 0, eventLoopDelayMs: 0, pendingBytes: 0, isUrgent: false }
+  const governor = new Governor({
+    clock: time.clock,
+    timers: time.timers,
+    log: { debug() {}, info() {}, warn() {}, error() {} },
+    bytesPerSecondMax: 1000,
+    bytesPerSecondMaxAcrossRegions: 100,
+    latencyTargetMs: 50,
+    pendingBytesTarget: 1000,
+    isFar: (peer) => peer === 'far',
+    sample: () => {
+      node.samples++
+      return node
+    }
+  })
+  return { time, node, governor }
+}
+
+test('slow requests pause the budget, which then recovers and stops its timer', async () => {
+  const { time, node, governor } = setUp()
+  for (let i = 0; i < 100; i++) {
+    governor.foreground.observe(400)
+    await time.advance(20)
+  }
+  assert.equal(governor.pace.state, 'paused')
+  void governor.budget.take(1, 'near')
+  await time.advance(100)
+  assert.equal(governor.budget.takenBytes.all, 0)
+  await time.advance(20_000)
+  assert.equal(governor.pace.state, 'running')
+  assert.equal(governor.budget.takenBytes.all, 1)
+  node.samples = 0
+  await time.advance(60_000)
+  assert.equal(node.samples, 0)
+})
+
+test('repair alone wakes the governor, which notices a slow disk', async () => {
+  const { time, node, governor } = setUp()
+  node.pendingBytes = 5000
+  await governor.budget.take(1, 'near')
+  await time.advance(2000)
+  assert.equal(governor.pace.state, 'paused')
+})
+
+test('an idle governor still reports the current load', async () => {
+  const { time, node, governor } = setUp()
+  node.eventLoopDelayMs = 7
+  await time.advance(1000)
+  assert.equal(governor.load.eventLoopDelayMs, 7)
+})
+
+test('bytes to another region count against both limits', async () => {
+  const { time, governor } = setUp()
+  for (let i = 0; i < 10; i++) void governor.budget.take(100, 'far')
+  void governor.budget.take(50, 'near')
+  await time.advance(2500)
+  assert.deepEqual(governor.budget.takenBytes, { all: 350, acrossRegions: 300 })
+})
