@@ -1,5 +1,5 @@
 import { styleText } from 'node:util'
-import type { Environment } from '../../server/config/environment-layer.ts'
+import type { Environment } from '../../server/config/sources.ts'
 
 /** What a command may touch of the process around it, so that a test can stand in for a terminal. */
 export interface Terminal {

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Environment } from '../../server/config/environment-layer.ts'
+import type { Environment } from '../../server/config/sources.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { DemoNode, type DemoNodePlan } from './node.ts'
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/index.ts'
-import type { Environment } from '../../server/config/environment-layer.ts'
+import type { Environment } from '../../server/config/sources.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import type { Environment } from '../../server/config/environment-layer.ts'
+import type { Environment } from '../../server/config/sources.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import type { DemoNodePlan } from './node.ts'
 

@@ -1,47 +1,48 @@
 import type { ConfigProblem } from './config-error.ts'
-import { wrongValue } from './config-error.ts'
+import { nearestName } from './nearest-name.ts'
 import { checkValue, type Setting } from './settings.ts'
 
-/**
- * What one source of settings says: checked values by path, where each came from, and what is wrong. A source that
- * gives one setting twice is refused, since no order between the two would be obvious.
- */
+/** The valid values, by path, and the problems of one source: the flags, the environment or the file. */
 export class Layer {
   readonly values = new Map<string, unknown>()
   readonly problems: ConfigProblem[] = []
   readonly #sources = new Map<string, string>()
 
   set(setting: Setting, given: unknown, source: string): void {
-    const earlier = this.#sources.get(setting.path)
+    const { path, secret, allowed } = setting
+    const earlier = this.#sources.get(path)
     if (earlier !== undefined) {
-      this.problem(
-        setting.path,
-        source,
-        `is given twice, also by ${earlier}; leave one of them out`
-      )
-      return
+      return this.report(path, source, `is given twice, also by ${earlier}; remove one of them`)
     }
-    this.#sources.set(setting.path, source)
+    this.#sources.set(path, source)
     const checked = checkValue(setting, given)
-    if (checked.ok) this.values.set(setting.path, checked.value)
-    else this.problem(setting.path, source, wrongValue(setting, given))
+    const shown = secret ? 'the value (not shown)' : show(given)
+    if (checked.ok) this.values.set(path, checked.value)
+    else this.report(path, source, `${shown} is not allowed; it takes ${allowed}`)
   }
 
-  problem(setting: string, source: string, message: string): void {
-    this.problems.push({ setting, source, message })
+  /** Reports an unknown name and suggests a known one. Hides the value if it may be a misplaced secret. */
+  reportUnknown(name: string, value: unknown, source: string, known: ReadonlyMap<string, Setting>) {
+    const nearest = nearestName(name, [...known.keys()])
+    const meant = known.get(nearest ?? '')
+    const isSecret = meant?.secret || /secret|pass|token|key|auth|cert|tls/i.test(name)
+    const shown = isSecret || typeof value === 'object' ? '' : ` (given as ${show(value)})`
+    const advice = meant
+      ? `did you mean ${nearest}, which takes ${meant.allowed}?`
+      : 'docs/reference/configuration.md lists them all'
+    this.report(name, source, `there is no such setting${shown}; ${advice}`)
+  }
+
+  report(setting: string, source: string, message: string): void {
+    this.problems.push({ setting: truncate(setting), source, message })
   }
 }
 
-/** Reads a text file; throws where it cannot. */
-export type ReadFile = (path: string) => string
+/** Formats a value as one short line without control characters. */
+export function show(value: unknown): string {
+  return truncate(JSON.stringify(value) ?? String(value))
+}
 
-/** Why a file could not be read, in a few words and without its content. */
-export function readFailure(path: string, thrown: unknown): string {
-  const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : String(thrown)
-  const reasons = new Map([
-    ['ENOENT', 'there is no such file'],
-    ['EACCES', 'this user may not read it'],
-    ['EISDIR', 'it is a directory']
-  ])
-  return `${path} cannot be read: ${reasons.get(code) ?? code}`
+function truncate(text: string): string {
+  return text.length <= 80 ? text : `${text.slice(0, 80)}…`
 }

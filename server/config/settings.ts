@@ -1,22 +1,15 @@
-import { Value } from 'typebox/value'
-import { assert } from '../../core/assert.ts'
+import { Check } from 'typebox/schema'
 import { parseByteSize } from './byte-size.ts'
-import { nearestName } from './nearest-name.ts'
 import { configSchema } from './schema.ts'
-import type { SettingFacts } from './setting-kinds.ts'
+import { isDefinition, type SettingDefinition, type SettingTree } from './setting-kinds.ts'
 
-/** One setting: a leaf of the schema. */
-export interface Setting extends SettingFacts {
-  /** As in YAML, joined by dots: `repair.intervalMs`. */
+export interface Setting extends SettingDefinition {
+  /** Such as `repair.intervalMs`. */
   readonly path: string
-  /** The variables that set it, the one to recommend first. */
+  /** The environment variables that set it, the recommended one first. */
   readonly variables: readonly string[]
-  readonly jsonSchema: object
-  readonly default: unknown
-  readonly description: string
 }
 
-/** Shorter variables for what is set most often; the long form works as well. */
 const shortVariables = new Map([
   ['node.id', 'ANNEAL_ID'],
   ['node.data', 'ANNEAL_DATA'],
@@ -28,112 +21,57 @@ const shortVariables = new Map([
   ['cluster.secret', 'ANNEAL_CLUSTER_SECRET']
 ])
 
-/** `repair.intervalMs` becomes `ANNEAL_REPAIR__INTERVAL_MS`. */
-function longVariable(path: string): string {
-  const parts = path
-    .split('.')
-    .map((part) => part.replaceAll(/[A-Z]/g, (capital) => `_${capital}`).toUpperCase())
-  return `ANNEAL_${parts.join('__')}`
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
-}
-
-function isFacts(value: unknown): value is SettingFacts {
-  return (
-    isRecord(value) && typeof value['kind'] === 'string' && typeof value['allowed'] === 'string'
-  )
-}
-
-function collect(properties: object, prefix: string): readonly Setting[] {
-  return Object.entries(properties).flatMap(([key, schema]: [string, unknown]) => {
-    const path = `${prefix}${key}`
-    assert(isRecord(schema), `${path} is a schema`)
-    if (isRecord(schema['properties'])) return collect(schema['properties'], `${path}.`)
-    const facts = schema['setting']
-    assert(isFacts(facts), `${path} is made by one of the functions in setting-kinds`)
+function flatten(tree: SettingTree, prefix: string): readonly Setting[] {
+  return Object.entries(tree).flatMap(([key, entry]) => {
+    const path = prefix + key
+    if (!isDefinition(entry)) return flatten(entry, `${path}.`)
+    // `repair.intervalMs` becomes `ANNEAL_REPAIR__INTERVAL_MS`.
+    const long = `ANNEAL_${path.replaceAll(/[A-Z]/g, '_$&').replaceAll('.', '__').toUpperCase()}`
     const short = shortVariables.get(path)
-    const variables = short === undefined ? [longVariable(path)] : [short, longVariable(path)]
-    const description = String(schema['description'])
-    return [
-      { ...facts, path, variables, jsonSchema: schema, default: schema['default'], description }
-    ]
+    return { ...entry, path, variables: short === undefined ? [long] : [short, long] }
   })
 }
 
-/** Every setting, in the order of the schema. */
-export const settings: readonly Setting[] = collect(configSchema.properties, '')
-
-const settingsByPath = new Map(settings.map((setting) => [setting.path, setting]))
-const paths = settings.map((setting) => setting.path)
-const groups = new Set(
-  paths.filter((path) => path.includes('.')).flatMap((path) => path.split('.', 1))
+export const settings = flatten(configSchema, '')
+export const settingsByPath = new Map(settings.map((setting) => [setting.path, setting]))
+/** The settings of each group, such as `repair`. */
+export const groups = Map.groupBy(
+  settings.filter(({ path }) => path.includes('.')),
+  ({ path }) => path.slice(0, path.indexOf('.'))
 )
 
-export function settingAt(path: string): Setting | undefined {
-  return settingsByPath.get(path)
-}
-
-/** Whether the path names a group of settings, such as `repair`. */
-export function isGroup(path: string): boolean {
-  return groups.has(path)
-}
-
-export function settingsInGroup(group: string): readonly Setting[] {
-  return settings.filter((setting) => setting.path.startsWith(`${group}.`))
-}
-
-/** The setting that was probably meant, or null where nothing comes near. */
-export function nearestSetting(path: string): Setting | null {
-  const meant = nearestName(path, paths)
-  return meant === null ? null : (settingsByPath.get(meant) ?? null)
-}
-
-/** As `nearestSetting`, for a group. */
-export function nearestGroup(name: string): string | null {
-  return nearestName(name, [...groups])
-}
-
-export type CheckedValue = { readonly ok: true; readonly value: unknown } | { readonly ok: false }
-
-/** Checks one value against its setting and brings sizes such as "16 MiB" into bytes. */
-export function checkValue(setting: Setting, given: unknown): CheckedValue {
+/** Validates a value, and converts a size such as "16 MiB" to bytes. */
+export function checkValue(setting: Setting, given: unknown): { ok: boolean; value: unknown } {
   const isSizeText = setting.kind === 'bytes' && typeof given === 'string'
-  const value = isSizeText ? parseByteSize(given) : given
-  if (isSizeText && value === null) return { ok: false }
-  return Value.Check(setting.jsonSchema, value) ? { ok: true, value } : { ok: false }
+  const value = isSizeText ? (parseByteSize(given) ?? Number.NaN) : given
+  return { ok: Check(setting.jsonSchema, value), value }
 }
 
-/**
- * Reads what was written in a variable or a flag, where everything is text. Text that does not fit the kind is given
- * back as it is, so that the check refuses it with the value as it was written.
- */
-export function readText(setting: Setting, written: string): unknown {
-  if (setting.nullable && !setting.secret && written === 'null') return null
+/** Parses the text of a variable or flag. Returns malformed text unchanged, so that the error can quote it. */
+export function parseText(setting: Setting, text: string): unknown {
+  if (setting.nullable && !setting.secret && text === 'null') return null
   switch (setting.kind) {
     case 'text':
-      return written
-    case 'integer':
-    case 'duration':
-    case 'bytes':
-    case 'quorum':
-      return /^-?[0-9]+$/.test(written) ? Number(written) : written
-    case 'fraction':
-      return /^-?[0-9]+(\.[0-9]+)?$/.test(written) ? Number(written) : written
+      return text
     case 'boolean':
-      return written === 'true' ? true : written === 'false' ? false : written
+      return /^(true|false)$/.test(text) ? text === 'true' : text
     case 'list':
-      return written.trim() === '' ? [] : written.split(',').map((item) => item.trim())
+      return text.trim() === '' ? [] : text.split(',').map((item) => item.trim())
     case 'map':
-      return readMap(written)
+      return parseCounts(text)
+    case 'fraction':
+      return /^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text
+    default:
+      return /^-?\d+$/.test(text) ? Number(text) : text
   }
 }
 
-function readMap(written: string): unknown {
-  const entries = written.split(',').map((entry) => /^ *([^ =]+) *= *([0-9]+) *$/.exec(entry))
-  const pairs = entries.map((match) => [match?.[1] ?? '', Number(match?.[2])] as const)
-  const isDistinct = new Set(pairs.map(([key]) => key)).size === pairs.length
-  if (entries.includes(null) || !isDistinct) return written
-  return Object.fromEntries(pairs)
+function parseCounts(text: string): unknown {
+  const counts = new Map<string, number>()
+  for (const entry of text.split(',')) {
+    const [, name, count] = /^ *([^ =]+) *= *(\d+) *$/.exec(entry) ?? []
+    if (name === undefined || counts.has(name)) return text
+    counts.set(name, Number(count))
+  }
+  return Object.fromEntries(counts)
 }

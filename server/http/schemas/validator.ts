@@ -1,6 +1,5 @@
 import type { FastifyInstance, FastifySchemaCompiler } from 'fastify'
-import { Compile } from 'typebox/compile'
-import { Value } from 'typebox/value'
+import { Check, Compile } from 'typebox/schema'
 import { AnnealError } from '../../../core/errors.ts'
 import { optionalFields } from './common.ts'
 
@@ -76,7 +75,7 @@ function findViolation(schema: Schema, value: unknown, path: string): Violation 
   if (properties !== undefined && typeof value === 'object' && value !== null) {
     return findInFields(schema, value, path === '' ? '' : `${path}.`)
   }
-  return Value.Check(schema as object, value) ? null : { path, value, schema }
+  return Check(schema as object, value) ? null : { path, value, schema }
 }
 
 function findInFields(schema: Schema, value: object, prefix: string): Violation | null {

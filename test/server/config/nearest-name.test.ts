@@ -26,9 +26,9 @@ test('one slip of the finger still finds the name', () => {
   )
 })
 
-test('swapping two neighbours is one slip, not two', () => {
-  assert.equal(nearestName('ba', ['ab']), null)
-  assert.equal(nearestName('acb', ['abc']), 'abc')
+test('swapped letters are found in the shortest group names', () => {
+  assert.equal(nearestName('lgo', ['log']), 'log')
+  assert.equal(nearestName('ndoe', ['node']), 'node')
 })
 
 test('what resembles nothing gets no suggestion', () => {

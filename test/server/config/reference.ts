@@ -1,22 +1,21 @@
 import { formatByteSize } from '../../../server/config/byte-size.ts'
 import { configSchema } from '../../../server/config/schema.ts'
+import { isDefinition, type SettingTree } from '../../../server/config/setting-kinds.ts'
 import { type Setting, settings } from '../../../server/config/settings.ts'
 
-/** Annotations that the program needs and a reader of the published schema does not. */
-const unpublishedKeywords = new Set(['setting', 'required'])
-
-/**
- * The JSON Schema (draft 2020-12) of the configuration file, for editors and other tools. Nothing is required, since
- * every setting has a default.
- */
+/** The JSON Schema of the configuration file, for editors and other tools. */
 export function publishedSchema(): string {
-  const draft = 'https://json-schema.org/draft/2020-12/schema'
-  const schema: unknown = JSON.parse(
-    JSON.stringify(configSchema, (key, value: unknown) =>
-      unpublishedKeywords.has(key) ? undefined : value
-    )
-  )
-  return `${JSON.stringify({ $schema: draft, ...Object(schema) }, null, 2)}\n`
+  const $schema = 'https://json-schema.org/draft/2020-12/schema'
+  const title = 'Configuration of an Anneal node'
+  return `${JSON.stringify({ $schema, ...groupSchema(configSchema), title }, null, 2)}\n`
+}
+
+function groupSchema(tree: SettingTree): object {
+  const entries = Object.entries(tree).map(([key, entry]) => {
+    if (!isDefinition(entry)) return [key, groupSchema(entry)]
+    return [key, { ...entry.jsonSchema, default: entry.default, description: entry.description }]
+  })
+  return { type: 'object', properties: Object.fromEntries(entries), additionalProperties: false }
 }
 
 /** The table of all settings, as Markdown. */

@@ -1,0 +1,134 @@
+import { LineCounter, parseDocument } from 'yaml'
+import { isForeignVariable } from './foreign-variables.ts'
+import { Layer, show } from './layer.ts'
+import { nearestName } from './nearest-name.ts'
+import { groups, parseText, type Setting, settings, settingsByPath } from './settings.ts'
+
+export type Environment = Readonly<Record<string, string | undefined>>
+export type ReadFile = (path: string) => string
+
+const namedFlags = ['id', 'data', 'http', 'peer', 'zone', 'region', 'seeds'] as const
+
+/** The flags of `anneal start`. Each entry of `set` is `path=value`. */
+export type ConfigFlags = {
+  readonly [Flag in (typeof namedFlags)[number] | 'config']?: string | undefined
+} & { readonly set?: readonly string[] | undefined }
+
+export function flagLayer(flags: ConfigFlags): Layer {
+  const layer = new Layer()
+  const set = (path: string, text: string, source: string): void => {
+    const setting = settingsByPath.get(path)
+    const members = groups.get(path)?.map((member) => member.path)
+    if (setting !== undefined) layer.set(setting, parseText(setting, text), source)
+    else if (members === undefined) layer.reportUnknown(path, text, source, settingsByPath)
+    else layer.report(path, source, `is a group; set one of ${members.join(', ')}`)
+  }
+  for (const flag of namedFlags) {
+    const text = flags[flag]
+    if (text !== undefined) set(flag === 'seeds' ? flag : `node.${flag}`, text, `flag --${flag}`)
+  }
+  for (const assignment of flags.set ?? []) {
+    const equals = assignment.indexOf('=')
+    if (equals > 0) set(assignment.slice(0, equals), assignment.slice(equals + 1), 'flag --set')
+    else layer.report('--set', 'flag --set', 'takes path=value, such as repair.intervalMs=30000')
+  }
+  return layer
+}
+
+/** Variables of this program that are not node settings. */
+const otherVariables = new Set(['ANNEAL_NODE', 'ANNEAL_PARENT_PIPE'])
+const settingsByVariable = new Map<string, Setting>()
+for (const setting of settings) {
+  for (const variable of setting.variables) {
+    settingsByVariable.set(variable, setting)
+    if (setting.secret) settingsByVariable.set(`${variable}_FILE`, setting)
+  }
+}
+
+/** Every variable that starts with `ANNEAL_` must be known or foreign. */
+export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
+  const layer = new Layer()
+  for (const [name, text] of Object.entries(env).sort()) {
+    if (!name.startsWith('ANNEAL_') || otherVariables.has(name) || text === undefined) continue
+    const source = `variable ${name}`
+    const setting = settingsByVariable.get(name)
+    if (setting === undefined) {
+      if (isForeignVariable(name, text)) continue
+      layer.reportUnknown(name, text, 'environment', settingsByVariable)
+    } else if (setting.variables.includes(name)) {
+      layer.set(setting, parseText(setting, text), source)
+    } else {
+      const secret = tryRead(text, readFile, (why) => layer.report(setting.path, source, why))
+      // The newline that editors and `echo` append is not part of the secret.
+      if (secret !== null) layer.set(setting, secret.replace(/\r?\n$/, ''), source)
+    }
+  }
+  return layer
+}
+
+export function fileLayer(path: string, readFile: ReadFile): Layer {
+  const layer = new Layer()
+  const source = `file ${path}`
+  const report = (message: string) => layer.report('--config', source, message)
+  const root = parseYaml(tryRead(path, readFile, report) ?? '', report)
+  if (root instanceof Map) readGroup(layer, '', root, source)
+  else if (root !== null) report('must be a map of settings, such as "node: {id: n1}"')
+  return layer
+}
+
+/** Returns null for an empty or invalid document. Mappings become `Map`s, so keys never become properties. */
+function parseYaml(content: string, report: (message: string) => void): unknown {
+  const lineCounter = new LineCounter()
+  // The library's messages quote the offending line, which may contain a secret.
+  const document = parseDocument(content, { lineCounter, prettyErrors: false })
+  const errors = [...document.errors, ...document.warnings]
+  for (const { pos, code } of errors) {
+    const { line, col } = lineCounter.linePos(pos[0])
+    const words = code.toLowerCase().replaceAll('_', ' ')
+    report(`is not valid YAML at line ${line}, column ${col}: ${words}`)
+  }
+  try {
+    return errors.length > 0 ? null : document.toJS({ mapAsMap: true, maxAliasCount: 100 })
+  } catch {
+    report('cannot be expanded: an alias is unknown or there are too many')
+    return null
+  }
+}
+
+function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, source: string): void {
+  for (const [key, value] of map) {
+    const path = prefix + (typeof key === 'string' ? key : show(key))
+    const setting = settingsByPath.get(path)
+    const members = groups.get(path)
+    const isMap = value instanceof Map
+    if (setting !== undefined) {
+      layer.set(setting, isMap ? Object.fromEntries(value) : value, source)
+    } else if (members === undefined) {
+      const group = isMap && !path.includes('.') && nearestName(path, [...groups.keys()])
+      if (group) layer.report(path, source, `there is no such group; did you mean ${group}?`)
+      else layer.reportUnknown(path, value, source, settingsByPath)
+    } else if (isMap) {
+      readGroup(layer, `${path}.`, value, source)
+    } else if (value !== null) {
+      const shown = members.some((member) => member.secret) ? 'the value' : show(value)
+      const names = members.map((member) => member.path.slice(path.length + 1)).join(', ')
+      layer.report(path, source, `${shown} is not allowed; it is a group that takes ${names}`)
+    }
+  }
+}
+
+const readErrors = new Map([
+  ['ENOENT', 'there is no such file'],
+  ['EACCES', 'this user may not read it'],
+  ['EISDIR', 'it is a directory']
+])
+
+function tryRead(path: string, readFile: ReadFile, report: (why: string) => void): string | null {
+  try {
+    return readFile(path)
+  } catch (thrown) {
+    const code = String(thrown instanceof Error && 'code' in thrown ? thrown.code : thrown)
+    report(`${path} cannot be read: ${readErrors.get(code) ?? code}`)
+    return null
+  }
+}
