@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs'
-import { Socket } from 'node:net'
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
 import type { ConfigFlags } from '../server/config/sources.ts'
@@ -29,7 +28,6 @@ export function registerStart(program: Command, terminal: Terminal): void {
       const { loadConfig } = await import('../server/config/load-config.ts')
       const readFile = (path: string): string => readFileSync(path, 'utf8')
       const config = loadConfig({ flags, env: terminal.env, readFile })
-      if (terminal.env['ANNEAL_PARENT_PIPE'] === '1') stopWithParent()
       // Before anything is written into the data directory.
       const { node } = config
       await requireFree(
@@ -54,22 +52,4 @@ export function registerStart(program: Command, terminal: Terminal): void {
 
 function appendTo(written: string, earlier: readonly string[]): readonly string[] {
   return [...earlier, written]
-}
-
-/**
- * Stops this process in order when stdin ends, that is, when the process at its other end is gone, however it went:
- * even one that was killed with SIGKILL leaves no nodes behind.
- */
-function stopWithParent(): void {
-  const { stdin } = process
-  let isStopping = false
-  const stop = (): void => {
-    if (isStopping) return
-    isStopping = true
-    process.kill(process.pid, 'SIGTERM')
-  }
-  stdin.once('end', stop).once('close', stop).once('error', stop)
-  stdin.resume()
-  // The pipe must not keep a node alive that has stopped for another reason.
-  if (stdin instanceof Socket) stdin.unref()
 }

@@ -36,8 +36,12 @@ COPY --from=build /app/dist /app/node_modules/anneal/dist
 # A new volume takes over the owner of the directory that it is mounted on.
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 
-# Half of the memory that the container may use is for the heap of V8; the database, buffers and threads live beside it.
+# V8's heap gets half of the container's memory limit. The database, buffers and threads need the rest.
+# The glibc settings return freed memory to the system sooner, and put large blocks into huge pages (decision 0019).
 ENV NODE_ENV=production \
+    MALLOC_ARENA_MAX=2 \
+    MALLOC_MMAP_THRESHOLD_=131072 \
+    GLIBC_TUNABLES=glibc.malloc.hugetlb=1 \
     NODE_OPTIONS=--max-old-space-size-percentage=50 \
     ANNEAL_DATA=/var/lib/anneal \
     ANNEAL_HTTP=0.0.0.0:8801 \

@@ -1,13 +1,10 @@
 import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { hostname } from 'node:os'
-import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout } from 'node:timers/promises'
-import { setFlagsFromString } from 'node:v8'
-import { collectDefaultMetrics, type Metric, Registry } from 'prom-client'
+import type { Metric } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
 import { messageBytesMax } from '../core/limits.ts'
-import type { Log } from '../core/ports.ts'
 import { deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
@@ -17,119 +14,84 @@ import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-
 import { createNode } from './node/create-node.ts'
 import type { Node } from './node/node.ts'
 import type { NodePorts } from './node/node-ports.ts'
+import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { lockDirectory } from './process/directory-lock.ts'
-import { limitHeap } from './process/heap-limits.ts'
-import { lowerHelperThreads } from './process/helper-threads.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
-import { keepObjectShapes } from './process/object-shapes.ts'
 import { packageVersion } from './process/package-root.ts'
+import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
+import { stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 
 const keepaliveMs = 3000
-const readyPollMs = 100
-const behindPollMs = 1000
-const noticeFraction = 0.1
 const eventLinesPerMinute = 60
-const othersStartWithinMs = 10_000
+/** The share of the drain time in which load balancers can notice that the node is not ready. */
+const noticeShare = 0.1
 
-// Gauges that are called totals, which Prometheus' own linter refuses; the figures are sums of others that stay.
-const misnamed = ['handles', 'requests', 'resources'].map(
-  (what) => `anneal_nodejs_active_${what}_total`
-)
+/** The parts that survive when the node reopens its database. */
+interface ProcessParts {
+  readonly stopping: AbortController
+  readonly processMetrics: readonly Metric[]
+  readonly extraRoutes: ExtraRoutes
+}
 
 /**
- * Runs one node in this process until SIGTERM or SIGINT, or until its storage fails. Resolves after a clean stop.
+ * Runs one node until SIGTERM, SIGINT or a storage failure.
  *
- * Errors: AnnealError where the node cannot start: its data directory, its addresses, its settings.
+ * Errors: AnnealError if the data directory, an address or a setting prevents the start.
  */
 export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
-  // Otherwise every few MiB of buffers, which one large value takes, cost a collection of the whole heap.
-  setFlagsFromString('--external-memory-accounted-in-global-limit')
-  const lines = createLog({
-    level: config.log.level,
-    pretty: config.log.pretty,
-    node: config.node.id
-  })
+  const { id, data } = config.node
+  const lines = createLog({ ...config.log, node: id })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
-  limitHeap()
-  keepObjectShapes()
-  lowerHelperThreads()
-  const stopping = untilStopped(log)
-  const lock = await lockDirectory(config.node.data)
+  const stopping = stopOnSignals(log)
+  const parts = { stopping, extraRoutes, processMetrics: createProcessMetrics() }
+  const lock = await lockDirectory(data)
   try {
-    const running = {
+    const ports = {
       log,
-      stopping,
+      keys: await deriveKeys(config.cluster.name, config.cluster.secret ?? ''),
+      clock: systemClock,
+      timers: systemTimers,
+      random: systemRandom,
       directoryMark: lock.mark,
-      extraRoutes,
-      eventLoopDelayMs: watchEventLoop(),
-      processMetrics: watchProcess()
+      release: packageVersion,
+      readDisk: () => readDisk(data),
+      eventLoopDelayMs: watchEventLoop()
     }
-    await runWithDatabase(
-      { data: config.node.data, level: config.storage, log, signal: stopping.signal },
-      (opened, onServing) => serve(config, { ...running, onServing }, opened)
+    const database = { data, level: config.storage, log, signal: stopping.signal }
+    await runWithDatabase(database, async (opened, onServing) =>
+      serve({ ...ports, ...opened, config: await resolveAddresses(config) }, parts, onServing)
     )
   } finally {
     await lock.release()
   }
 }
 
-interface Running {
-  readonly extraRoutes: ExtraRoutes
-  readonly log: Log
-
-  readonly stopping: Stopping
-  readonly directoryMark: string
-  readonly eventLoopDelayMs: () => number
-  readonly processMetrics: readonly Metric[]
-  readonly onServing: () => void
-}
-
-/** Errors: what is met where the node cannot start. */
+/** Serves from one opened database. Resolves with null after a stop, or with the error for which it must be reopened. */
 async function serve(
-  config: Config,
-  {
-    log,
-    stopping,
-    directoryMark,
-    eventLoopDelayMs,
-    processMetrics,
-    onServing,
-    extraRoutes
-  }: Running,
-  opened: Pick<NodePorts, 'database' | 'isSalvaged'>
+  ports: Omit<NodePorts, 'transport' | 'onFailure'>,
+  { stopping, processMetrics, extraRoutes }: ProcessParts,
+  onServing: () => void
 ): Promise<AnnealError | null> {
-  const settled = withAdvertisedAddresses(await withPorts(config))
+  const { config, log, release } = ports
   const ended = Promise.withResolvers<AnnealError | null>()
   const end = () => ended.resolve(null)
   stopping.signal.addEventListener('abort', end)
-  if (stopping.signal.aborted) ended.resolve(null)
-  const node = await createNode({
-    ...opened,
-    keys: await deriveKeys(config.cluster.name, config.cluster.secret ?? ''),
-    clock: systemClock,
-    timers: systemTimers,
-    random: systemRandom,
-    transport: createGrpcTransport({ messageBytesMax, keepaliveMs }),
-    log,
-    config: settled,
-    directoryMark,
-    release: packageVersion,
-    readDisk: () => readDisk(config.node.data),
-    eventLoopDelayMs,
-    onFailure: (error) => {
-      if (areFilesDamaged(error)) return ended.resolve(error)
-      if (hasMetFullDisk(error)) {
-        log.warn({ reason: error.message }, 'the disk was full: the node opens its database anew')
-        return ended.resolve(error)
-      }
-      log.error({ reason: error.message }, 'the node stops')
-      process.exitCode = 1
-      stopping.stop('storage failure')
+  if (stopping.signal.aborted) end()
+  const onFailure = (error: AnnealError): void => {
+    if (areFilesDamaged(error)) return ended.resolve(error)
+    if (hasMetFullDisk(error)) {
+      log.warn({ reason: error.message }, 'the disk was full: reopening the database')
+      return ended.resolve(error)
     }
-  })
+    log.error({ reason: error.message }, 'the node stops')
+    process.exitCode = 1
+    stopping.abort('storage failure')
+  }
+  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs })
+  const node = await createNode({ ...ports, transport, onFailure })
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   try {
@@ -139,139 +101,41 @@ async function serve(
     await node.stop()
     throw thrown
   }
-  log.info(
-    {
-      http: http.address,
-      peer: settled.node.peer,
-      data: config.node.data,
-      release: packageVersion
-    },
-    'serving'
-  )
+  const { peer, data } = config.node
+  log.info({ http: http.address, peer, data, release }, 'serving')
   onServing()
-  // Where NODE_COMPILE_CACHE is set, a node that is killed shall not have compiled everything in vain.
+  // Node.js writes NODE_COMPILE_CACHE at exit, which a killed process never reaches.
   flushCompileCache()
-  if (!node.isReady) void tellWhenReady(node, log)
-  void tellOfShortage(node, log)
-  void tellWhileBehind(node, log)
-  const damage = await ended.promise
+  logStartup(node)
+  const failure = await ended.promise
   stopping.signal.removeEventListener('abort', end)
-  await stop(node, http, config.http.drainMs)
+  await drainAndStop(node, http, config.http.drainMs)
   log.info({}, 'stopped')
-  return stopping.signal.aborted ? null : damage
+  return stopping.signal.aborted ? null : failure
 }
 
-/** Not at once: the other nodes may be starting, too. */
-async function tellOfShortage(node: Node, log: Log): Promise<void> {
-  await setTimeout(othersStartWithinMs, null, { ref: false })
-  // Who is refused by the others is not to found a cluster of its own.
-  const [refusal] = node.peers.refusals
-  if (node.shortage !== null && !node.isStopping)
-    log.warn({ reason: refusal?.detail ?? node.shortage }, 'too few nodes')
-}
-
-/** A node whose disk is new, or an old copy, looks like any other, but answers no reads for a while. */
-async function tellWhileBehind(node: Node, log: Log): Promise<void> {
-  let wasBehind = false
-  while (!node.isStopping) {
-    const partitions = node.arriving.watermarks.partitionsBehind
-    if (partitions > 0 && !wasBehind) {
-      log.warn(
-        { partitions },
-        'the data directory is empty or an old copy: this node fetches what it lacks from the others, and answers no reads of these partitions before it has'
-      )
-    } else if (partitions === 0 && wasBehind) {
-      log.info({}, 'this node has fetched all that it lacked, and answers reads again')
-    }
-    wasBehind = partitions > 0
-    await setTimeout(behindPollMs, null, { ref: false })
-  }
-}
-
-async function tellWhenReady(node: Node, log: Log): Promise<void> {
-  log[node.expectsTooMany ? 'warn' : 'info']({ reason: node.unreadiness }, 'not ready yet')
-  while (!node.isReady && !node.isStopping) await setTimeout(readyPollMs, null, { ref: false })
-  if (node.isReady) log.info({}, 'ready')
-}
-
-/**
- * Not ready first, with time for load balancers to notice while everything is still served; then the requests in
- * progress, also those of other nodes, then the peers, then the mark of a clean stop.
- */
-async function stop(node: Node, http: HttpServer, drainMs: number): Promise<void> {
+/** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */
+async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Promise<void> {
   node.beginStop()
-  const noticeMs = drainMs * noticeFraction
-  await setTimeout(noticeMs)
-  const leftMs = drainMs - noticeMs
-  const doneForPeers = Promise.race([
-    node.requests.writes.drainForwarded(),
-    setTimeout(leftMs, null, { ref: false })
-  ])
-  await Promise.all([http.close(leftMs), doneForPeers])
+  await setTimeout(drainMs * noticeShare)
+  const leftMs = drainMs * (1 - noticeShare)
+  const timeout = setTimeout(leftMs, null, { ref: false })
+  const forwarded = Promise.race([node.requests.writes.drainForwarded(), timeout])
+  await Promise.all([http.close(leftMs), forwarded])
   await node.stop()
 }
 
-interface Stopping {
-  /** Aborted once the process is to stop. */
-  readonly signal: AbortSignal
-  stop(reason: string): void
-}
-
-function untilStopped(log: Log): Stopping {
-  const requested = new AbortController()
-  const stop = (reason: string) => {
-    log.info({ reason }, 'stopping')
-    requested.abort()
-  }
-  // Further signals change nothing: the stop is under way and bounded in time.
-  process.once('SIGTERM', () => stop('SIGTERM'))
-  process.once('SIGINT', () => stop('SIGINT'))
-  for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, () => {})
-  return { signal: requested.signal, stop }
-}
-
-async function withPorts(config: Config): Promise<Config> {
-  const { http, peer } = config.node
-  const [chosenHttp = http, chosenPeer = peer] = await withAnyPorts([http, peer])
-  return { ...config, node: { ...config.node, http: chosenHttp, peer: chosenPeer } }
-}
-
-/** Nobody can connect to a wildcard address: where one is listened on, others are told the name of this machine. */
-function withAdvertisedAddresses(config: Config): Config {
-  const { node } = config
-  return {
-    ...config,
-    node: {
-      ...node,
-      advertiseHttp: node.advertiseHttp ?? reachable(node.http),
-      advertisePeer: node.advertisePeer ?? reachable(node.peer)
-    }
-  }
+/** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */
+async function resolveAddresses({ node, ...rest }: Config): Promise<Config> {
+  const [http = node.http, peer = node.peer] = await withAnyPorts([node.http, node.peer])
+  const advertiseHttp = node.advertiseHttp ?? reachable(http)
+  const advertisePeer = node.advertisePeer ?? reachable(peer)
+  return { ...rest, node: { ...node, http, peer, advertiseHttp, advertisePeer } }
 }
 
 function reachable(address: string): string {
   const { host, port } = parseAddress(address)
   return host === '0.0.0.0' || host === '::' ? `${hostname()}:${port}` : address
-}
-
-/** Each call answers for the time since the one before. */
-function watchEventLoop(): () => number {
-  const resolutionMs = 10
-  const histogram = monitorEventLoopDelay({ resolution: resolutionMs })
-  histogram.enable()
-  return () => {
-    const delayMs = histogram.count === 0 ? 0 : histogram.percentile(99) / 1e6 - resolutionMs
-    histogram.reset()
-    return Math.max(0, delayMs)
-  }
-}
-
-/** Once a process: what observes it is never let go, nor is the registry that it was made for. */
-function watchProcess(): readonly Metric[] {
-  const register = new Registry()
-  collectDefaultMetrics({ register, prefix: 'anneal_' })
-  for (const name of misnamed) register.removeSingleMetric(name)
-  return register.getMetricsAsArray().flatMap(({ name }) => register.getSingleMetric(name) ?? [])
 }
 
 async function readDisk(directory: string) {

@@ -15,13 +15,9 @@ export async function withAnyPorts(addresses: readonly string[]): Promise<string
       if (port !== 0) return address
       const server = createServer()
       servers.push(server)
-      const isListening = once(server.listen({ host, port, exclusive: true }), 'listening')
-      const isFine = await isListening.then(
-        () => true,
-        () => false
-      )
+      await once(server.listen({ host, port, exclusive: true }), 'listening').catch(() => {})
       const bound = server.address()
-      if (!isFine || bound === null || typeof bound === 'string') return address
+      if (bound === null || typeof bound === 'string') return address
       return formatAddress({ host, port: bound.port })
     })
   )

@@ -1,4 +1,5 @@
-import { type DestinationStream, type Logger, pino, stdTimeFunctions } from 'pino'
+import { isatty } from 'node:tty'
+import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
 import type { Clock, Log } from '../../core/ports.ts'
 import { logFields, logText } from './log-fields.ts'
@@ -34,12 +35,14 @@ export function createLog(options: LogOptions): Log {
     },
     options.pretty ? prettyStream(destination) : destination
   )
-  return new PinoLog(logger)
+  return logTo((level, fields, message) => {
+    if (logger.isLevelEnabled(level)) logger[level](logFields(fields), logText(message))
+  })
 }
 
 function prettyStream(destination: DestinationStream): DestinationStream {
   const prettify = prettyFactory({
-    colorize: process.stdout.isTTY === true && (process.env['NO_COLOR'] ?? '') === '',
+    colorize: isatty(standardOutput) && (process.env['NO_COLOR'] ?? '') === '',
     translateTime: 'SYS:HH:MM:ss.l',
     singleLine: true,
     // Errors would be printed over several lines.
@@ -48,32 +51,12 @@ function prettyStream(destination: DestinationStream): DestinationStream {
   return { write: (line) => destination.write(prettify(line)) }
 }
 
-class PinoLog implements Log {
-  readonly #logger: Logger
-
-  constructor(logger: Logger) {
-    this.#logger = logger
-  }
-
-  debug(fields: object, message: string): void {
-    this.#write('debug', fields, message)
-  }
-
-  info(fields: object, message: string): void {
-    this.#write('info', fields, message)
-  }
-
-  warn(fields: object, message: string): void {
-    this.#write('warn', fields, message)
-  }
-
-  error(fields: object, message: string): void {
-    this.#write('error', fields, message)
-  }
-
-  #write(level: keyof Log, fields: object, message: string): void {
-    if (!this.#logger.isLevelEnabled(level)) return
-    this.#logger[level](logFields(fields), logText(message))
+function logTo(write: (level: keyof Log, fields: object, message: string) => void): Log {
+  return {
+    debug: (fields, message) => write('debug', fields, message),
+    info: (fields, message) => write('info', fields, message),
+    warn: (fields, message) => write('warn', fields, message),
+    error: (fields, message) => write('error', fields, message)
   }
 }
 
@@ -102,7 +85,7 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
     tallies.clear()
   }
 
-  const write = (level: keyof Log, fields: object, message: string): void => {
+  return logTo((level, fields, message) => {
     const nowMs = clock.monotonic()
     if (nowMs >= minuteEndMs) {
       endMinute()
@@ -114,12 +97,5 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
     const tally = tallies.get(`${level} ${name}`) ?? { level, message: name, count: 0 }
     tallies.set(`${level} ${name}`, tally)
     if (++tally.count <= perMinute) log[level](fields, message)
-  }
-
-  return {
-    debug: (fields, message) => write('debug', fields, message),
-    info: (fields, message) => write('info', fields, message),
-    warn: (fields, message) => write('warn', fields, message),
-    error: (fields, message) => write('error', fields, message)
-  }
+  })
 }

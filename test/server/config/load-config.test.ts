@@ -67,8 +67,8 @@ test('every setting can be given by every one of its variables', () => {
     ['storage.maxOpenTables', '99'],
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])
-  const byKind = { text: '127.0.0.1:77', integer: '5', fraction: '0.5', boolean: 'true' }
-  const numbers = { bytes: '65537', duration: '4567', quorum: '2', list: '', map: '' }
+  const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
+  const numbers = { bytes: '65537', duration: '4567', list: '', map: '' }
   for (const setting of settings) {
     const isName = ['id', 'zone', 'region', 'name'].includes(setting.path.split('.')[1] ?? '')
     const written = isName

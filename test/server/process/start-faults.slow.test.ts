@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { cp, mkdtemp, readdir, readFile, rename, rm, truncate, writeFile } from 'node:fs/promises'
-import { getPriority, tmpdir } from 'node:os'
+import { cp, mkdtemp, readdir, rename, rm, truncate, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { freePorts } from '../../support/free-ports.ts'
@@ -220,63 +219,16 @@ test('two processes in a row that ended without a word while the database was op
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('the threads that collect garbage give way to those that serve', {
-  skip: process.platform === 'linux' ? false : 'NOT TESTED: only Linux has priorities for threads'
-}, async () => {
-  const threads = `/proc/${running.pid}/task`
-  const nicenesses = new Map<string, Set<number>>()
-  for (const thread of await readdir(threads)) {
-    const stat = await readFile(join(threads, thread, 'stat'), 'utf8')
-    const name = stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')'))
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    nicenesses.set(name, (nicenesses.get(name) ?? new Set()).add(Number(fields[16])))
-  }
-  const own = new Set([getPriority()])
-  assert.deepEqual(nicenesses.get('V8Worker'), new Set([Math.min(getPriority() + 10, 19)]))
-  nicenesses.delete('V8Worker')
-  for (const [name, niceness] of nicenesses) assert.deepEqual(niceness, own, name)
-})
-
-/** Large buffers come and go, small ones that come between them stay; prints the memory that is left to the process. */
-const comeAndGo = `
-  const kept = []
-  for (let round = 0; round < 4; round++) {
-    let large = []
-    for (let i = 0; i < 200; i++) {
-      large.push(Buffer.alloc(600_000, 1))
-      kept.push(Buffer.allocUnsafeSlow(2000))
-    }
-    large = null
-    gc()
-    await new Promise(setImmediate)
-    gc()
-  }
-  console.log(process.memoryUsage().rss / 2 ** 20)
-`
-
-test('a node begins with what has the C library give back memory, and without Maglev', {
-  skip: process.platform === 'linux' ? false : 'NOT TESTED: only Linux tells the environment'
-}, async () => {
-  const listOf = async (file: string) =>
-    (await readFile(`/proc/${running.pid}/${file}`, 'utf8')).split('\0')
-  assert.ok((await listOf('cmdline')).includes('--no-maglev'))
-  const variables = await listOf('environ')
-  const allocation = variables.filter((line) => /^(MALLOC_|GLIBC_TUNABLES=)/.test(line))
-  assert.ok(allocation.includes('MALLOC_ARENA_MAX=2'), `${allocation}`)
-  assert.ok(allocation.includes('GLIBC_TUNABLES=glibc.malloc.hugetlb=1'), `${allocation}`)
-  const options = ['--expose-gc', '--input-type=module', '--eval', comeAndGo]
-  const residentMib = (env: NodeJS.ProcessEnv) =>
-    Number(execFileSync(process.execPath, options, { env }))
-  const given = residentMib(
-    Object.fromEntries(
-      allocation.map((line) => [
-        line.slice(0, line.indexOf('=')),
-        line.slice(line.indexOf('=') + 1)
-      ])
-    )
-  )
-  const kept = residentMib({})
-  assert.ok(given < kept / 2, `${given} MiB, and ${kept} without it`)
+test('the young generation of the heap stays small under load', async () => {
+  const body = JSON.stringify({
+    ops: Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'heap', key: `k${i}` }))
+  })
+  const batch = async () =>
+    (await fetch(`${running.url}/kv/batch`, { method: 'POST', body })).text()
+  await Promise.all(Array.from({ length: 20 }, batch))
+  const metrics = await (await fetch(`${running.url}/metrics`)).text()
+  const [, bytes] = /heap_space_size_total_bytes\{.*space="new".*\} (\d+)/.exec(metrics) ?? []
+  assert.ok(Number(bytes) <= 16 * 2 ** 20, `${bytes} bytes`)
 })
 
 test('where the system chooses the ports, others are told the ones that it chose', async () => {

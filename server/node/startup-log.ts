@@ -1,0 +1,42 @@
+import { setTimeout } from 'node:timers/promises'
+import type { Node } from './node.ts'
+
+const sleep = (ms: number) => setTimeout(ms, null, { ref: false })
+const peersStartWithinMs = 10_000
+
+/** Logs why a started node does not serve everything yet, and when it does. */
+export function logStartup(node: Node): void {
+  if (!node.isReady) void logReadiness(node)
+  void logShortage(node)
+  void logCatchUp(node)
+}
+
+async function logReadiness(node: Node): Promise<void> {
+  node.log[node.expectsTooMany ? 'warn' : 'info']({ reason: node.unreadiness }, 'not ready yet')
+  while (!node.isReady && !node.isStopping) await sleep(100)
+  if (node.isReady) node.log.info({}, 'ready')
+}
+
+async function logShortage(node: Node): Promise<void> {
+  await sleep(peersStartWithinMs)
+  if (node.shortage === null || node.isStopping) return
+  // If peers refuse this node, the advice to run a smaller cluster would be wrong.
+  node.log.warn({ reason: node.peers.refusals[0]?.detail ?? node.shortage }, 'too few nodes')
+}
+
+async function logCatchUp(node: Node): Promise<void> {
+  let wasBehind = false
+  while (!node.isStopping) {
+    const partitions = node.arriving.watermarks.partitionsBehind
+    if (partitions > 0 && !wasBehind) {
+      node.log.warn(
+        { partitions },
+        'the data directory is empty or an old copy: this node serves no reads of these partitions until it has caught up'
+      )
+    } else if (partitions === 0 && wasBehind) {
+      node.log.info({}, 'this node has caught up and serves reads again')
+    }
+    wasBehind = partitions > 0
+    await sleep(1000)
+  }
+}

@@ -1,0 +1,14 @@
+import { parentPort } from 'node:worker_threads'
+import type { Log } from '../../core/ports.ts'
+
+/** Returns a controller that aborts on the first SIGTERM or SIGINT. Later signals are ignored, as the drain has a time limit. */
+export function stopOnSignals(log: Log): AbortController {
+  const stopping = new AbortController()
+  const { signal } = stopping
+  signal.addEventListener('abort', () => log.info({ reason: signal.reason }, 'stopping'))
+  const stop = (reason: string) => stopping.abort(reason)
+  // Only the main thread receives signals. `bin/node-thread.js` forwards them.
+  if (parentPort === null) process.on('SIGTERM', stop).on('SIGINT', stop)
+  else parentPort.on('message', stop).unref()
+  return stopping
+}
