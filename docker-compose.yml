@@ -1,5 +1,5 @@
 # Five nodes in three zones. How to use it: docs/how-to/run-with-compose.md
-# Compose v2 and docker-compose 1.29 both read this file, so it keeps to what both know, and names no version.
+# Works with both Compose v2 and docker-compose 1.29.
 
 x-node: &node
   image: ${ANNEAL_IMAGE:-anneal:local}
@@ -7,11 +7,11 @@ x-node: &node
     context: .
     dockerfile: deploy/Dockerfile
   restart: unless-stopped
-  # Longer than the drain (http.drainMs, 5 s): a node that is killed while it stops begins anew as if it had crashed.
+  # Must exceed the drain (http.drainMs, 5 s). A node that is killed while stopping needs crash recovery.
   stop_grace_period: 30s
-  # Process 1 collects health checks that were cut off, and passes on signals that come before the node listens for them.
+  # Reaps health checks that timed out, and forwards signals that arrive before the node handles them.
   init: true
-  # 503 means that the node does not take part: not all members known yet, storage failed, or stopping.
+  # 503 means that the node does not know all members yet, has failed storage, or is stopping.
   healthcheck:
     test:
       - CMD
@@ -34,8 +34,8 @@ x-node: &node
   mem_limit: 1g
   pids_limit: 128
   ulimits:
-    # Every connection takes one (limits.maxConnections, below), and so does every table that the database keeps open.
-    # An engine that runs without privileges cannot give more than it was given itself, which is often no more than this.
+    # Each connection (limits.maxConnections, below) and each open table needs one.
+    # A rootless engine often cannot grant more than this.
     nofile:
       soft: 16384
       hard: 16384
@@ -48,7 +48,7 @@ x-node: &node
 x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-  # No node is ready before all five know each other: whoever serves alone could be one of two clusters.
+  # Wait for all five members. A node that serves alone could found a second cluster.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
@@ -143,7 +143,7 @@ services:
     restart: unless-stopped
     environment:
       GF_PATHS_PROVISIONING: /etc/grafana/anneal/provisioning
-      # Everybody who reaches the port may look, and nobody may change anything: there is no account, so no password.
+      # Anonymous read-only access. There are no accounts.
       GF_AUTH_ANONYMOUS_ENABLED: 'true'
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: 'true'
@@ -164,7 +164,7 @@ services:
       - grafana:/var/lib/grafana
 
 secrets:
-  # Good enough while nobody but the nodes is in their network, where alone peers are listened for. Else: your own file.
+  # The public default is safe only while nothing else can reach the nodes' network. Otherwise use your own file.
   cluster_secret:
     file: ${CLUSTER_SECRET_FILE:-./deploy/secrets/published-secret}
 

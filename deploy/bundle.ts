@@ -8,18 +8,15 @@ const programs = [
   'storage/leveldb/salvage/salvage-process.ts',
   'bench/generator/generator-process.ts'
 ]
-/** Whoever is bundled too must share the classes of the database with it, which brings a native part of its own. */
-const separate = ['classic-level', 'abstract-level']
-// Libraries that are no ES modules ask for those of Node.js in the old way.
-const oldWay = [
+/** classic-level has a native module, and must share the classes of abstract-level with the bundle. */
+const external = ['classic-level', 'abstract-level']
+// CommonJS libraries load the modules of Node.js with `require`.
+const requireShim = [
   "import { createRequire as requireFrom } from 'node:module'",
   'const require = requireFrom(import.meta.url)'
 ].join('\n')
 
-/**
- * Puts the programs of the server into `dist/server` of a package, each bundled with the libraries that it uses. As modules
- * they are 1,800 files, and loading those takes more time than everything else that a node does until it serves.
- */
+/** Bundles the server's programs with their libraries into `dist/server` of a package (decision 0011). */
 export async function bundleServer(packageFolder: string): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
   await rm(server, { recursive: true, force: true })
@@ -28,7 +25,7 @@ export async function bundleServer(packageFolder: string): Promise<void> {
   await build({
     absWorkingDir: root,
     entryPoints: programs,
-    // All in one folder, so that a program finds the others whatever file it ended up in.
+    // All programs share one folder, which `programBeside` relies on.
     entryNames: '[name]',
     outdir: server,
     bundle: true,
@@ -36,10 +33,10 @@ export async function bundleServer(packageFolder: string): Promise<void> {
     format: 'esm',
     platform: 'node',
     target: 'node22.18',
-    external: separate,
+    external,
     inject: ['deploy/node-globals.ts'],
-    banner: { js: oldWay },
-    // With one letter beyond ASCII, and there are some in names of authors, V8 takes two bytes for each of a file.
+    banner: { js: requireShim },
+    // A single non-ASCII character makes V8 store the whole file with two bytes per character.
     charset: 'ascii',
     legalComments: 'linked',
     logLevel: 'warning'

@@ -1,5 +1,5 @@
-// Each use of these globals calls a function that Node.js has put in their place, and there are dozens in every request. The
-// bundle takes them from here, where they are what they are.
+// Node.js defines these globals as getters, which every request would call dozens of times. The bundle uses these
+// imports instead.
 export { Buffer } from 'node:buffer'
 export { performance } from 'node:perf_hooks'
 export { default as process } from 'node:process'

@@ -2,15 +2,14 @@ import { cp, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promi
 import module from 'node:module'
 import { join } from 'node:path'
 
-// `node deploy/program.js [arguments]` runs `anneal` from a checkout as it is published, which starts in half the time that
-// the sources take. It is bundled first where anything that it is made of has changed; without arguments that is all.
-// Where the bundler is not installed (`npm ci --omit=dev`) the sources run. Plain JavaScript, as stripping types from this
-// file would take longer than what it does. An old Node.js reads it as well, and `bin/anneal.js` tells it what is needed.
+// `node deploy/program.js [arguments]` rebuilds the bundle if a source file has changed, and runs it if there are
+// arguments. Without esbuild (`npm ci --omit=dev`) it runs the sources. This file is plain JavaScript so that it starts
+// fast, and so that an old Node.js reaches the version check.
 
 const root = join(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache')
 const packageFolder = join(cache, 'package')
-// What the package was made from: the path, time and size of each file. Written last, so that it stands for a whole package.
+// The path, time and size of each source file. It is written last, so it marks a complete bundle.
 const record = join(packageFolder, 'made-from')
 const ingredients = [
   ...[
@@ -35,7 +34,7 @@ if (canBundle) await bundleIfChanged()
 const args = process.argv.slice(2)
 if (args.length > 0) {
   const program = join(canBundle ? packageFolder : root, 'bin', 'anneal.js')
-  // In the environment too, for the processes that the program starts.
+  // Child processes inherit the cache through the environment.
   process.env.NODE_COMPILE_CACHE ??= join(cache, 'compiled')
   module.enableCompileCache?.()
   process.argv = [process.execPath, program, ...args]

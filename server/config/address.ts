@@ -2,7 +2,7 @@ import { isIPv6 } from 'node:net'
 import { AnnealError } from '../../core/errors.ts'
 
 export interface Address {
-  /** A host name or an IP address; an IPv6 address without its brackets. */
+  /** A host name or an IP address. IPv6 addresses have no brackets. */
   readonly host: string
   readonly port: number
 }
@@ -10,7 +10,7 @@ export interface Address {
 const pattern = /^(?:\[([^\]]+)\]|([^\s\p{Cc}:/[\]@?#]+)):(\d{1,5})$/u
 const portMax = 65535
 
-/** Reads `host:port` or `[ipv6]:port`. Errors: AnnealError `bad_parameter`, naming the address. */
+/** Parses `host:port` or `[ipv6]:port`. Errors: `bad_parameter`. */
 export function parseAddress(address: string): Address {
   const match = pattern.exec(address)
   const inBrackets = match?.[1]

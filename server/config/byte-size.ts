@@ -1,9 +1,9 @@
-/** Sizes as people write them: "16 MiB". Binary units only, so that no two readers get different numbers. */
+/** Sizes such as "16 MiB". Only binary units are allowed, because "MB" is ambiguous. */
 export const byteSizePattern = '^[0-9]+(\\.[0-9]+)? ?(B|KiB|MiB|GiB|TiB)$'
 
 const byteUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const
 
-/** The bytes that a text such as "16 MiB" stands for, or null where it is no such text or no whole number of bytes. */
+/** Returns null if the text is not a size, or not a whole number of bytes. */
 export function parseByteSize(written: string): number | null {
   const match = new RegExp(byteSizePattern).exec(written)
   if (match === null) return null

@@ -1,4 +1,4 @@
-/** Names that no setting has, whatever the service or the container is called after `anneal`. */
+/** Names that cannot be settings. */
 const foreignNames = [
   // Kubernetes: ANNEAL_SERVICE_HOST, ANNEAL_PEER_SERVICE_PORT_GRPC
   /_SERVICE_(HOST|PORT(_.+)?)$/,
@@ -8,7 +8,7 @@ const foreignNames = [
   /_ENV_./
 ]
 
-/** Names that may be mistyped settings, with the values that only Kubernetes and container links give them. */
+/** Names that could be mistyped settings, so the value decides. */
 const foreignValues = [
   // ANNEAL_PORT=tcp://10.96.0.12:8801
   { name: /_PORT$/, value: /^(tcp|udp|sctp):\/\// },
@@ -16,10 +16,7 @@ const foreignValues = [
   { name: /_NAME$/, value: /^\/.+\/./ }
 ]
 
-/**
- * Whether Kubernetes or a container link has set the variable, to announce a service or a container whose name begins with
- * `anneal`. Such variables come by themselves, and say nothing about this node.
- */
+/** Whether Kubernetes or a container link set the variable, for a service named `anneal*`. */
 export function isForeignVariable(variable: string, written: string): boolean {
   return (
     foreignNames.some((name) => name.test(variable)) ||

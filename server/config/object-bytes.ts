@@ -1,8 +1,8 @@
 import { largestValuesPerObject, objectBytesMax } from '../../core/limits.ts'
 
 /**
- * Bytes that the values of one key may have together before a write that adds to them is refused. An answer with all of
- * them, in base64, leaves room for others among `maxInFlightBytes`, unless a few of the largest values need more.
+ * The limit on the total size of a key's siblings. It keeps a response with all of them, in base64, below
+ * `maxInFlightBytes`, but always allows a few values of the largest size.
  */
 export function objectBytesOf(limits: {
   readonly maxValueBytes: number

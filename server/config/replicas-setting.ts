@@ -1,14 +1,13 @@
 import type { Replication } from '../../ring/ring.ts'
 import type { Config } from './schema.ts'
 
-/** How many replicas a key has, and where, as it is set: the same on all nodes of a cluster, and for good. */
+/** The replica counts as canonical text. It must be the same on all nodes and never change. */
 export function replicasSetting({ n, regions }: Config['replication']): string {
   if (regions === null) return `replication.n ${n}`
   const counts = Object.entries(regions).map(([region, count]) => `${region}=${count}`)
   return `replication.regions ${counts.sort().join(',')}`
 }
 
-/** The same as the ring takes it. */
 export function replicationOf({ n, regions }: Config['replication']): Replication {
   return regions === null ? { n } : { regions: new Map(Object.entries(regions)) }
 }

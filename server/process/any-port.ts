@@ -3,11 +3,11 @@ import { createServer, type Server } from 'node:net'
 import { formatAddress, parseAddress } from '../config/address.ts'
 
 /**
- * Gives those of the addresses whose port is 0, which stands for any, one that nobody uses: a node tells others where it is
- * before it listens there. An address that cannot be listened on stays as it is; whoever tries says why.
+ * Replaces port 0 with a free port, because a node advertises its addresses before it listens. An address that cannot
+ * be bound is returned unchanged, and fails later with a proper error.
  */
 export async function withAnyPorts(addresses: readonly string[]): Promise<string[]> {
-  // All are held until the last one is chosen, so that they differ.
+  // Hold all ports until the last one is chosen, so that they differ.
   const servers: Server[] = []
   const chosen = await Promise.all(
     addresses.map(async (address) => {

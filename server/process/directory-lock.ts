@@ -12,12 +12,11 @@ export interface DirectoryLock {
 const smallest = { cacheBytes: 64 * 1024, writeBufferBytes: 64 * 1024, maxOpenTables: 0 }
 
 /**
- * Keeps other processes away from a data directory, until this one lets go of it or ends, however it does. The marks that a
- * node leaves there tell the next process what became of the last one; they would mislead one that comes too early, and it
- * would take them away. Node.js has no locks of files; LevelDB has, and an empty one costs a few milliseconds.
+ * Locks a data directory until `release` or the end of the process. Without the lock, a second process would mistake
+ * the marker files of a running node for those of a crash, and remove them. Node.js has no file locks, so this opens an
+ * empty LevelDB.
  *
- * Errors: AnnealError `internal` where another process has it. Where there can be no lock, whoever opens the directory next
- * says what is wrong with it.
+ * Errors: `internal` if another process holds the lock. Opening the database reports other failures.
  */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const path = join(directory, 'lock')
@@ -35,7 +34,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   }
 }
 
-/** A copy of a directory has another inode, or was made at another time. Neither changes when its disk is mounted elsewhere. */
+/** Inode and birth time differ in a copy, but not when the disk is mounted elsewhere. */
 async function markOf(path: string): Promise<string> {
   const { ino, birthtimeNs } = await stat(path, { bigint: true })
   return `${ino}:${birthtimeNs}`

@@ -1,6 +1,6 @@
 /**
- * What a log line may hold. Keys and addresses come from outside: none of them may make a line that is gigantic, spans
- * several lines, or moves the terminal's cursor; and what authenticates somebody is never written at all.
+ * Sanitises log fields. Keys and addresses are untrusted: they must not produce huge lines, line breaks or terminal
+ * escapes. Credentials are redacted.
  */
 
 export const logStringCharsMax = 512
@@ -13,7 +13,7 @@ const secretName = /(secret|token|authorization|password)s?$/i
 // biome-ignore lint/suspicious/noControlCharactersInRegex: finding control characters is the point.
 const controlCharacter = /[\u0000-\u001f\u007f-\u009f\u2028\u2029]/g
 
-/** On one line, without control characters, and at most `logStringCharsMax` characters of the original. */
+/** Truncates a text and escapes its control characters. */
 export function logText(text: string): string {
   const cut =
     text.length <= logStringCharsMax
@@ -27,7 +27,7 @@ function escaped(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 }
 
-/** A copy of the fields of an event that is safe to write: bounded in every direction, secrets replaced. */
+/** Copies the fields of an event with limited size and depth, and without secrets. */
 export function logFields(fields: object): Record<string, unknown> {
   return boundedEntries(fields, 0)
 }
@@ -75,7 +75,6 @@ function boundedBytes(bytes: Uint8Array): string {
   return bytes.length <= logStringCharsMax / 2 ? hex : `${hex}… (${bytes.length} bytes)`
 }
 
-// An error's own fields follow its name and message: the code and details of this project, errno of the system's.
 function boundedError(error: Error, depth: number): Record<string, unknown> {
   const frames = (error.stack ?? '').split('\n').filter((line) => line.startsWith('    at '))
   return {

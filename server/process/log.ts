@@ -8,20 +8,17 @@ export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
 export interface LogOptions {
   readonly level: LogLevel
-  /** For people at a terminal: short lines, with colours where the terminal has them. */
+  /** Human-readable lines instead of JSON. */
   readonly pretty: boolean
-  /** Written with every event, so that the logs of several nodes can be read together. */
+  /** The node id, added to every line. */
   readonly node: string
-  /** Where the lines go; standard output unless given. */
+  /** Default: standard output. */
   readonly destination?: DestinationStream
 }
 
 const standardOutput = 1
 
-/**
- * Events as JSON, one line each: `level`, `time` (ISO 8601), `node`, the event's fields, and `msg`. Lines are written
- * before the call returns, so that the last ones before a crash are not lost.
- */
+/** Logs one JSON line per event. Writes are synchronous, so a crash loses no lines. */
 export function createLog(options: LogOptions): Log {
   const destination = options.destination ?? pino.destination({ dest: standardOutput, sync: true })
   const logger = pino(
@@ -30,7 +27,7 @@ export function createLog(options: LogOptions): Log {
       base: { node: options.node },
       timestamp: stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },
-      // Errors have their final form by then.
+      // `logFields` has already serialised errors.
       serializers: { err: (error: unknown) => error }
     },
     options.pretty ? prettyStream(destination) : destination
@@ -45,7 +42,7 @@ function prettyStream(destination: DestinationStream): DestinationStream {
     colorize: isatty(standardOutput) && (process.env['NO_COLOR'] ?? '') === '',
     translateTime: 'SYS:HH:MM:ss.l',
     singleLine: true,
-    // Errors would be printed over several lines.
+    // Keep errors on one line.
     errorLikeObjectKeys: []
   })
   return { write: (line) => destination.write(prettify(line)) }
@@ -70,8 +67,8 @@ interface EventTally {
 }
 
 /**
- * Passes on at most `perMinute` lines a minute for each event, which is a level with a message. How many were left out
- * is said in one line for the event, with `leftOut`, at the first call after its minute has ended.
+ * Limits each event, identified by level and message, to `perMinute` lines. The first call after the minute logs how
+ * many lines were dropped.
  */
 export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
   const tallies = new Map<string, EventTally>()
@@ -91,7 +88,7 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
       endMinute()
       minuteEndMs = nowMs + minuteMs
     }
-    // Messages are few and constant; should one ever hold what a user sent, the rest of a minute shares one tally.
+    // Messages should be constants. If they are not, the excess shares one tally to bound the map.
     const known = tallies.has(`${level} ${message}`) || tallies.size < eventNamesMax
     const name = known ? message : 'other events'
     const tally = tallies.get(`${level} ${name}`) ?? { level, message: name, count: 0 }

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 
-/** How many files and connections this process may have open, infinite where any number; null where that is not known. */
+/** The limit on open files and sockets. Infinite if there is none, null if it is unknown. */
 export function openFileLimit(): number | null {
   // Node.js has raised the soft limit to the hard one.
   const soft = fromProc() ?? fromReport()
@@ -18,16 +18,13 @@ function fromProc(): string | undefined {
 }
 
 function fromReport(): unknown {
-  // Without this the report looks up the names of all connections.
+  // Otherwise the report does a reverse DNS lookup for every connection.
   Object.assign(process.report, { excludeNetwork: true })
   const report: { userLimits?: { open_files?: { soft?: unknown } } } = process.report.getReport()
   return report.userLimits?.open_files?.soft
 }
 
-/**
- * As many connections as are wanted, or as fit this share of what the process may open. The rest is for the database: where it
- * cannot open its next file, the node stops.
- */
+/** Caps connections at a share of the open-file limit. A database that cannot open a file stops. */
 export function connectionsWithin(share: number, wanted: number): number {
   const limit = openFileLimit() ?? Number.POSITIVE_INFINITY
   return Math.min(wanted, Math.floor(limit * share))

@@ -2,10 +2,9 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../core/assert.ts'
 
-/** The folder of the package: two levels up, from here as well as from the bundle in `dist/server`. */
+/** The package is two levels up, both from here and from the bundle in `dist/server`. */
 export const packageRoot = join(import.meta.dirname, '..', '..')
 
-/** The version of this program, as in package.json. */
 export const packageVersion = readVersion(packageRoot)
 
 function readVersion(root: string): string {

@@ -1,9 +1,6 @@
 import { extname } from 'node:path'
 
-/**
- * A program in the same folder as the module with this `import.meta.url`, by its name without the extension. What is
- * published has all programs in one folder, with another extension.
- */
+/** Locates a program next to a module: `name.ts` in the sources, `name.js` in the bundle. */
 export function programBeside(moduleUrl: string, name: string): URL {
   return new URL(`./${name}${extname(moduleUrl)}`, moduleUrl)
 }

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 
-/** Tells by a socket whether the other side is there, also while a large message is on its way for long. */
+/** Detects that the remote end is alive, even during the transfer of one large message. */
 export class SocketWatch {
   readonly #socket: Socket
   #bytesRead = 0
@@ -12,8 +12,8 @@ export class SocketWatch {
   }
 
   /**
-   * Whether since the last call something came in, or something went out that the system had had no room for: it gets room
-   * only by what the other side confirms. Node.js does not read from a socket of HTTP/2 while a write to it has not ended.
+   * Whether, since the last call, data arrived or a full send buffer drained, which takes an acknowledgement from the
+   * remote end. Reads alone are not enough: Node.js does not read from an HTTP/2 socket during a write.
    */
   hasMoved(): boolean {
     const { bytesRead, bytesWritten } = this.#socket
@@ -28,7 +28,7 @@ export class SocketWatch {
   }
 }
 
-/** What was written and not handed to the system yet. Node.js keeps it to itself; 0 where it has moved. */
+/** Bytes not yet handed to the kernel. Node.js has no public API for this; 0 if unavailable. */
 function waitingBytes(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, '_handle')
   const bytes = typeof handle === 'object' && handle && Reflect.get(handle, 'writeQueueSize')

@@ -1,13 +1,12 @@
 import { randomBytes, randomFillSync } from 'node:crypto'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 
-/** The clocks of this machine: the wall clock, which may be set, and the monotonic one since the process started. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now()
 }
 
-// What setTimeout can wait for at the most; beyond it Node.js fires at once.
+// Node.js fires a timer with a longer delay immediately.
 const timeoutMsMax = 2 ** 31 - 1
 
 class SystemTimer {
@@ -32,10 +31,10 @@ class SystemTimer {
   }
 }
 
-// Invariant: an immediate is pending while this queue holds something that has not begun to run.
+// Invariant: an immediate is pending while this queue is not empty.
 let endOfTick: (() => void)[] = []
 
-/** For whoever knows that this turn has done its work: what waits for its end is done now, and not after another look for news. */
+/** Runs the end-of-tick callbacks now, without another poll for I/O. */
 export function endTick(): void {
   const callbacks = endOfTick
   endOfTick = []
@@ -46,7 +45,7 @@ export function endTick(): void {
       callback()
     }
   } finally {
-    // A callback that throws must not take along those of other parts of the node.
+    // If a callback throws, the remaining ones must still run.
     if (begun < callbacks.length) {
       const pending = endOfTick.length > 0
       endOfTick = [...callbacks.slice(begun), ...endOfTick]
@@ -55,7 +54,7 @@ export function endTick(): void {
   }
 }
 
-/** The timers of Node.js, with delays of any length; all ends of one turn share one immediate. */
+/** Timers that allow any delay and do not keep the process alive. */
 export const systemTimers: Timers = {
   set: (callback, delayMs) => new SystemTimer(callback, delayMs),
   clear: (timer: TimerHandle) => {
@@ -70,7 +69,7 @@ const poolBytes = 4096
 const pool = Buffer.alloc(poolBytes)
 let poolOffset = poolBytes
 
-/** Takes `length` bytes out of the pool, where each is used once; the view is valid until the next call. */
+/** Takes unused random bytes from the pool. The view is valid until the next call. */
 function takeFromPool(length: number): Buffer {
   if (poolOffset + length > poolBytes) {
     randomFillSync(pool)
@@ -80,11 +79,11 @@ function takeFromPool(length: number): Buffer {
   return pool.subarray(poolOffset - length, poolOffset)
 }
 
-/** The system's cryptographic generator, asked for 4 KiB at a time: a call of its own for 16 bytes costs more than they do. */
+/** Cryptographic randomness, fetched 4 KiB at a time to save calls. */
 export const systemRandom: RandomSource = {
   bytes: (length) =>
     length > poolBytes ? randomBytes(length) : Uint8Array.from(takeFromPool(length)),
-  // 53 random bits, as many as a double between 0 and 1 can tell apart.
+  // A double has 53 bits of precision.
   fraction: () => {
     const bytes = takeFromPool(8)
     return ((bytes.readUInt32LE(0) >>> 5) * 2 ** 26 + (bytes.readUInt32LE(4) >>> 6)) / 2 ** 53

@@ -1,4 +1,4 @@
-# One at a time: with three copies and a majority of two, a second node that is drained could stop some keys.
+# Evict one pod at a time. With three replicas, a second eviction could leave some keys without a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: anneal
 spec:
   maxUnavailable: 1
-  # A pod that is not ready keeps nobody from draining its machine.
+  # A pod that is not ready must not block the drain of its machine.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

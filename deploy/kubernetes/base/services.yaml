@@ -1,5 +1,5 @@
-# A name for each pod, such as anneal-0.anneal-peers, by which the nodes find each other. They have to before any of
-# them is ready, so the names are there from the start.
+# Gives each pod a DNS name, such as anneal-0.anneal-peers. Nodes must find each other before they are ready,
+# so the names are published from the start.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,7 @@ spec:
       port: 9801
       targetPort: peer
 ---
-# What applications talk to: any node that is ready answers any request.
+# The service for applications. Any ready node serves any request.
 apiVersion: v1
 kind: Service
 metadata:

@@ -6,12 +6,12 @@ metadata:
     app.kubernetes.io/name: anneal
 spec:
   serviceName: anneal-peers
-  # The same number as ANNEAL_CLUSTER__EXPECTED_NODES and as the seeds.
+  # Must match ANNEAL_CLUSTER__EXPECTED_NODES and the number of seeds.
   replicas: 5
-  # Nobody is ready before all know each other, so waiting for one before starting the next would wait for ever.
+  # No pod is ready until all know each other, so an ordered start would never finish.
   podManagementPolicy: Parallel
   minReadySeconds: 10
-  # The data outlives the pods: it goes away only with the claims, by hand.
+  # The data outlives the pods. Delete the claims by hand to remove it.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -23,10 +23,10 @@ spec:
       labels:
         app.kubernetes.io/name: anneal
     spec:
-      # Nodes find each other by their names, and need no variables that announce services.
+      # Nodes find each other by DNS and need no service variables.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # Longer than the pause before the stop and the drain (ANNEAL_HTTP__DRAIN_MS) together.
+      # Must exceed the preStop delay plus the drain (ANNEAL_HTTP__DRAIN_MS).
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -38,14 +38,14 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine are two copies that fail together: rather none than that.
+          # Two replicas on one machine would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: anneal
       topologySpreadConstraints:
-        # Only a wish: machines without a label for their zone would otherwise get no pod at all.
+        # Not required, because machines without a zone label would get no pod.
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -74,7 +74,7 @@ spec:
               value: 0.0.0.0:8801
             - name: ANNEAL_PEER
               value: 0.0.0.0:9801
-            # The address of a pod changes with every start, its name does not.
+            # The IP address of a pod changes with every start, but its name does not.
             - name: ANNEAL_NODE__ADVERTISE_HTTP
               value: $(ANNEAL_ID).anneal-peers:8801
             - name: ANNEAL_NODE__ADVERTISE_PEER
@@ -92,15 +92,15 @@ spec:
               value: '5'
             - name: ANNEAL_HTTP__DRAIN_MS
               value: '15000'
-          # No limit of processor time: a node that is held up misses heartbeats, and the others take it for dead.
+          # No CPU limit: a throttled node misses heartbeats, and its peers consider it down.
           resources:
             requests:
               cpu: 500m
               memory: 1Gi
             limits:
               memory: 1Gi
-          # Until a node has opened its database nothing else is asked. One that has to salvage it takes a minute for each GB or so,
-          # and begins anew whenever it is stopped: so it has four hours.
+          # Allows four hours to open the database. Salvaging a damaged one takes about a minute per GB,
+          # and starts over if the pod is killed.
           startupProbe:
             httpGet:
               path: /livez
@@ -122,7 +122,7 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Everything is still served while the last requests are sent here by those who have not heard yet.
+            # Keep serving until proxies have removed this pod from their endpoints.
             preStop:
               sleep:
                 seconds: 5

@@ -1,4 +1,4 @@
-# A copy of this folder is where your own settings go; the base stays as it is.
+# Copy this folder for your own settings, and leave the base unchanged.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: anneal

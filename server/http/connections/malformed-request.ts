@@ -4,18 +4,18 @@ import { AnnealError } from '../../../core/errors.ts'
 import { problemOf, problemType } from '../problem.ts'
 
 const lingerMs = 1000
-/** Those of which the end is broken, and answers to what came before are still to be given. */
+/** Connections on which earlier requests must be answered before the malformed one. */
 const waiting = new WeakSet<Socket>()
 
-/** Answers what is not even an HTTP request, in the form of every other error, and hangs up. */
+/** Responds with a problem document to input that is not valid HTTP, and closes the connection. */
 export function refuseMalformedRequest(thrown: Error & { code?: string }, socket: Socket): void {
-  // Browsers open connections in advance. Whoever has asked nothing waits for no answer.
+  // Browsers open connections in advance. An unused one needs no response.
   if (thrown.code === 'ECONNRESET' || !socket.writable || socket.bytesRead === 0) {
     socket.destroy()
     return
   }
   if (waiting.has(socket)) return
-  // The answer that the socket belongs to; it is its own where the body of that request is what is broken.
+  // The response in progress. If its request is incomplete, that request is the malformed one.
   const current: ServerResponse | null | undefined = Reflect.get(socket, '_httpMessage')
   if (current?.req.complete === true) {
     waiting.add(socket)
@@ -26,14 +26,14 @@ export function refuseMalformedRequest(thrown: Error & { code?: string }, socket
     return
   }
   const error = describe(thrown)
-  // To import it loads all that it could export, a whole client among them: a tenth of what a node does until it serves.
+  // An ES import of node:http also loads its lazy exports, which adds a tenth to the start time.
   const { STATUS_CODES } = process.getBuiltinModule('node:http')
   const body = JSON.stringify(problemOf(error))
   socket.end(
     `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status]}\r\nContent-Type: ${problemType}\r\n` +
       `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
   )
-  // Whoever goes on sending would keep the room of the request. Closed at once, the answer could be lost on the way.
+  // Closing at once could lose the response, but a client that keeps sending must not stay connected.
   const timer = setTimeout(() => socket.destroy(), lingerMs)
   socket.once('close', () => clearTimeout(timer))
 }

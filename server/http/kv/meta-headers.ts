@@ -6,7 +6,7 @@ import type { FlatHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
 
-/** What the `X-Meta-*` headers of a write say. Errors: `bad_parameter` where they are too many, or one has no name. */
+/** Reads the `X-Meta-*` headers of a write, sorted by name. Errors: `bad_parameter`. */
 export function metaOf(headers: IncomingHttpHeaders): Meta {
   const meta: [string, string][] = []
   let bytes = 0
@@ -29,10 +29,7 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   return meta.length > 1 ? meta.sort(([a], [b]) => (a < b ? -1 : 1)) : meta
 }
 
-/**
- * The `X-Meta-*` headers of an answer. Release 0.1 took more of them than fit an answer: what is left out of those is counted in
- * `X-Omitted-Meta`.
- */
+/** Release 0.1 accepted more metadata than fits a response. `X-Omitted-Meta` counts the rest. */
 export function addMetaHeaders(headers: FlatHeaders, meta: Meta): void {
   let bytes = 0
   let omitted = 0
@@ -47,7 +44,7 @@ export function addMetaHeaders(headers: FlatHeaders, meta: Meta): void {
   if (omitted > 0) headers.push('x-omitted-meta', String(omitted))
 }
 
-/** What a header takes in a message, with its separator and the end of its line. */
+/** The size of a header line, including `: ` and CRLF. */
 function lineBytes(name: string, text: string): number {
   return name.length + text.length + 4
 }

@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: anneal
 spec:
-  # The service for clients names every pod once; that for peers would add each a second time.
+  # Select only the client service. The peer service would add each pod a second time.
   selector:
     matchLabels:
       app.kubernetes.io/name: anneal
