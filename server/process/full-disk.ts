@@ -2,64 +2,60 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../peers/wire/frames.ts'
 
 export interface DiskSpace {
   readonly freeBytes: number
   readonly totalBytes: number
 }
 
-export interface DiskWatchOptions {
+/** The state of a disk that refuses values. */
+export interface FullDisk {
+  readonly freeBytes: number
+  readonly minFreeBytes: number
+  readonly acceptsDeletes: boolean
+}
+
+interface DiskWatchOptions {
   readonly read: () => Promise<DiskSpace>
   readonly timers: Timers
   readonly log: Log
-  /** Null: the smaller of 256 MiB and 5 % of the file system. */
+  /** `limits.minFreeDiskBytes`. */
   readonly minFreeBytes: number | null
   readonly nodeId: string
-  /** Bytes that were taken in and are not written yet. */
+  /** Bytes that are staged but not yet written. */
   readonly pendingBytes: () => number
-  /** Gives some space of deleted rows back, using up to `freeBytes` for a while. Answers false where there is none to give. */
+  /** Compacts some deleted rows, temporarily using up to `freeBytes`. Returns false if it cannot. */
   readonly reclaim: (freeBytes: number) => Promise<boolean>
 }
 
 const intervalMs = 2000
-// Free space that is about the limit must not make writes stop and go by the second.
+/** Hysteresis: keeps writes from flapping when free space is near the limit. */
 const resumeFactor = 1.1
-const roomyFactor = 2
-// Of the room that was left, what may be written before the next look.
-const unseenFraction = 0.1
 const mebi = 1024 * 1024
-const defaultFreeBytes = 256 * mebi
-const defaultFreeFraction = 0.05
 
-/** A share of the space that values need to be free, and never more than what LevelDB needs, however high the limit is. */
-interface Reserve {
-  readonly fraction: number
-  readonly bytesMax: number
+/** The free space that each kind of write needs. LevelDB needs as much room to compact on a small disk as on a large one. */
+function thresholdsOf({ totalBytes }: DiskSpace, minFreeBytes: number | null) {
+  const values = minFreeBytes ?? Math.min(256 * mebi, Math.ceil(totalBytes / 2))
+  return { values, deletes: Math.min(values / 4, 64 * mebi), any: Math.min(values / 16, 16 * mebi) }
 }
-/** With less than this free, deletes are refused too: LevelDB needs the rest to merge tables, which is what makes room. */
-const deletesReserve: Reserve = { fraction: 1 / 4, bytesMax: 64 * mebi }
-/** With less than this free, the node keeps even its own notes. */
-const lastReserve: Reserve = { fraction: 1 / 16, bytesMax: 16 * mebi }
 
 /**
- * Refuses values while the disk is nearly full: LevelDB needs room to compact, and a database that meets a full disk
- * stops. Reads go on, and so do deletes, from a reserve of their own: without them nobody could make room through the
- * database. Values are taken again once there is room. What was written since the last look counts as gone, and much of it
- * brings the next look forward: a fast disk is filled within two seconds.
+ * Decides which writes a nearly full disk accepts. LevelDB needs room to compact, and stops if it runs out. As free space
+ * shrinks, the node first refuses values with `disk_full`, then deletes, and finally holds back its own system rows.
+ * Reads are always served.
  */
 export class DiskWatch {
   readonly #options: DiskWatchOptions
+  readonly #onOutOfSpace = new Set<() => void>()
   #timer: TimerHandle | null = null
   #space: DiskSpace | null = null
+  #needed = { values: 0, deletes: 0, any: 0 }
+  /** Written since the last measurement. A fast disk can fill up between two of them. */
   #writtenBytes = 0
-  #looking = false
-  #closed = false
+  #isMeasuring = false
+  #isClosed = false
   #isRefusing = false
-  /** Resolved once there is room again; null where there is. */
   #room: PromiseWithResolvers<void> | null = null
-  /** Called as soon as there is no room. */
-  readonly #givingUp = new Set<() => void>()
 
   constructor(options: DiskWatchOptions) {
     this.#options = options
@@ -69,24 +65,22 @@ export class DiskWatch {
     return this.#space
   }
 
-  /** With less than this free, values are refused; null before the disk was looked at. */
+  /** The free space that values need. Null before the first measurement. */
   get minFreeBytes(): number | null {
-    return this.#space === null ? null : this.#minFreeBytes(this.#space)
+    return this.#space === null ? null : this.#needed.values
   }
 
-  /** What is left while values are refused; null while they are taken. */
+  /** Null while values are accepted. */
   get full(): FullDisk | null {
-    const space = this.#space
-    if (space === null) return null
-    const minFreeBytes = this.#minFreeBytes(space)
-    const takenBytes = this.#writtenBytes + this.#options.pendingBytes()
-    const freeBytes = Math.max(0, space.freeBytes - takenBytes)
-    if (freeBytes >= minFreeBytes * (this.#isRefusing ? resumeFactor : 1)) return null
-    const acceptsDeletes = freeBytes >= reserved(deletesReserve, minFreeBytes)
-    return { freeBytes, minFreeBytes, acceptsDeletes }
+    if (this.#space === null) return null
+    const { values, deletes } = this.#needed
+    const usedBytes = this.#writtenBytes + this.#options.pendingBytes()
+    const freeBytes = Math.max(0, this.#space.freeBytes - usedBytes)
+    if (freeBytes >= values * (this.#isRefusing ? resumeFactor : 1)) return null
+    return { freeBytes, minFreeBytes: values, acceptsDeletes: freeBytes >= deletes }
   }
 
-  /** Why writes of this kind are refused at the moment; null where they are not. */
+  /** The error for a write of this kind, or null if it is accepted. */
   refusal(kind: WriteKind): AnnealError | null {
     const { full } = this
     if (full === null || (kind === 'delete' && full.acceptsDeletes)) return null
@@ -95,137 +89,107 @@ export class DiskWatch {
     return new AnnealError('disk_full', detail, { freeBytes, minFreeBytes })
   }
 
-  /**
-   * Resolves once there is any room at all; null where there is. A database that meets a full disk stops, and all that the
-   * node writes while clients may not, notes of repair and the like, can wait.
-   */
+  /** While all writes are held back, a promise that resolves when they may continue. Otherwise null. */
   get room(): Promise<void> | null {
     return this.#room?.promise ?? null
   }
 
-  /** Errors: `disk_full` where there is no room at all. */
+  /** Throws `disk_full` while all writes are held back. */
   checkRoom(): void {
-    if (this.#room !== null) throw this.#full()
+    if (this.#room !== null) throw this.#outOfSpace()
   }
 
-  /**
-   * What comes of `work`, which waits for something to be written. Rejects with `disk_full` as soon as there is no room at
-   * all, and what waits is written later all the same: that may take hours, in which somebody else may wait for the caller.
-   */
-  unlessFull<T>(work: Promise<T>): Promise<T> {
+  /** Waits for a write, but rejects with `disk_full` once writes are held back, which may last hours. The write still happens later. */
+  unlessFull<T>(write: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const giveUp = () => reject(this.#full())
-      this.#givingUp.add(giveUp)
-      work.then(resolve, reject).finally(() => this.#givingUp.delete(giveUp))
+      const giveUp = () => reject(this.#outOfSpace())
+      this.#onOutOfSpace.add(giveUp)
+      write.then(resolve, reject).finally(() => this.#onOutOfSpace.delete(giveUp))
       if (this.#room !== null) giveUp()
     })
   }
 
-  #full(): AnnealError {
-    const { nodeId } = this.#options
-    const detail = `the disk of node ${nodeId} is full, and nothing is written until there is room: free some space`
-    return new AnnealError('disk_full', detail)
-  }
-
-  /** Looks once, and from then on every two seconds, or sooner where much is written. */
+  /** Measures free space now, and periodically from then on. */
   async start(): Promise<void> {
-    await this.#look()
-    if (this.#closed) return
-    const again = () => void this.#makeRoom().then(() => this.start())
+    await this.#measure()
+    if (this.#isClosed) return
+    const again = () => void this.#reclaim().then(() => this.start())
     this.#timer = this.#options.timers.set(again, intervalMs)
   }
 
-  /** Once values are refused, until there is so much room that they are not refused again at once. */
-  async #makeRoom(): Promise<void> {
-    const { reclaim, log } = this.#options
-    if (!this.#isRefusing) return
-    try {
-      while (!this.#closed && this.#space !== null) {
-        const minFreeBytes = this.#minFreeBytes(this.#space)
-        const { freeBytes } = this.#space
-        if (freeBytes > minFreeBytes * roomyFactor) return
-        if (!(await reclaim(freeBytes - reserved(lastReserve, minFreeBytes)))) return
-        await this.#look()
-      }
-    } catch (thrown) {
-      const reason = AnnealError.from(thrown).message
-      log.warn({ reason }, 'the space of deleted rows could not be given back')
-    }
-  }
-
-  /** To be told of every batch that was written. */
+  /** Counts a written batch. Measures early once a tenth of the distance to the next threshold is used. */
   noteWritten(bytes: number): void {
     this.#writtenBytes += bytes
-    if (this.#space === null || this.#looking) return
+    if (this.#space === null || this.#isMeasuring) return
     const { freeBytes } = this.#space
-    const minFreeBytes = this.#minFreeBytes(this.#space)
-    const next = freeBytes < minFreeBytes ? reserved(deletesReserve, minFreeBytes) : minFreeBytes
-    if (this.#writtenBytes > (freeBytes - next) * unseenFraction) void this.#look()
-  }
-
-  async #look(): Promise<void> {
-    const { log } = this.#options
-    this.#looking = true
-    try {
-      const writtenBefore = this.#writtenBytes
-      this.#space = await this.#options.read()
-      this.#writtenBytes -= writtenBefore
-    } catch (thrown) {
-      log.error(
-        { reason: AnnealError.from(thrown).message },
-        'the free space of the disk cannot be read'
-      )
-    }
-    this.#looking = false
-    this.#holdWrites()
-    this.#tell(this.refusal('value'))
-  }
-
-  #holdWrites(): void {
-    const space = this.#space
-    const isOut =
-      space !== null && space.freeBytes < reserved(lastReserve, this.#minFreeBytes(space))
-    if (isOut && !this.#closed) {
-      this.#room ??= Promise.withResolvers()
-      for (const giveUp of this.#givingUp) giveUp()
-      return
-    }
-    this.#room?.resolve()
-    this.#room = null
-  }
-
-  #tell(refusal: AnnealError | null): void {
-    const { log } = this.#options
-    if (!this.#isRefusing && refusal !== null) log.error({ ...this.#space }, refusal.message)
-    if (this.#isRefusing && refusal === null)
-      log.info({ ...this.#space }, 'the disk has room again: values are taken')
-    this.#isRefusing = refusal !== null
+    const { values, deletes } = this.#needed
+    const distance = freeBytes - (freeBytes < values ? deletes : values)
+    if (this.#writtenBytes > distance / 10) void this.#measure()
   }
 
   close(): void {
-    this.#closed = true
-    this.#holdWrites()
+    this.#isClosed = true
+    this.#holdOrReleaseWrites()
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 
-  #minFreeBytes({ totalBytes }: DiskSpace): number {
-    const byDefault = Math.min(defaultFreeBytes, totalBytes * defaultFreeFraction)
-    return Math.ceil(this.#options.minFreeBytes ?? byDefault)
+  /** If values are refused, compacts deleted rows until twice the limit is free. */
+  async #reclaim(): Promise<void> {
+    const { reclaim, log } = this.#options
+    if (!this.#isRefusing) return
+    try {
+      while (!this.#isClosed && this.#space && this.#space.freeBytes <= 2 * this.#needed.values) {
+        if (!(await reclaim(this.#space.freeBytes - this.#needed.any))) return
+        await this.#measure()
+      }
+    } catch (thrown) {
+      log.warn({ reason: AnnealError.from(thrown).message }, 'cannot compact deleted rows')
+    }
+  }
+
+  async #measure(): Promise<void> {
+    const { log, read, minFreeBytes } = this.#options
+    this.#isMeasuring = true
+    try {
+      const writtenBefore = this.#writtenBytes
+      this.#space = await read()
+      this.#needed = thresholdsOf(this.#space, minFreeBytes)
+      this.#writtenBytes -= writtenBefore
+    } catch (thrown) {
+      log.error({ reason: AnnealError.from(thrown).message }, 'cannot measure free disk space')
+    }
+    this.#isMeasuring = false
+    this.#holdOrReleaseWrites()
+    const refusal = this.refusal('value')
+    if (this.#isRefusing === (refusal !== null)) return
+    this.#isRefusing = refusal !== null
+    if (refusal !== null) log.error({ ...this.#space }, refusal.message)
+    else log.info({ ...this.#space }, 'the disk has room again: values are accepted')
+  }
+
+  #holdOrReleaseWrites(): void {
+    if (!this.#isClosed && this.#space !== null && this.#space.freeBytes < this.#needed.any) {
+      this.#room ??= Promise.withResolvers()
+      for (const giveUp of this.#onOutOfSpace) giveUp()
+    } else {
+      this.#room?.resolve()
+      this.#room = null
+    }
+  }
+
+  #outOfSpace(): AnnealError {
+    const detail = `the disk of node ${this.#options.nodeId} is full, and nothing is written until there is room: free some space`
+    return new AnnealError('disk_full', detail)
   }
 }
 
-function reserved({ fraction, bytesMax }: Reserve, minFreeBytes: number): number {
-  return Math.min(minFreeBytes * fraction, bytesMax)
-}
-
-/** For people: how much is free, and how much would have to be. */
 export function describeSpace({ freeBytes, minFreeBytes }: FullDisk): string {
   return `${showSize(freeBytes)} free, limit ${showSize(minFreeBytes)}`
 }
 
-/** For people whose write was refused by full disks. */
+/** The advice in a `disk_full` error. */
 export function whatToDo({ acceptsDeletes }: Pick<FullDisk, 'acceptsDeletes'>): string {
   return acceptsDeletes
-    ? 'values are refused, smaller ones in place of larger ones too, until a tenth more than the limit is free. Deletes are taken and make room: delete keys, free or add disk space, or lower limits.minFreeDiskBytes'
-    : 'values are refused, and deletes too, since the database needs the rest to go on: free or add disk space'
+    ? 'all puts are refused until 10 % more than the limit is free, but deletes are accepted; delete keys, free or add disk space, or lower limits.minFreeDiskBytes'
+    : 'puts are refused, and deletes too, because the database needs the remaining space; free or add disk space'
 }

@@ -10,7 +10,8 @@ import type { Scenario } from './scenario.ts'
 
 const diskMib = 64
 const mib = 1024 * 1024
-/** Less than the node keeps free by default, 5 % of this disk, and more than LevelDB needs to go on for a while. */
+const reserveBytes = 3 * mib
+/** Less than the reserve, but enough for LevelDB to continue for a while. */
 const nearlyFullBytes = 2 * mib
 const endSeconds = 60
 const valueBytes = 2000
@@ -36,7 +37,7 @@ export const fullDiskScenario: Scenario = {
     while (arena.roundsDone < arena.rounds) {
       const isReserved = arena.roundsDone % 2 === 0
       await victim.end('SIGTERM')
-      await victim.start(isReserved ? [] : ['limits.minFreeDiskBytes=0'])
+      await victim.start([`limits.minFreeDiskBytes=${isReserved ? reserveBytes : 0}`])
       await cluster.ready()
       const what = isReserved
         ? await refusedEarly(arena, victim, disk)

@@ -5,6 +5,7 @@ import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/m
 import type { BucketTable } from '../../../ring/bucket-table.ts'
 import type { ClusterMetadata } from '../../../ring/cluster-metadata.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
+import type { FullDisk } from '../../process/full-disk.ts'
 
 /** One request or response on a peer link. peer.proto documents every field. */
 export interface Frame<Body extends Request | Response = Request | Response> {
@@ -83,8 +84,4 @@ export type ListedKey = Plain<schema.ListedKey>
 /** The state that a node announces in every heartbeat. */
 export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest'>
 
-export interface FullDisk {
-  readonly freeBytes: number
-  readonly minFreeBytes: number
-  readonly acceptsDeletes: boolean
-}
+export type { FullDisk }
