@@ -17,7 +17,8 @@ export function checkRequest({ headers, httpVersion, method, url = '' }: Incomin
   }
   const queryAt = url.indexOf('?')
   try {
-    if (queryAt >= 0) decodeURIComponent(url.slice(queryAt))
+    // Refusing a probe would get a healthy node restarted.
+    if (queryAt >= 0 && !/^\/(livez|readyz)\?/.test(url)) decodeURIComponent(url.slice(queryAt))
   } catch {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }

@@ -30,7 +30,7 @@ export function readResponse(
     return problemResponse(http, { code: 'precondition_failed', message }, headers)
   }
   if (ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag)) {
-    addEtag(headers, selected)
+    addCacheHeaders(headers, selected)
     return { status: 304, headers, body: null }
   }
   return viewResponse(http, call, selected, headers)
@@ -74,11 +74,10 @@ function viewResponse(
     if (view.state === 'deleted') headers.push('x-deleted', 'true')
     return problemResponse(http, notFound(view), headers)
   }
-  addEtag(headers, view)
+  addCacheHeaders(headers, view)
   if (view.siblings.length > 1) return siblingsResponse(http, call, view.siblings, headers)
   http.admission.holdResponse(call.response, version.size)
   headers.push('last-modified', httpDate(version.timeMs), 'content-type', version.contentType)
-  addExpiry(headers, version.expiresAtMs)
   addMetaHeaders(headers, version.meta)
   return { status: 200, headers, body: valueBytes(version) }
 }
@@ -118,9 +117,11 @@ function withValueHeaders(headers: FlatHeaders): FlatHeaders {
   return headers
 }
 
-function addEtag(headers: FlatHeaders, { etag, siblings }: KeyView): void {
+/** The headers that a 304 shares with the full response. */
+function addCacheHeaders(headers: FlatHeaders, { etag, siblings }: KeyView): void {
   headers.push('etag', `"${etag}"`)
   if (siblings.length > 1) headers.push('vary', 'Accept')
+  else addExpiry(headers, siblings[0]?.expiresAtMs ?? 0)
 }
 
 /** The standard `Expires` header would allow caches to serve the value until then. */

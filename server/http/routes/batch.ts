@@ -78,7 +78,8 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
     const { context, etag } = await node.data.delete(bucket, key, options)
     return { status: 204, context, etag }
   }
-  const put = { ...options, value: decodeValue(value), contentType, meta: [], ttlSeconds: ttl }
+  const ttlSeconds = ttl ?? undefined
+  const put = { ...options, value: decodeValue(value), contentType, meta: [], ttlSeconds }
   const { context, etag, expiresAtMs } = await node.data.put(bucket, key, put)
   return { status: 204, context, etag, expires: expiryAsJson(expiresAtMs) }
 }

@@ -100,7 +100,11 @@ const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as con
 const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 
 export function getSchema(config: Config) {
-  const responses = { 200: oneValue, 300: siblings, 304: empty('Not modified', keyHeaders) }
+  const responses = {
+    200: oneValue,
+    300: siblings,
+    304: empty('Not modified', { ...keyHeaders, ...expires })
+  }
   return {
     ...operation('data', 'Read a key', responses, ...keyErrors, 'not_found', 'stale'),
     params: keyParams,
@@ -178,7 +182,7 @@ const batchOperation = Type.Object(
     value: Type.Optional(text('base64')),
     context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
     contentType: Type.Optional(Type.String()),
-    ttl: Type.Optional(ttl)
+    ttl: Type.Optional(nullable(ttl))
   },
   { additionalProperties: false }
 )

@@ -338,3 +338,37 @@ test('a query that is no UTF-8, and a body that is packed on its way, are refuse
   const packed = { headers: { 'Transfer-Encoding': 'gzip, chunked' }, body: 'x', chunked: true }
   expectProblem(await send(n1, 'PUT', '/kv/lit/packed', packed), 400, 'bad_request')
 })
+
+test('probes ignore a query that cannot be decoded', async () => {
+  for (const path of ['/livez?x=%zz', '/readyz?%ff'])
+    assert.equal((await send(n1, 'GET', path)).status, 200)
+})
+
+test('a 304 says when the value expires', async () => {
+  const { headers } = await send(n1, 'PUT', '/kv/expiry/k?ttl=3600', { body: 'x' })
+  const read = await send(n1, 'GET', '/kv/expiry/k', { headers: { 'If-None-Match': '*' } })
+  assert.deepEqual([read.status, read.headers['x-expires']], [304, String(headers['x-expires'])])
+})
+
+test('a null ttl in a batch is the same as none', async () => {
+  const ops = [{ op: 'put', bucket: 'expiry', key: 'null', value: '', ttl: null }]
+  const answer = await sendJson(n1, 'POST', '/kv/batch', { ops })
+  assert.match(answer.text, /"status":204.*"expires":null/)
+})
+
+test('a small body that arrives in pieces is stored whole, and not at all if the client leaves', async () => {
+  for (const [key, status] of [
+    ['left', 404],
+    ['whole', 200]
+  ] as const) {
+    const connection = await RawConnection.open(n1)
+    const head = 'Host: a\r\nConnection: close\r\nContent-Length: 6'
+    connection.send(`PUT /kv/pieces/${key} HTTP/1.1\r\n${head}\r\n\r\nabc`)
+    assert.equal((await send(n1, 'GET', `/kv/pieces/${key}`)).status, 404)
+    if (key === 'left') connection.socket.end()
+    else connection.send('def')
+    await connection.closed()
+    assert.equal((await send(n1, 'GET', `/kv/pieces/${key}`)).status, status)
+  }
+  assert.equal((await send(n1, 'GET', '/kv/pieces/whole')).text, 'abcdef')
+})
