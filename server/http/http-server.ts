@@ -80,6 +80,9 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
 
 function serverOptions({ limits, http }: Config) {
   const encodedKeyBytes = limits.maxKeyBytes * 3
+  const unused = (): never => {
+    throw new Error('a route was registered without a schema compiler')
+  }
   return {
     bodyLimit: jsonBytesMax(limits),
     requestTimeout: http.requestTimeoutMs,
@@ -87,6 +90,8 @@ function serverOptions({ limits, http }: Config) {
     keepAliveTimeout: 75_000,
     forceCloseConnections: 'idle',
     return503OnClosing: false,
+    // `addHooks` sets our own compilers. Without factories, Fastify would still load two copies of Ajv.
+    schemaController: { compilersFactory: { buildValidator: unused, buildSerializer: unused } },
     routerOptions: { maxParamLength: encodedKeyBytes * 4 },
     http: {
       // `checkRequest` requires it, with a better error.
