@@ -8,15 +8,15 @@ export { freePorts }
 
 export interface ClusterSettings {
   readonly nodes?: number
-  /** 16 unless given: a node looks after each of them, and there are many clusters. */
+  /** Default: 16, which keeps test clusters cheap. */
   readonly partitions?: number
   /** For every node, as after `--set`. */
   readonly set?: readonly string[]
-  /** Another program than the present one. */
+  /** Another build to run. */
   readonly program?: string
 }
 
-/** Several `anneal start` processes on this machine that form one cluster, and the directory with their data. */
+/** A cluster of `anneal start` processes with a temporary data directory. */
 export class ClusterProcess {
   readonly nodes: readonly ServerProcess[]
   readonly directory: string
@@ -80,7 +80,7 @@ export class ClusterProcess {
     for (const node of running) await node.until(`sees ${wanted} up`, () => sees(node))
   }
 
-  /** Ends every process, at once, and removes the data. */
+  /** Kills every process and removes the data. */
   async stop(): Promise<void> {
     await Promise.all(
       this.nodes.map((node) => {

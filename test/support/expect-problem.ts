@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, jsonOf, type Received } from './http-request.ts'
 
-/** What no sentence for people may have: the inside of the program, or of the pattern that refused. */
+/** Implementation details that must not appear in a message. */
 const insides =
   /\^\(|\$"|pattern|additional propert|equal to constant|FST_|AnnealError|undefined|NaN/
 
-/** Checks that this is an error of the one form, with this code, and with a sentence; answers with its fields. */
+/** Asserts a problem document with this code and a readable detail, and returns its fields. */
 export function expectProblem(
   received: Received,
   status: number,

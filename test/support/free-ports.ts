@@ -1,21 +1,18 @@
 import { createSocket } from 'node:dgram'
 import { createServer } from 'node:net'
 
-/** Below those that the system gives to connections: a node that is down would lose its port to one. */
+/** Below the ephemeral range, in which an outgoing connection could take the port of a stopped node. */
 const lowestPort = 12_000
 const portsTried = 18_000
 
-/**
- * Ports of 127.0.0.1 that no program listens on. They stay with this process until it ends, also while the node that uses one is
- * down.
- */
+/** Free ports of 127.0.0.1, reserved for this process until it exits. */
 export async function freePorts(count: number): Promise<number[]> {
   const found: number[] = []
   while (found.length < count) found.push(await portsInARow(1))
   return found
 }
 
-/** The first of `count` neighbouring ports, as `freePorts`. */
+/** Reserves `count` consecutive ports and returns the first. */
 export async function portsInARow(count: number): Promise<number> {
   for (;;) {
     const first = lowestPort + Math.floor(Math.random() * portsTried)
@@ -31,7 +28,7 @@ async function areAll(
   return (await Promise.all(ports.map(test))).every(Boolean)
 }
 
-/** Takes the UDP port of this number, which no node needs: that tells other test processes that it is taken. */
+/** Binds the UDP port of the same number as a lock against other test processes. */
 function reserve(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket('udp4').unref()
@@ -40,7 +37,6 @@ function reserve(port: number): Promise<boolean> {
   })
 }
 
-/** Whether no program listens on it. */
 export function isFree(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer()

@@ -8,7 +8,6 @@ export interface Sent {
   readonly chunked?: boolean
 }
 
-/** An answer that has been received whole. */
 export interface Received {
   readonly status: number
   /** By their names in lower case. */
@@ -20,7 +19,7 @@ export interface Received {
 const answerTimeoutMs = 60_000
 const agent = new Agent({ keepAlive: true, maxSockets: 64 })
 
-/** One request whose path goes out exactly as it is. Errors: rejects where no answer comes in a minute. */
+/** Sends one request without normalising its path. Rejects after a minute without a response. */
 export function send(
   url: string,
   method: string,
@@ -28,7 +27,7 @@ export function send(
   { headers = {}, body, chunked = false }: Sent = {}
 ): Promise<Received> {
   const { hostname, port } = new URL(url)
-  // Node would write a text and the headers before it as one string in UTF-8, which headers are not.
+  // With a string body, Node.js would encode the headers as UTF-8 too.
   const bytes = body === undefined ? undefined : Buffer.from(body)
   const length = bytes === undefined || chunked ? {} : { 'Content-Length': bytes.length }
   return new Promise((resolve, reject) => {
@@ -53,7 +52,7 @@ export function send(
     outgoing.setTimeout(answerTimeoutMs, () =>
       outgoing.destroy(new Error(`${method} ${path.slice(0, 100)}: no answer in a minute`))
     )
-    // A server that has said no may close while the body is still being sent.
+    // A server that refuses a request may close the connection during the upload.
     outgoing.on('error', reject)
     if (chunked && bytes !== undefined) outgoing.write(bytes)
     outgoing.end(chunked ? undefined : bytes)
@@ -75,7 +74,7 @@ export function keyPath(bucket: string, key: string): string {
   return `/kv/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`
 }
 
-/** The body as JSON, of whatever shape the test goes on to check. */
+/** Parses the body. The type is not checked. */
 export function jsonOf<T = Readonly<Record<string, unknown>>>(received: Received): T {
   return JSON.parse(received.text)
 }
@@ -96,7 +95,7 @@ export interface SiblingSeen {
   readonly meta: Readonly<Record<string, string>>
 }
 
-/** What a GET found, as sorted texts: none, one, or siblings. Errors: throws for any other answer. */
+/** The sorted values of a 200, 300 or 404 response. Throws for any other status. */
 export function valuesOf(received: Received): readonly string[] {
   if (received.status === 200) return [received.text]
   if (received.status === 404) return []
@@ -105,7 +104,7 @@ export function valuesOf(received: Received): readonly string[] {
   return siblings.map(({ value }) => Buffer.from(value, 'base64').toString()).sort()
 }
 
-/** The keys of all pages, and how many pages there were: one that takes long ends early. */
+/** Follows the cursors, and returns all keys and the number of pages. */
 export async function listAll(
   url: string,
   bucket: string,
@@ -130,7 +129,7 @@ export function describe({ status, headers, text }: Received): string {
   return `${status} ${JSON.stringify(headers)} ${text.slice(0, 400)}`
 }
 
-/** Of bodies and large answers, as the node counts them. */
+/** The value of `anneal_http_bytes_in_flight`. */
 export async function heldBytes(url: string): Promise<number> {
   const { text } = await send(url, 'GET', '/metrics')
   return Number(/^anneal_http_bytes_in_flight (\d+)$/m.exec(text)?.[1])

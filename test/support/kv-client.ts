@@ -1,6 +1,6 @@
 import { Agent, request } from 'node:http'
 
-/** One answer, or status 0 with `failure` where none came. Values are text here. */
+/** A response, or status 0 with `failure` if none arrived. */
 export interface KvAnswer {
   readonly status: number
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
@@ -16,7 +16,7 @@ export interface KvCall {
   readonly agent?: Agent
 }
 
-/** Longer than any server is given. */
+/** Longer than any server-side timeout. */
 const callTimeoutMs = 60_000
 const sharedAgent = new Agent({ keepAlive: true, maxSockets: 512 })
 
@@ -60,7 +60,7 @@ export function get(url: string, path: string): Promise<KvAnswer> {
   return call(url, path)
 }
 
-/** The values of a GET: none, one, or siblings, as text. Errors: throws for any other answer. */
+/** The values of a 200, 300 or 404 response. Throws for any other status. */
 export function valuesOf(answer: KvAnswer): readonly string[] {
   if (answer.status === 200) return [answer.body.toString()]
   if (answer.status === 404) return []
@@ -74,7 +74,7 @@ export function contextOf(answer: KvAnswer): string | undefined {
   return typeof context === 'string' ? context : undefined
 }
 
-/** The fields of an error's body; empty where it is none. */
+/** The fields of a problem document. Empty for any other body. */
 export function problemOf(answer: KvAnswer): Readonly<Record<string, unknown>> {
   const type = String(answer.headers['content-type'])
   if (!type.startsWith('application/problem+json')) return {}

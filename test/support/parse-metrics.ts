@@ -9,14 +9,13 @@ export interface Metrics {
   readonly samples: ReadonlyMap<string, number>
 }
 
-// What is not a number is `NaN` in whatever case; where nothing was measured between two scrapes the library says `Nan`.
+// prom-client writes `Nan` if nothing was measured, and Prometheus accepts any case.
 const sample =
   /^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{(?:[a-zA-Z_]\w*="(?:[^"\\\n]|\\["\\n])*",?)*\})? (-?[0-9.]+(?:e[+-]?[0-9]+)?|Na[Nn]|[+-]?Inf)$/
 
 /**
- * The text format of Prometheus, read strictly.
- *
- * Errors: throws for a line that is none, a sample without its TYPE and HELP before it, and one that comes twice.
+ * Parses the Prometheus text format strictly. Throws for a malformed line, a duplicate sample, or a sample without TYPE
+ * and HELP.
  */
 export function parseMetrics(text: string): Metrics {
   const families = new Map<string, MetricFamily>()

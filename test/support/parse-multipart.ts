@@ -4,12 +4,12 @@ export interface Part {
 }
 
 export interface Multipart {
-  /** What stands before the parts, for people. */
+  /** The text before the first part. */
   readonly preamble: string
   readonly parts: readonly Part[]
 }
 
-/** A multipart body (RFC 2046). Errors: throws where it is not well-formed. */
+/** Parses a multipart body (RFC 2046). Throws if it is malformed. */
 export function parseMultipart(contentType: string, body: Buffer): Multipart {
   const boundary = /^multipart\/mixed; *boundary="?([^";]{1,70})"?$/.exec(contentType)?.[1]
   if (boundary === undefined) throw new Error(`no multipart type: ${contentType}`)

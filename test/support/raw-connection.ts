@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net'
 
 const answerSeconds = 60
 
-/** A TCP connection for what no HTTP client would send. What arrives is collected until somebody looks. */
+/** A TCP connection for input that no HTTP client would send. It buffers everything it receives. */
 export class RawConnection {
   readonly socket: Socket
   #received = ''
@@ -17,7 +17,7 @@ export class RawConnection {
       this.#received += text
       this.#look()
     })
-    // A reset is one of the answers that a test may want; `closed` tells of it.
+    // Some tests expect a reset, and observe it through `closed`.
     socket.on('error', () => {})
     socket.once('close', () => {
       this.#isClosed = true
@@ -25,7 +25,7 @@ export class RawConnection {
     })
   }
 
-  /** One that `allowHalfOpen` goes on sending after the other side has said its last. */
+  /** With `allowHalfOpen`, the client can keep sending after the server's FIN. */
   static async open(url: string, allowHalfOpen = false): Promise<RawConnection> {
     const { hostname, port } = new URL(url)
     const socket = connect({ port: Number(port), host: hostname, allowHalfOpen })
@@ -43,13 +43,13 @@ export class RawConnection {
     return this
   }
 
-  /** Resolves with all that was received, once the other side has hung up. Errors: rejects after 15 seconds. */
+  /** Resolves with everything received once the server closes the connection. Rejects after 15 seconds. */
   async closed(): Promise<string> {
     await this.#until(() => this.#isClosed)
     return this.#received
   }
 
-  /** Resolves with all once `text` was received so often. Errors: rejects on a close before, or after 15 seconds. */
+  /** Resolves once `text` has arrived `times` times. Rejects on a close, or after 15 seconds. */
   async receivedTimes(text: string, times: number): Promise<string> {
     await this.#until(() => this.#received.split(text).length > times)
     return this.#received

@@ -36,7 +36,7 @@ export async function startRepair(node: ServerProcess, body?: RepairOptions): Pr
 export const runOf = (node: ServerProcess, id: string) =>
   read<RepairRunStatus>(node, `/admin/repair/${id}`)
 
-/** Resolves with how the run stands once it is over, whatever became of it. */
+/** Resolves with the final status of a run, successful or not. */
 export async function ended(
   node: ServerProcess,
   id: string,

@@ -13,7 +13,7 @@ export interface RunOptions {
   readonly stdin?: Buffer
 }
 
-/** What processes need of the environment: the search path, and where Node.js keeps compiled code. */
+/** Child processes inherit only the search path and the compile cache. */
 const sparseEnvironment: NodeJS.ProcessEnv = {
   PATH: process.env['PATH'],
   ...(process.env['NODE_COMPILE_CACHE'] === undefined
@@ -21,7 +21,7 @@ const sparseEnvironment: NodeJS.ProcessEnv = {
     : { NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] })
 }
 
-/** Starts `anneal` with its streams as pipes and little of the environment but `env`. */
+/** Starts `anneal` with piped streams and a minimal environment plus `env`. */
 export function spawnAnneal(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},

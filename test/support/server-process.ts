@@ -6,10 +6,10 @@ import { spawnAnneal } from './run-anneal.ts'
 
 const pollMs = 50
 const lastLinesShown = 20
-/** A machine that is busy with something else takes ten times as long as one at rest. */
+/** A busy machine can be ten times slower than an idle one. */
 const waitSeconds = 120
 
-/** A line of a node's log; one that is no JSON has only `msg`. */
+/** A log line. One that is not JSON has only `msg`. */
 export interface LogLine {
   readonly level?: string
   readonly msg: string
@@ -39,7 +39,7 @@ export class ServerProcess {
   readonly settings: ServerSettings
   /** Everything that was logged since the process was first started. */
   readonly log: LogLine[] = []
-  /** What the next start runs. */
+  /** The program for the next start. */
   program: string
   #child: ChildProcess | null = null
   #ended: Promise<Ending> = Promise.resolve(0)
@@ -78,8 +78,7 @@ export class ServerProcess {
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
     const all = [...ServerProcess.sharedSettings, ...(this.settings.set ?? []), ...set]
     const sets = all.flatMap((setting) => ['--set', setting])
-    // With the pipe gone, however this process ended, the node ends too.
-    // Requests that name no timeout are answered on a busy machine, too.
+    // The pipe stops the node if the test dies. The long timeout allows for a busy machine.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }
     const command = ['start', ...args, ...sets]
     const child = spawnAnneal(command, env, this.program, this.settings.openFilesMax)
@@ -112,7 +111,7 @@ export class ServerProcess {
     return (await this.readiness()) === 200
   }
 
-  /** The status of /readyz, 0 where nobody answers. */
+  /** The status of /readyz, or 0 if there is no response. */
   async readiness(): Promise<number> {
     try {
       const answer = await fetch(`${this.url}/readyz`, { signal: AbortSignal.timeout(5000) })
@@ -152,7 +151,7 @@ export class ServerProcess {
     if (this.isRunning) this.#child?.kill(signal)
   }
 
-  /** Ends the process with a signal and resolves with how it went. */
+  /** Sends a signal and resolves with how the process ended. */
   async end(signal: NodeJS.Signals): Promise<Ending> {
     this.signal(signal)
     return this.#ended
@@ -169,7 +168,7 @@ function parseLine(line: string): LogLine {
     const parsed: unknown = JSON.parse(line)
     if (typeof parsed === 'object' && parsed !== null) return { msg: '', ...parsed }
   } catch {
-    // What a failing start says on stderr is for people, and so no JSON.
+    // A failed start prints plain text.
   }
   return { msg: line }
 }

@@ -27,7 +27,7 @@ function only(found: readonly ConfigProblem[]): ConfigProblem {
   return first
 }
 
-test('an unknown key names itself, its value, and what was probably meant', () => {
+test('the error for an unknown key has its name, its value and a suggestion', () => {
   const problem = only(inFile('repair: {intervallMs: 5}'))
   assert.equal(problem.setting, 'repair.intervallMs')
   assert.equal(problem.source, 'file a.yaml')
@@ -38,7 +38,7 @@ test('a key in the wrong group is found by its last part', () => {
   assert.match(only(inFile('node: {maxSiblings: 3}')).message, /did you mean limits\.maxSiblings/)
 })
 
-test('a misspelt group is told of as a group, without what is in it', () => {
+test('a misspelt group is reported as a group, without its contents', () => {
   const problem = only(inFile('clustr: {secret: sesame}'))
   assert.equal(problem.setting, 'clustr')
   assert.match(problem.message, /no such group; did you mean cluster\?$/)
@@ -110,14 +110,14 @@ for (const [yaml, setting, message] of contradictions) {
   })
 }
 
-test('a secret or an explicit risk allows a peer address that others reach', () => {
+test('a secret or cluster.insecure allows a non-loopback peer address', () => {
   for (const extra of ['secret: x', 'insecure: true']) {
     const yaml = `{node: {peer: "0.0.0.0:9801"}, cluster: {${extra}}}`
     loadConfig({ flags: { config: 'f' }, env: {}, readFile: () => yaml })
   }
 })
 
-test('loopback is what no other machine reaches', () => {
+test('only addresses local to the machine count as loopback', () => {
   for (const address of ['127.0.0.1:1', '127.9.9.9:1', '[::1]:1', 'localhost:1', 'LOCALHOST:1']) {
     assert.equal(isLoopback(address), true, address)
   }
@@ -151,7 +151,7 @@ test('no message ever shows a secret', () => {
   }
 })
 
-test('all problems of all places are told at once', () => {
+test('the problems of all sources are reported together', () => {
   const found = problems({
     flags: { config: 'f', set: ['nonsense', 'seeds=x', 'repair=1', 'log.level=loud'] },
     env: { ANNEAL_LOG__LEVEL: 'louder', ANNEAL_CLUSTER_SECRET_FILE: 'x' },

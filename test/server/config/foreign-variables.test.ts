@@ -7,7 +7,7 @@ import { settings } from '../../../server/config/settings.ts'
 
 const load = (env: Record<string, string>) => loadConfig({ flags: {}, env, readFile: () => '' })
 
-/** What Kubernetes tells each container of a service. */
+/** The variables that Kubernetes sets for a service. */
 function ofService(name: string, host = '10.96.0.12'): Record<string, string> {
   const url = host.includes(':') ? `tcp://[${host}]` : `tcp://${host}`
   return {
@@ -24,7 +24,7 @@ function ofService(name: string, host = '10.96.0.12'): Record<string, string> {
   }
 }
 
-/** What a container is told of another one that it is linked to. */
+/** The variables that a container link sets. */
 function ofLink(alias: string): Record<string, string> {
   return {
     ...ofService(alias),
@@ -37,7 +37,7 @@ function ofLink(alias: string): Record<string, string> {
   }
 }
 
-test('what Kubernetes and container links say of services called anneal is ignored', () => {
+test('variables of services and links named anneal are ignored', () => {
   const plain = load({})
   const names = ['ANNEAL', 'ANNEAL_PEER', 'ANNEAL_PEERS', 'ANNEAL_HTTP', 'ANNEAL_0', 'ANNEAL_NODE']
   for (const name of [...names, 'ANNEAL_DATA', 'ANNEAL_SEEDS', 'ANNEAL_LOG', 'ANNEAL__X']) {
@@ -48,7 +48,7 @@ test('what Kubernetes and container links say of services called anneal is ignor
   assert.equal(load({ ...ofLink('ANNEAL'), ANNEAL_ID: 'n7' }).node.id, 'n7')
 })
 
-test('what somebody has typed for a setting is still refused, with its value', () => {
+test('a mistyped setting is still refused, with its value', () => {
   const typed = {
     ANNEAL_PORT: '8801',
     ANNEAL_HTTP_PORT: '127.0.0.1:8801',

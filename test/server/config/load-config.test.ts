@@ -22,7 +22,7 @@ function load(given: Given): Config {
   return loadConfig({ flags: given.flags ?? {}, env: given.env ?? {}, readFile })
 }
 
-test('without anything the defaults hold', () => {
+test('the defaults apply if nothing is set', () => {
   const config = load({ env: { PATH: '/bin' } })
   assert.equal(config.node.id, 'n1')
   assert.equal(config.node.data, './anneal-data/n1')
@@ -40,7 +40,7 @@ test('without anything the defaults hold', () => {
   assert.equal(config.tombstones.graceMs, 24 * 60 * 60 * 1000)
 })
 
-test('flags win over variables, those over the file, that over the defaults', () => {
+test('precedence is flags, variables, file, defaults', () => {
   const sources = fc.record({ flag: fc.boolean(), long: fc.boolean(), file: fc.boolean() })
   fc.assert(
     fc.property(sources, ({ flag, long, file }) => {
@@ -65,6 +65,7 @@ test('every setting can be given by every one of its variables', () => {
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],
     ['storage.maxOpenTables', '99'],
+    ['repair.concurrency', '5'],
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])
   const byKind = { text: '127.0.0.1:77', number: '2', fraction: '0.5', boolean: 'true' }
@@ -74,7 +75,7 @@ test('every setting can be given by every one of its variables', () => {
     const written = isName
       ? 'x'
       : (texts.get(setting.path) ?? { ...byKind, ...numbers }[setting.kind])
-    // The limits that others are measured against are raised, so that each setting is looked at alone.
+    // Raise the related limits, so that no combination is contradictory.
     const others = ['http.requestTimeoutMs=9999', 'limits.maxInFlightBytes=1 GiB']
     const set = others.filter((other) => !other.startsWith(setting.path))
     const text = setting.path === 'limits.maxKeyBytes' ? '99' : written
@@ -91,7 +92,7 @@ test('every setting can be given by every one of its variables', () => {
   }
 })
 
-test('values are brought into one form', () => {
+test('values are normalised', () => {
   const yaml = [
     'node: {id: a.b, data: "/srv/{id}/x"}',
     'seeds: ["10.0.0.1:9801"]',
@@ -115,13 +116,13 @@ test('a secret may come from a file, whose last newline does not count', () => {
   }
 })
 
-test('a secret of bytes that are no text is refused, since others would be taken for it', () => {
+test('a secret that is not valid UTF-8 is refused', () => {
   const files = { '/s': Buffer.from([0x61, 0xff, 0xfe]).toString() }
   assert.throws(() => load({ env: { ANNEAL_CLUSTER_SECRET_FILE: '/s' }, files }), /UTF-8/)
   assert.throws(() => load({ env: { ANNEAL_CLUSTER_SECRET: files['/s'] } }), /UTF-8/)
 })
 
-test('nobody can change the configuration, at any depth', () => {
+test('the configuration is deeply frozen', () => {
   const config = load({ flags: { seeds: 'a:1' } })
   assert.throws(() => Object.assign(config.node, { id: 'other' }), TypeError)
   assert.throws(() => Reflect.apply(Array.prototype.push, config.seeds, ['b:2']), TypeError)

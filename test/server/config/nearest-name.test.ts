@@ -5,7 +5,7 @@ import { nearestName } from '../../../server/config/nearest-name.ts'
 
 const known = ['alpha.retries', 'beta.timeoutMs', 'gamma.sloppy']
 
-test('one slip of the finger still finds the name', () => {
+test('a name with one typo is found', () => {
   const slips = fc.record({
     name: fc.constantFrom(...known),
     at: fc.nat({ max: 8 }),
@@ -31,7 +31,7 @@ test('swapped letters are found in the shortest group names', () => {
   assert.equal(nearestName('ndoe', ['node']), 'node')
 })
 
-test('what resembles nothing gets no suggestion', () => {
+test('an unrelated name gets no suggestion', () => {
   assert.equal(nearestName('entirely.different', known), null)
   assert.equal(nearestName('', known), null)
 })

@@ -7,7 +7,7 @@ const mebi = 1024 * 1024
 const bytesOf = (maxValueBytes: number, maxInFlightBytes: number) =>
   objectBytesOf({ maxValueBytes, maxInFlightBytes })
 
-test('the values of a key fit what a node holds at one time, and room for several is left', () => {
+test('the siblings of a key fit the in-flight limit, and several large values are allowed', () => {
   assert.equal(bytesOf(mebi, 32 * mebi), 16 * mebi)
   assert.equal(bytesOf(mebi, 1024 * mebi), objectBytesMax)
   assert.equal(bytesOf(mebi, mebi), 3 * mebi)

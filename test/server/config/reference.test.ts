@@ -14,7 +14,7 @@ test('the generated reference is up to date', async () => {
   }
 })
 
-test('the published schema judges files as the program does', () => {
+test('the published schema accepts the same files as the program', () => {
   const schema: unknown = JSON.parse(publishedSchema())
   assert.ok(typeof schema === 'object' && schema !== null)
   const accepted = [{}, { node: { id: 'a' } }, { limits: { maxValueBytes: '2 MiB' } }]
@@ -34,7 +34,7 @@ test('no two settings share a variable', () => {
   assert.equal(new Set(variables).size, variables.length)
 })
 
-test('sizes are written and read alike', () => {
+test('sizes round-trip through text', () => {
   for (const bytes of [0, 1, 1023, 1024, 1536, 16 * 1024 * 1024, 1024 ** 4, 5 * 1024 ** 5]) {
     assert.equal(parseByteSize(formatByteSize(bytes)), bytes)
   }

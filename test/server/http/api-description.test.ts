@@ -5,7 +5,7 @@ import { Compile } from 'typebox/compile'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { describe, jsonOf, type Received, send } from '../../support/http-request.ts'
 
-/** As much of a JSON schema as parameters and bodies use. */
+/** The JSON Schema keywords that parameters and bodies use. */
 interface Shape {
   readonly type?: string
   readonly enum?: readonly unknown[]
@@ -48,10 +48,10 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** Its answer has no end. */
+/** Routes that stream forever. */
 const endless = new Set(['/admin/events'])
 
-test('whatever the description allows is answered as it says', async () => {
+test('every request that OpenAPI allows gets a documented response', async () => {
   for (const [path, operations] of Object.entries(paths)) {
     if (endless.has(path)) continue
     for (const [method, operation] of Object.entries(operations)) {
@@ -66,7 +66,7 @@ test('whatever the description allows is answered as it says', async () => {
   }
 })
 
-test('a JSON body that is null is none of an object', async () => {
+test('a null body is not accepted as an object', async () => {
   const headers = { 'Content-Type': 'application/json' }
   const calls = Object.entries(paths).flatMap(([path, operations]) =>
     Object.entries(operations).flatMap(([method, { requestBody }]) =>
@@ -88,7 +88,7 @@ test('Allow names the methods of the description, and no others', async () => {
     const answer = await send(url, 'OPTIONS', target)
     assert.equal(answer.status, 405, describe(answer))
     const allowed = answer.headers['allow']?.toLowerCase().split(', ') ?? []
-    // A GET that is described can always be asked for its head alone.
+    // Every GET implies a HEAD.
     const described = Object.keys(operations).filter((method) => method !== 'head')
     assert.deepEqual(
       allowed.filter((method) => method !== 'head'),
@@ -98,7 +98,7 @@ test('Allow names the methods of the description, and no others', async () => {
   }
 })
 
-/** The status is one of those described, the body has the form described for it, and nothing valid is called malformed. */
+/** Checks that the status and the body are as documented, and that a valid request is not called malformed. */
 function checkAnswer(call: string, { responses }: Operation, answer: Received): void {
   const described = responses[answer.status]
   assert.ok(described !== undefined, `${call}: ${describe(answer)}`)
@@ -150,7 +150,7 @@ function requestOf(path: string, { parameters = [], requestBody }: Operation): f
     }))
 }
 
-/** What only the server can make up: contexts, ETags and places in a listing. An empty one is as good as none. */
+/** Whether only the server can generate this value: a context, an ETag or a cursor. */
 function isGivenOut(place: Parameter['in'], name: string): boolean {
   return place === 'header' || ['cursor', 'after'].includes(name)
 }

@@ -24,13 +24,13 @@ const cases: readonly (readonly [accept: string | undefined, isPreferred: boolea
   ['application/multipart/mixed', false]
 ]
 
-test('a type is preferred where it is named and liked no less than the usual one', () => {
+test('a type is preferred if Accept ranks it above JSON', () => {
   for (const [accept, isPreferred] of cases) {
     assert.equal(prefersOverJson(accept, 'multipart/mixed'), isPreferred, accept)
   }
 })
 
-test('a kind that both types are of asks for neither of them', () => {
+test('a wildcard that matches both types selects JSON', () => {
   const prefersLines = (accept: string) => prefersOverJson(accept, 'application/x-ndjson')
   assert.equal(prefersLines('application/*'), false)
   assert.equal(prefersLines('application/json, application/*'), false)

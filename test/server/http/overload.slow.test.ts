@@ -17,22 +17,22 @@ import {
 } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'
 
-// A node at rest, and each body that the three nodes may hold at one time in seven buffers: as it came, as a row and its
-// batch, as an object and the request that all others share, and on its way to each of the others as a message.
+// An idle node, plus seven copies of the bodies that three nodes may hold: the body, the row, the batch, the object,
+// the shared request, and one message per peer.
 const residentMibMax = 200 + 3 * 32 * 7
 const connections = 2000
 const overloadMs = 3000
 const mebi = 1024 * 1024
-/** Ends by itself if nobody is left to end it. */
+/** Exits by itself in case the test is killed. */
 const busyLoop = 'for (const end = Date.now() + 300_000; Date.now() < end; );'
 
 let cluster: ClusterProcess
 
 before(async () => {
-  // One process of clients may be slower than a node, but what it sends in one turn is more than that. Fewer, and those that
-  // are refused and come again at once would leave hardly any time for the others.
+  // Low enough that one client process exceeds it in a tick, and high enough that retries do not starve admitted
+  // requests.
   const limit = 'limits.maxInFlightRequests=256'
-  // However little of the processors is left for a node, the others wait for it.
+  // Peers must keep waiting for a node that is short of CPU time.
   cluster = await ClusterProcess.start({ set: [limit, 'cluster.heartbeatMs=3000'] })
 })
 
@@ -56,20 +56,20 @@ async function assertRecovered(): Promise<void> {
   }
 }
 
-/** A refusal that helps: it says that it is for now, and when to try again. */
+/** Asserts `overloaded` with `Retry-After`. */
 function assertIsOverloaded(answer: KvAnswer): void {
   assert.equal(answer.status, 503, describe(answer))
   assert.equal(problemOf(answer)['code'], 'overloaded', describe(answer))
   assert.equal(answer.headers['retry-after'], '1')
 }
 
-test('thousands of clients at once are served or told to come again', async (t) => {
+test('thousands of concurrent clients are served or asked to retry', async (t) => {
   const agent = new Agent({ keepAlive: true, maxSockets: connections })
   const deadline = performance.now() + overloadMs
   const counts = new Map<number, number>()
   const others: KvAnswer[] = []
   const hammer = async (client: number) => {
-    // Most of them on one node, so that it has more in progress than it takes.
+    // Most clients use one node, to exceed its limit.
     const { url } = cluster.node(client % 8 < 7 ? 1 : 2)
     for (let i = 0; performance.now() < deadline; i++) {
       const path = `/kv/overload/${client % 500}-${i % 10}`
@@ -117,7 +117,7 @@ test('two hundred values of 1 MiB at once are stored or refused, and none is dam
   await assertMemoryBounded()
 })
 
-test('where other programs take the processors, a refused client succeeds when it comes again', async (t) => {
+test('a refused client succeeds on retry while other programs occupy the CPUs', async (t) => {
   const agent = new Agent({ maxSockets: 120 })
   const refusals = new Map<string, number>()
   const store = async (client: number) => {

@@ -17,7 +17,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-test('r and w take numbers and names, and X-Replicas tells what they came to', async () => {
+test('r and w accept numbers and names, and X-Replicas shows the result', async () => {
   const needed = { 1: 1, 2: 2, 3: 3, one: 1, quorum: 2, all: 3, local_quorum: 2, each_quorum: 2 }
   for (const [quorum, count] of Object.entries(needed)) {
     const read = await send(n2, 'GET', `/kv/b/k?r=${quorum}`)
@@ -33,7 +33,7 @@ test('r and w take numbers and names, and X-Replicas tells what they came to', a
 
 const badQuorums = ['0', '4', '-1', '1.5', '1e0', '0x2', '2 ', ' 2', '', 'ALL', 'two', 'true', '"']
 
-test('quorums that make no sense are refused with what they may be', async () => {
+test('an invalid quorum is refused with the allowed values', async () => {
   for (const text of badQuorums) {
     const query = encodeURIComponent(text)
     for (const [method, name] of [
@@ -52,7 +52,7 @@ test('quorums that make no sense are refused with what they may be', async () =>
   assert.equal((await send(n1, 'GET', '/kv/b/k')).text, 'value', 'nothing was written or deleted')
 })
 
-test('a page of the quarantine after what is no id is refused, and not the first one', async () => {
+test('a malformed quarantine cursor is refused', async () => {
   for (const after of ['garbage', 'A'.repeat(32)]) {
     const refused = await send(n1, 'GET', `/admin/quarantine?after=${after}`)
     const { detail } = expectProblem(refused, 400, 'bad_parameter')
@@ -63,7 +63,7 @@ test('a page of the quarantine after what is no id is refused, and not the first
   }
 })
 
-test('every other parameter says what it takes', async () => {
+test('the error for any other parameter lists its allowed values', async () => {
   const cases: readonly (readonly [query: string, parameter: string, words: RegExp])[] = [
     ['sloppy=maybe', 'sloppy', /"maybe".*true or false/],
     ['sloppy=1', 'sloppy', /true or false/],
@@ -95,7 +95,7 @@ test('every other parameter says what it takes', async () => {
   }
 })
 
-test('a parameter that is not known is refused by its name, whatever that is', async () => {
+test('an unknown parameter is refused by name', async () => {
   for (const name of ['R', 'foo', '__proto__', 'constructor', 'r[]', '', 'x'.repeat(500)]) {
     for (const [method, path] of [
       ['GET', '/kv/b/k'],
@@ -113,7 +113,7 @@ test('a parameter that is not known is refused by its name, whatever that is', a
   assert.equal((await send(n1, 'GET', '/kv/b/k')).text, 'value')
 })
 
-test('sloppy and timeout are taken', async () => {
+test('sloppy and timeout are accepted', async () => {
   for (const query of [
     'sloppy=false',
     'sloppy=true',
@@ -125,7 +125,7 @@ test('sloppy and timeout are taken', async () => {
   }
 })
 
-test('requests that are no HTTP, or have too much before the body, get an answer all the same', async () => {
+test('malformed requests and oversized headers get a response', async () => {
   const headers = { 'X-Long': 'x'.repeat(200_000) }
   const refused = await send(n1, 'GET', '/kv/b/k', { headers })
   expectProblem(refused, 431, 'headers_too_large')
@@ -141,7 +141,7 @@ test('requests that are no HTTP, or have too much before the body, get an answer
   }
 })
 
-test('what Node.js would refuse without a word is a problem as everything else', async () => {
+test('requests that Node.js would refuse without a body get a problem document', async () => {
   const end = 'Connection: close\r\n\r\n'
   for (const [head, status, code] of [
     ['GET /kv/b/k HTTP/1.1\r\n', 400, 'bad_request'],
@@ -161,7 +161,7 @@ test('what Node.js would refuse without a word is a problem as everything else',
   assert.match(await sendRaw(n1, 'GET /livez HTTP/1.0\r\n\r\n'), /^HTTP\/1\.1 200 OK\r\n/)
 })
 
-test('whether a path or a method exists is told before anything of the body', async () => {
+test('path and method are checked before the body', async () => {
   const bodies = [
     ['application/json', '{bad'],
     ['application/json', 'x'.repeat(2_000_000)],
@@ -178,7 +178,7 @@ test('whether a path or a method exists is told before anything of the body', as
   }
 })
 
-/** What comes back before the server hangs up. */
+/** Resolves with everything received until the server closes the connection. */
 function sendRaw(url: string, text: string): Promise<string> {
   const { hostname, port } = new URL(url)
   return new Promise((resolve, reject) => {
@@ -193,7 +193,7 @@ function sendRaw(url: string, text: string): Promise<string> {
   })
 }
 
-test('a call without a body is one, whatever type that body is said to be of', async () => {
+test('an empty body counts as none, with any content type', async () => {
   const form = 'application/x-www-form-urlencoded'
   const json = 'application/json'
   const calls = [
@@ -218,7 +218,7 @@ test('a call without a body is one, whatever type that body is said to be of', a
   assert.equal((await send(n1, 'GET', '/kv/b/typed')).headers['content-type'], form)
 })
 
-test('a path that leads nowhere is 404, and a method that it does not take 405 with Allow', async () => {
+test('an unknown path gets 404, and a wrong method 405 with Allow', async () => {
   const nowhere = ['/nope', '/kv', '/kv/', '/kv/a/b/c', '/admin', '/admin/nope', '/buckets/a/b']
   for (const path of nowhere) {
     const answer = await send(n1, 'GET', path)
@@ -246,7 +246,7 @@ test('a path that leads nowhere is 404, and a method that it does not take 405 w
   }
 })
 
-test('every answer has a Request-Id, the own one of the client where it is fit to be logged', async () => {
+test('every response has a Request-Id, taken from the request if it is safe to log', async () => {
   const paths = [
     '/kv/b/k',
     '/kv/b/none',

@@ -12,7 +12,6 @@ import { heldBytes, send, sendJson } from '../../support/http-request.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
 import { ServerProcess } from '../../support/server-process.ts'
 
-/** What HTTP clients meet at a node that starts or stops. */
 let directory: string
 
 before(async () => {
@@ -33,7 +32,7 @@ test('a node that is not ready serves no data, however the path is written', asy
   }
 })
 
-test('a node that stops lets clients take the answers that they have begun to take', async () => {
+test('a stopping node lets clients finish reading their responses', async () => {
   const node = await loneNode('stopping', ['replication.n=1', 'http.drainMs=5000'])
   await node.waitReady()
   // More than the buffers of both sockets take.
@@ -50,7 +49,7 @@ test('a node that stops lets clients take the answers that they have begun to ta
   await node.until('holding the answer', isHeld)
   const ended = node.end('SIGTERM')
   await node.until('stopping', async () => !(await node.isReady()))
-  // A client that is slow for longer than others are given to notice.
+  // Stay slow for longer than the notice period.
   await sleep(1000)
   connection.socket.resume()
   const received = await connection.closed()
@@ -59,7 +58,7 @@ test('a node that stops lets clients take the answers that they have begun to ta
   assert.equal(await ended, 0)
 })
 
-test('a connection on which nothing was asked does not hold up a stop, one with half a request does', async () => {
+test('an unused connection does not delay a stop, but a partial request does', async () => {
   const node = await loneNode('unasked', ['http.drainMs=20000'])
   const asking = await RawConnection.open(node.url)
   asking.send('GET /livez HTTP/1.1\r\nHost: a\r\n')
@@ -73,7 +72,7 @@ test('a connection on which nothing was asked does not hold up a stop, one with 
   assert.ok(performance.now() - answeredMs < 10_000, 'ends with its last request')
 })
 
-test('a node that stops answers on the connections that are open, and takes no others', async () => {
+test('a stopping node serves open connections and accepts no new ones', async () => {
   const node = await loneNode('last', ['http.drainMs=1000'])
   const open = await RawConnection.open(node.url)
   await open.send(ask).receivedTimes('HTTP/1.1 200 ', 1)
@@ -95,16 +94,16 @@ test('a node that stops answers on the connections that are open, and takes no o
   assert.equal(await ended, 0)
 })
 
-test('a node that stops answers those who had connected before', async () => {
+test('a stopping node serves the connections in the accept backlog', async () => {
   const server = await serverInProcess()
   const leaving = await opened(server, 5)
   for (const connection of leaving) await connection.send(ask).receivedTimes('HTTP/1.1 200 ', 1)
-  // As when a node stops: after a timer.
+  // A real stop also begins in a timer callback.
   await sleep(1)
   const opening = opened(server, 5)
-  // While some come, others go: as many connections as before are not the same ones.
+  // Close some connections, so that the count alone does not reveal new ones.
   for (const connection of leaving) connection.destroy()
-  // The system takes the connections by itself; this process has yet to look.
+  // The kernel completes the connections before this process accepts them.
   await new Promise<void>((done) => process.nextTick(done))
   const closed = server.close(5000)
   const received = await Promise.all(
@@ -117,11 +116,11 @@ test('a node that stops answers those who had connected before', async () => {
   await closed
 })
 
-test('a node that stops answers those who connect while it is busy', async () => {
+test('a stopping node serves clients that connect during a long tick', async () => {
   const server = await serverInProcess()
   await sleep(1)
   const coming = Promise.withResolvers<RawConnection[]>()
-  // After the system was asked who is there, and before the listening socket is closed.
+  // Runs after the poll for connections and before the listener closes.
   setImmediate(() => {
     coming.resolve(opened(server, 1))
     busyFor(50)
@@ -132,7 +131,7 @@ test('a node that stops answers those who connect while it is busy', async () =>
   await closed
 })
 
-test('a node that stops answers what has come while it was too busy to look', async () => {
+test('a stopping node serves requests that arrived during a long tick', async () => {
   const { connection, closed } = await connectedToStopping()
   connection.send(ask)
   busyFor(500)
@@ -140,7 +139,7 @@ test('a node that stops answers what has come while it was too busy to look', as
   await closed
 })
 
-test('a node that stops lets a client whose request it refuses send the rest, and read why', async () => {
+test('a stopping node lets a refused client finish its upload and read the error', async () => {
   const { connection, closed } = await connectedToStopping()
   const body = Buffer.alloc(16 * 1024 * 1024)
   connection.send(`PUT /nowhere HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n\r\n`)
@@ -152,7 +151,7 @@ test('a node that stops lets a client whose request it refuses send the rest, an
 
 const ask = 'GET /livez HTTP/1.1\r\nHost: a\r\n\r\n'
 
-/** A connection in use, of a server that stops and takes no others. */
+/** An open connection to a server that has closed its listener. */
 async function connectedToStopping() {
   const server = await serverInProcess()
   const [connection = assert.fail()] = await opened(server, 1)
@@ -162,7 +161,7 @@ async function connectedToStopping() {
   return { connection, closed }
 }
 
-/** Of a node in this process, whose event loop the test can hold up. */
+/** A server in this process, so that the test can block its event loop. */
 async function serverInProcess(): Promise<HttpServer> {
   const cluster = new SimCluster({ seed: 1, nodes: 1 })
   assert.ok(await cluster.start())
@@ -189,7 +188,6 @@ async function takesConnections(server: HttpServer): Promise<boolean> {
   }
 }
 
-/** A node without others. */
 async function loneNode(name: string, set: readonly string[]): Promise<ServerProcess> {
   const [http = '', peer = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
   const data = join(directory, name)

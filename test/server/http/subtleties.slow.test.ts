@@ -5,7 +5,7 @@ import { expectProblem } from '../../support/expect-problem.ts'
 import { describe, heldBytes, jsonOf, send, sendJson } from '../../support/http-request.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
 
-/** What HTTP clients may do, and few do. */
+/** Valid but uncommon uses of HTTP. */
 const maxValueBytes = 256 * 1024
 const maxInFlightBytes = 4 * maxValueBytes
 let cluster: ClusterProcess
@@ -20,7 +20,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-test('requests that are sent before the answer to a write see what it wrote', async () => {
+test('a pipelined request sees the write before it', async () => {
   const connection = await RawConnection.open(n1)
   const head = 'Host: a\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n'
   const put = (value: string) => `PUT /kv/pipelined/k HTTP/1.1\r\n${head}${value}`
@@ -31,7 +31,7 @@ test('requests that are sent before the answer to a write see what it wrote', as
   assert.ok(received.endsWith('\r\n\r\n1'), received)
 })
 
-test('a client that sends requests without end and takes no answer is hung up on, and nobody else notices', async () => {
+test('a client that pipelines without limit is disconnected, and others are unaffected', async () => {
   const connection = await RawConnection.open(n1)
   const get = 'GET /kv/pipelined/none HTTP/1.1\r\nHost: a\r\n\r\n'
   for (let i = 0; i < 100; i++) connection.send(get.repeat(1000))
@@ -39,7 +39,7 @@ test('a client that sends requests without end and takes no answer is hung up on
   assert.equal((await send(n1, 'GET', '/livez')).status, 200)
 })
 
-test('what is broken behind a write is answered after it', async () => {
+test('a malformed request is answered after the writes before it', async () => {
   const connection = await RawConnection.open(n1)
   const put = 'PUT /kv/pipelined/before HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n1'
   const broken = 'GET /kv/pipelined/before HTTP/1.1\r\nHost: a\r\nno header\r\n\r\n'
@@ -48,7 +48,7 @@ test('what is broken behind a write is answered after it', async () => {
   assert.deepEqual(statuses, [204, 204, 400], received)
 })
 
-test('small writes of unknown length may be sent at once by the hundred', async () => {
+test('hundreds of small chunked writes can be pipelined', async () => {
   const connection = await RawConnection.open(n1)
   const head = 'Host: a\r\nTransfer-Encoding: chunked\r\n\r\n'
   const puts = Array.from({ length: 200 }, (_, i) => {
@@ -58,7 +58,7 @@ test('small writes of unknown length may be sent at once by the hundred', async 
   connection.destroy()
 })
 
-test('a node that has nothing else to do takes a batch beyond all that it may hold', async () => {
+test('an idle node accepts a batch larger than its memory limit', async () => {
   const value = Buffer.alloc(maxValueBytes, 'v').toString('base64')
   const operation = { op: 'put', bucket: 'batch', key: 'large', value }
   for (const chunked of [false, true]) {
@@ -69,7 +69,7 @@ test('a node that has nothing else to do takes a batch beyond all that it may ho
   }
 })
 
-test('an upload that breaks off gives back the room that it took, whatever was to become of its connection', async () => {
+test('an aborted upload releases its memory, with or without keep-alive', async () => {
   const value = 'x'.repeat(maxValueBytes - 1024)
   const head = 'Host: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n'
   for (let i = 0; i < 5; i++) {
@@ -82,7 +82,7 @@ test('an upload that breaks off gives back the room that it took, whatever was t
   }
 })
 
-test('many small bodies of unknown length are taken at once', async () => {
+test('many small chunked bodies are accepted concurrently', async () => {
   const answers = await Promise.all(
     Array.from({ length: 100 }, (_, i) =>
       send(n1, 'PUT', `/kv/chunked/${i}`, { body: `value ${i}`, chunked: true })
@@ -92,7 +92,7 @@ test('many small bodies of unknown length are taken at once', async () => {
   assert.equal((await send(n1, 'GET', '/kv/chunked/99')).text, 'value 99')
 })
 
-test('bodies of unknown length are refused once there is no room for them, and leave none taken', async () => {
+test('chunked bodies over the memory limit are refused and released', async () => {
   const value = 'x'.repeat(maxValueBytes - 1024)
   const head = 'Host: a\r\nTransfer-Encoding: chunked\r\n\r\n'
   const begin = async (i: number) => {
@@ -110,7 +110,7 @@ test('bodies of unknown length are refused once there is no room for them, and l
   assert.equal(stored.length, 4)
   const huge = { body: 'x'.repeat(3 * maxValueBytes), chunked: true }
   expectProblem(await send(n1, 'PUT', '/kv/chunked/huge', huge), 413, 'value_too_large')
-  // A client that leaves in the middle takes its bytes along.
+  // A disconnect in mid-body releases the bytes.
   const left = await begin(9)
   left.destroy()
   for (const one of connections) one.destroy()
@@ -124,7 +124,7 @@ test('a list that is far too long is refused at once', async () => {
   assert.equal(detail, 'ops is a list of 4000 entries: it must be a list of at most 1000 entries')
 })
 
-test('of many fields or parameters that there are not, one is named', async () => {
+test('one of many unknown fields or parameters is named', async () => {
   const names = Array.from({ length: 20 }, (_, i) => `x${i}`)
   const fields = Object.fromEntries(names.map((name) => [name, 1]))
   const body = expectProblem(await sendJson(n1, 'PUT', '/buckets/b', fields), 400, 'bad_body')
@@ -134,7 +134,7 @@ test('of many fields or parameters that there are not, one is named', async () =
   assert.match(String(read['detail']), /^"x0" is not a parameter of this call/)
 })
 
-test('calls of operators take no parameter that they do not know', async () => {
+test('administrative calls refuse unknown parameters', async () => {
   const calls = [
     ['POST', '/admin/repair?dryRun=true'],
     ['PUT', '/buckets/b?conflict=lww'],
@@ -146,7 +146,7 @@ test('calls of operators take no parameter that they do not know', async () => {
   }
 })
 
-test('what a batch asks of one key is done in its order', async () => {
+test('batch operations on one key run in order', async () => {
   const [bucket, key] = ['batched', 'k']
   const large = Buffer.alloc(100 * 1024, 'x').toString('base64')
   const ops = [
@@ -164,14 +164,14 @@ test('what a batch asks of one key is done in its order', async () => {
   )
 })
 
-test('names in JSON are text: bytes that are none are refused', async () => {
+test('JSON that is not valid UTF-8 is refused', async () => {
   const op = '{"ops":[{"op":"put","bucket":"b","key":"a\xff","value":""}]}'
   const headers = { 'Content-Type': 'application/json' }
   const body = Buffer.from(op, 'latin1')
   expectProblem(await send(n1, 'POST', '/kv/batch', { headers, body }), 400, 'bad_body')
 })
 
-test('a write under If-Match replaces what it was matched with, and nothing that came since', async () => {
+test('a write with If-Match supersedes only the matched version', async () => {
   const path = '/kv/matched/k'
   const { headers } = await send(n1, 'PUT', path, { body: 'old' })
   const ifMatch = { 'If-Match': headers['etag'] ?? '' }
@@ -186,7 +186,7 @@ test('a write under If-Match replaces what it was matched with, and nothing that
   )
 })
 
-test('a write under If-Unmodified-Since replaces nothing younger, and a read under If-Match is of that value', async () => {
+test('If-Unmodified-Since guards a write, and If-Match a read', async () => {
   const path = '/kv/conditions/dated'
   const { headers } = await send(n1, 'PUT', path, { body: 'first' })
   const written = (await send(n1, 'HEAD', path)).headers['last-modified'] ?? ''
@@ -205,7 +205,7 @@ test('a write under If-Unmodified-Since replaces nothing younger, and a read und
   assert.equal((await send(n1, 'GET', path)).text, 'second')
 })
 
-test('what would be stored as something else than the client means is refused', async () => {
+test('partial and encoded values are refused', async () => {
   const path = '/kv/whole/k'
   await send(n1, 'PUT', path, { body: '0123456789' })
   for (const headers of [{ 'Content-Range': 'bytes 2-3/10' }, { 'Content-Encoding': 'gzip' }]) {
@@ -216,7 +216,7 @@ test('what would be stored as something else than the client means is refused', 
   assert.equal((await send(n1, 'GET', path)).text, '0123456789')
 })
 
-test('no cache answers in place of a node, and no value is a page that acts for its reader', async () => {
+test('responses require revalidation and forbid scripts', async () => {
   const html = { headers: { 'Content-Type': 'text/html' }, body: '<script>alert(1)</script>' }
   for (const [path, sent] of [
     ['/kv/pages/small', html],
@@ -241,7 +241,7 @@ test('pages of other sites change nothing', async () => {
   assert.equal((await send(n1, 'POST', '/admin/repair/resume')).status, 200)
 })
 
-test('a client that asks before it sends is told at once that the value is too large', async () => {
+test('Expect: 100-continue with an oversized value is refused at once', async () => {
   const connection = await RawConnection.open(n1)
   const put = (bytes: number) =>
     connection.send(
@@ -255,7 +255,7 @@ test('a client that asks before it sends is told at once that the value is too l
   assert.equal(received.split('HTTP/1.1 100 ').length, 2, received)
 })
 
-test('a client that wants the connection closed gets the answer, however much it sends', async () => {
+test('a client with Connection: close gets the response, however much it sends', async () => {
   const bytes = 8 * maxValueBytes
   const head = `Host: a\r\nConnection: close\r\nContent-Length: ${bytes}\r\n\r\n`
   for (let i = 0; i < 5; i++) {
@@ -265,7 +265,7 @@ test('a client that wants the connection closed gets the answer, however much it
   }
 })
 
-test('a cursor leads on in the listing that gave it out, and in no other', async () => {
+test('a cursor is valid only for its own listing', async () => {
   for (let i = 0; i < 5; i++) await send(n1, 'PUT', `/kv/listed/k${i}`, { body: 'x' })
   const page = jsonOf(await send(n1, 'GET', '/kv/listed?limit=2'))
   const cursor = String(page['cursor'])
@@ -287,7 +287,7 @@ test('X-Meta in JSON is the text that was sent', async () => {
   )
 })
 
-test('a write whose answer there is no room for is told as done', async () => {
+test('a write succeeds even if its response body exceeds the memory limit', async () => {
   const path = '/kv/roomless/k'
   const value = 'x'.repeat(maxValueBytes - 1024)
   for (let i = 0; i < 3; i++) await send(n1, 'PUT', path, { body: value })
@@ -301,7 +301,7 @@ test('a write whose answer there is no room for is told as done', async () => {
   assert.notEqual(answer.headers['causal-context'], undefined)
 })
 
-test('a read under If-Match is about what it asks for: a sibling by its own ETag, and nothing where there is none', async () => {
+test('If-Match on a read applies to the selected sibling, and not to a missing key', async () => {
   for (const body of ['one', 'two']) await send(n1, 'PUT', '/kv/matched/key', { body })
   const { siblings } = jsonOf<{ siblings: { etag: string }[] }>(
     await send(n1, 'GET', '/kv/matched/key')
@@ -319,7 +319,7 @@ test('a read under If-Match is about what it asks for: a sibling by its own ETag
   expectProblem(never, 404, 'not_found')
 })
 
-test('a value that a put takes is taken by a batch, too', async () => {
+test('a batch accepts the largest value', async () => {
   const value = Buffer.alloc(maxValueBytes, 'x').toString('base64')
   const ops = [maxValueBytes, maxValueBytes + 1].map((size) => {
     return { op: 'put', bucket: 'b', key: `${size}`, value: Buffer.alloc(size).toString('base64') }
@@ -333,7 +333,7 @@ test('a value that a put takes is taken by a batch, too', async () => {
   assert.ok(value.length > maxValueBytes)
 })
 
-test('a query that is no UTF-8, and a body that is packed on its way, are refused', async () => {
+test('a query that is not UTF-8 and a compressed transfer encoding are refused', async () => {
   expectProblem(await send(n1, 'GET', '/kv/lit?prefix=%E4'), 400, 'bad_parameter')
   const packed = { headers: { 'Transfer-Encoding': 'gzip, chunked' }, body: 'x', chunked: true }
   expectProblem(await send(n1, 'PUT', '/kv/lit/packed', packed), 400, 'bad_request')

@@ -35,7 +35,7 @@ test('the health calls answer in text, and verbose lists the checks', async () =
   }
 })
 
-test('metrics are in the exposition format, have the names of their units, and move', async () => {
+test('metrics use the exposition format, name their units, and change', async () => {
   const before = parseMetrics((await send(n1, 'GET', '/metrics')).text)
   for (let i = 0; i < 5; i++) {
     await send(n1, 'PUT', '/kv/metrics/k', { body: 'x' })
@@ -63,7 +63,7 @@ test('metrics are in the exposition format, have the names of their units, and m
   for (const peer of ['n2', 'n3']) {
     assert.equal(metrics.samples.get(`anneal_peer_up{peer="${peer}"}`), 1)
   }
-  // Buckets are cumulative, and what has no bound counts all.
+  // Buckets are cumulative, and +Inf counts everything.
   const buckets = [...metrics.samples].filter(([name]) =>
     name.startsWith('anneal_http_request_duration_seconds_bucket{operation="put"')
   )
@@ -77,7 +77,7 @@ test('metrics are in the exposition format, have the names of their units, and m
 
 const reference = join(import.meta.dirname, '../../../docs/reference/http.md')
 
-test('the reference names every call of the description, and none that does not exist', async () => {
+test('the reference and OpenAPI list the same routes', async () => {
   const { paths } = jsonOf<OpenApi>(await send(n1, 'GET', '/openapi.json'))
   const described = Object.entries(paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`)
@@ -190,7 +190,7 @@ test('the description of the API has every call with its parameters and its answ
   }
 })
 
-test('the page for people is HTML that runs and styles nothing inline', async () => {
+test('the dashboard has no inline scripts or styles', async () => {
   const page = await send(n1, 'GET', '/')
   assert.match(page.headers['content-type'] ?? '', /^text\/html/)
   assert.match(page.headers['content-security-policy'] ?? '', /default-src 'none'/)

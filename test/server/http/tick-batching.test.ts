@@ -4,7 +4,7 @@ import { setImmediate as nextTick } from 'node:timers/promises'
 import { joinBatch } from '../../../server/http/tick-batching.ts'
 import { systemTimers } from '../../../server/process/system-ports.ts'
 
-/** What happens in which order when so many requests come in one tick, each of which sends something at the end. */
+/** The order of events for requests that arrive in one tick and each send a message at its end. */
 async function orderOf(requests: number, bytes?: number): Promise<string[]> {
   const order: string[] = []
   const send = () => order.push('sent')
@@ -24,15 +24,15 @@ async function orderOf(requests: number, bytes?: number): Promise<string[]> {
 
 const ticks = ['tick 1', 'tick 2', 'tick 3']
 
-test('a request that comes alone is carried out, and sends what it has to, in the same tick', async () => {
+test('a single request runs and sends in the same tick', async () => {
   assert.deepEqual(await orderOf(1), ['begun', 'sent', ...ticks])
 })
 
-test('several are carried out before anything is sent', async () => {
+test('all requests of a batch run before anything is sent', async () => {
   assert.deepEqual(await orderOf(2), ['begun', 'begun', 'sent', 'sent', ...ticks])
 })
 
-test('of many, what the first ones send is on its way before the others are carried out', async () => {
+test('one batch sends before the next one runs', async () => {
   const some = (count: number) => [
     ...Array.from({ length: count }, () => 'begun'),
     ...Array.from({ length: count }, () => 'sent')

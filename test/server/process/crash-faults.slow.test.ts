@@ -24,14 +24,14 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** What one worker knows of the key that it last read or wrote: a context, and what it covers. */
+/** A client's last context, and the writes that it covers. */
 interface Memory {
   readonly history: KeyHistory
   readonly context: string | undefined
   readonly seen: readonly AttemptedWrite[]
 }
 
-/** Reads and writes of one run, and everything that was found wrong. */
+/** The reads, writes and violations of one run. */
 class Run {
   readonly histories = new Map<string, KeyHistory>()
   readonly faults: string[] = []
@@ -45,7 +45,7 @@ class Run {
     return history
   }
 
-  /** Null where no answer came that says anything. */
+  /** Returns null if the read failed. */
   async read(node: ServerProcess, history: KeyHistory, query = ''): Promise<Memory | null> {
     const began = history.now
     const answer = await get(node.url, `${bucket}/${history.key}${query}`)
@@ -55,7 +55,7 @@ class Run {
     return { history, context: contextOf(answer), seen: read }
   }
 
-  /** With a memory the write replaces what was seen, without one it is blind. */
+  /** The write is blind unless it has a remembered context. */
   async write(
     node: ServerProcess,
     history: KeyHistory,
@@ -99,7 +99,7 @@ async function work(
     const kind = random.fraction()
     let next: Memory | null
     if (memory !== null && kind < 0.3) {
-      // Nobody else need have written meanwhile, or somebody may: both must come out right.
+      // The context may or may not be stale by now.
       next = await run.write(node, memory.history, memory, false)
     } else if (kind < 0.5) {
       next = await run.write(node, run.historyOf(key), null, false)
@@ -114,7 +114,7 @@ async function work(
   }
 }
 
-/** Kills one node, or now and then two, and starts them again, until enough has happened. */
+/** Repeatedly kills and restarts one node, sometimes two. */
 async function crash(run: Run, random: SeededRandom): Promise<number> {
   let crashes = 0
   while (crashes < crashesWanted) {

@@ -1,25 +1,22 @@
-/** One write that was attempted on a key. Its name is also its value, and no two writes have the same. */
+/** An attempted write. Its unique name is also its value. */
 export interface AttemptedWrite {
   readonly name: string
   readonly isDelete: boolean
-  /** The writes that its writer had seen: those that its Causal-Context covers. */
+  /** The writes that its Causal-Context covers. */
   readonly seen: readonly AttemptedWrite[]
-  /** Those that had seen this one. */
+  /** The writes whose context covers this one. */
   readonly replacedBy: AttemptedWrite[]
-  /** On the clock of the history; infinite where nobody can say whether the write took place. */
+  /** Logical time. Infinite if the outcome is unknown. */
   acknowledgedAt: number
-  /** A read has returned it, so that it did take place. */
+  /** A read returned it, so it was applied. */
   wasRead: boolean
 }
 
-/**
- * What is known about the writes to one key, and what reads may say. It judges by causality alone: order in time counts
- * only where one operation ended before another began.
- */
+/** Checks the reads of one key against its writes, by causality. Time orders only operations that do not overlap. */
 export class KeyHistory {
   readonly key: string
   readonly #writes = new Map<string, AttemptedWrite>()
-  /** Acknowledged values that nothing is known to have replaced: every read from then on returns them. */
+  /** Acknowledged values that are not known to be superseded. Every later read must return them. */
   readonly #standing = new Set<AttemptedWrite>()
   #now = 0
 
@@ -27,7 +24,7 @@ export class KeyHistory {
     this.key = key
   }
 
-  /** The moment, to be taken before a read begins. */
+  /** The logical time. Take it before a read begins. */
   get now(): number {
     return this.#now
   }
@@ -45,7 +42,7 @@ export class KeyHistory {
     if (!write.isDelete) this.#standing.add(write)
   }
 
-  /** Takes in what a read returned that began at `began`: the writes that it stands for, and what is wrong with it. */
+  /** Records the result of a read, and returns the matching writes and any violations. */
   judgeRead(
     values: readonly string[],
     began: number
@@ -71,7 +68,7 @@ export class KeyHistory {
   }
 }
 
-/** A value that nobody acknowledged and nobody ever read replaces nothing; a delete leaves nothing to be read. */
+/** A put counts only if it was acknowledged or read. A delete cannot be observed by its value. */
 function tookPlace({ acknowledgedAt, wasRead, isDelete }: AttemptedWrite): boolean {
   return Number.isFinite(acknowledgedAt) || wasRead || isDelete
 }

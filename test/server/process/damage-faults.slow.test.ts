@@ -12,7 +12,7 @@ import type { Ending, ServerProcess } from '../../support/server-process.ts'
 // Small tables, so that there are some to damage beside the log.
 const settings = ['storage.writeBufferBytes=64KiB', 'readRepair.probability=1']
 const flipsPerFile = 12
-/** Exchanges that come too early for one of the two are tried again after a while. */
+/** Allows for the retry of anti-entropy sessions that began before both nodes were ready. */
 const healSeconds = 30
 
 let cluster: ClusterProcess
@@ -35,7 +35,7 @@ const values: Record<string, Buffer> = {
   'a value in a row of its own': Buffer.alloc(20_000, 'large ')
 }
 
-/** Changes one byte of the value where it is stored, and nothing else. Answers with how many rows held it. */
+/** Changes one byte of a stored value. Returns the number of rows that held it. */
 async function flipIn(value: Buffer): Promise<number> {
   const level = new Level<Buffer, Buffer>(join(victim.settings.data, 'db'), {
     keyEncoding: 'buffer',
@@ -115,10 +115,10 @@ test('whatever bits of its files flip, a node serves no wrong value, and heals, 
   for (const key of isUp ? keys : []) {
     const read = await get(victim.url, key)
     const isRight = read.status === 200 && read.body.toString() === textOf(key)
-    // While the database is salvaged nobody listens there.
+    // The node does not listen during a salvage.
     const isAway = read.status === 0 || problemOf(read)['code'] === 'not_ready'
     assert.ok(isRight || isAway, `${key}: ${describe(read)}`)
-    // The tables are merged as more is written, which may be when the damage is met.
+    // Writes trigger compactions, which may hit the damage.
     if (isRight) await put(victim.url, key, textOf(key), contextOf(read))
   }
   const ending = await endingOf(victim)
@@ -127,7 +127,7 @@ test('whatever bits of its files flip, a node serves no wrong value, and heals, 
     `${files.length} damaged files; the node is ${ending === null ? 'running' : 'gone'}, ${said.filter((line) => /the database was salvaged/.test(line)).length} salvages`
   )
   let last = ending
-  // LevelDB may end the process, before anybody knows of the damage; after the third time the next one is prepared.
+  // LevelDB may crash the process before the damage is detected. After three crashes the node probes for it.
   for (let again = 0; again < 3 && last === 'SIGABRT'; again++) {
     victim.spawn()
     last = await endingOf(victim)
@@ -162,7 +162,7 @@ test('a node that meets blocks that cannot be read salvages its database, and he
   const from = victim.log.length
   await victim.start()
   const { pid } = victim
-  // Merging tables is what cannot go on.
+  // The damage surfaces in a compaction.
   let isMet = false
   const met = victim.logged(/the database was salvaged/, from).then(() => {
     isMet = true
@@ -189,7 +189,7 @@ test('a node that meets blocks that cannot be read salvages its database, and he
   )
 })
 
-/** How the process ended instead of becoming ready; null once it is. */
+/** Resolves with how the process ended, or with null once it is ready. */
 function endingOf(node: ServerProcess): Promise<Ending | null> {
   return node.waitReady().then(
     () => null,

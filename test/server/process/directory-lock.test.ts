@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { lockDirectory } from '../../../server/process/directory-lock.ts'
 
-test('a data directory is locked until it is let go of', async (t) => {
+test('a data directory is locked until it is released', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const lock = await lockDirectory(directory)
@@ -17,7 +17,7 @@ test('a data directory is locked until it is let go of', async (t) => {
   await (await lockDirectory(directory)).release()
 })
 
-test('a directory that takes no lock is for others to complain of', async (t) => {
+test('a directory that cannot be locked raises no error here', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const file = join(directory, 'file')

@@ -14,7 +14,7 @@ const run = promisify(execFile)
 const mebi = 1024 * 1024
 const diskBytes = 200 * mebi
 const ballastBytes = 60 * mebi
-// LevelDB needs room for what it is rewriting, and keeps the old files for as long as somebody walks over them.
+// LevelDB needs room to compact, and keeps old files while an iterator uses them.
 const minFreeBytes = 64 * mebi
 const leftBytes = 44 * mebi
 const valueBytes = 200 * 1024
@@ -59,7 +59,7 @@ async function freeBytes(): Promise<number> {
   return bavail * bsize
 }
 
-/** Where the log goes on after the last line of this kind. */
+/** The log position after the last matching line. */
 function afterLast(pattern: RegExp): number {
   return node.log.findLastIndex(({ msg }) => pattern.test(msg)) + 1
 }
@@ -69,7 +69,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
 }, async (t) => {
   const stored = new Map<string, Buffer>()
   let number = 0
-  /** Writes as fast as it goes until something is refused. */
+  /** Writes until a write is refused. */
   const fill = async () => {
     for (;;) {
       const path = `/kv/disk/${number++}`
@@ -104,7 +104,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
     (await freeBytes()) > minFreeBytes / 2,
     `only ${await freeBytes()} bytes were left free`
   )
-  // LevelDB frees some space by itself when it is done with a log: nearly full must stay so while it is looked at.
+  // LevelDB frees space when it deletes a log. Keep the disk nearly full during the checks.
   await writeFile(join(disk, 'more'), Buffer.alloc(Math.max(0, (await freeBytes()) - leftBytes), 1))
   await node.logged(/nearly full/, afterLast(/room again/))
   await assertAllThere()
@@ -118,7 +118,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
     assert.equal(deleted.status, 204, describe(deleted))
     stored.delete(path)
   }
-  // Nothing else frees space here: it is what was deleted.
+  // Only the deletes can have freed this space.
   await node.logged(/room again/, emptied)
   t.diagnostic(
     `deleting made room: ${Math.round(freeBefore / mebi)} MiB were free, and now ${Math.round((await freeBytes()) / mebi)}`
@@ -141,7 +141,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
   await assertAllThere()
 })
 
-test('a node that was read while others had filled its disk takes writes once there is room', {
+test('a node that served reads on a full disk accepts writes once there is room', {
   skip
 }, async () => {
   await node.end('SIGTERM')
@@ -160,8 +160,7 @@ test('a node that was read while others had filled its disk takes writes once th
       assert.equal(answer.status, 200, describe(answer))
     }
   }
-  // All of these are new, so that nothing is looked for yet. They overlap: whoever looks for one finds it a table further on, which
-  // brings LevelDB to merge the two.
+  // New keys in overlapping tables. Reading them later triggers a seek compaction.
   await inBatches(
     Array.from({ length: 3000 }, (_, i) => {
       const value = randomBytes(1500).toString('base64')
@@ -171,12 +170,12 @@ test('a node that was read while others had filled its disk takes writes once th
   const leave = async (bytes: number) => {
     const left = (await freeBytes()) - bytes
     if (left <= 0) return
-    // The node writes too, and then the disk is full before all of it is there.
+    // The node writes too, so the disk may fill up before this append ends.
     const filled = appendFile(join(disk, 'ballast'), Buffer.alloc(left, 1))
     await filled.catch(({ code }: NodeJS.ErrnoException) => assert.equal(code, 'ENOSPC'))
   }
-  // With a sixteenth of what writes need the node keeps even what it notes for itself, from when it next looks. Until then there
-  // is room for that, and for merging all that is stored.
+  // Below a sixteenth of the limit, the node holds back system rows from its next measurement on. Until then there is
+  // room for them and for a full compaction.
   const from = node.log.length
   await leave(8 * mebi)
   await node.logged(/nearly full/, from)
@@ -185,7 +184,7 @@ test('a node that was read while others had filled its disk takes writes once th
   const logBytes = async () => (await stat(join(node.settings.data, 'db', 'LOG'))).size
   const logBytesBefore = await logBytes()
   const hasTriedToMerge = async () => {
-    // LevelDB logs what it begins; there may be no room to log how that ended.
+    // LevelDB logs the start of a compaction, but may have no room to log its end.
     const hasBegun = (await logBytes()) > logBytesBefore
     await inBatches(gets.slice(0, 2000))
     return hasBegun

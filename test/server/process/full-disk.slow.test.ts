@@ -8,7 +8,7 @@ import type { SimNode } from '../../sim/sim-node.ts'
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const settings = ['repair.intervalMs=2000', 'hints.enabled=false', 'readRepair.mode=off']
 
-/** Three nodes, of which the last one sees its disk being filled to the last byte by somebody else. */
+/** Three nodes. Another program fills the disk of the last one completely. */
 class FilledCluster extends SimCluster {
   constructor() {
     super({ seed: 1, nodes: 3, settings })
@@ -36,8 +36,8 @@ class FilledCluster extends SimCluster {
   }
 }
 
-describe('a disk that somebody else has filled to the last byte', () => {
-  it('stops no node that is only read, and what waits is written once there is room', async () => {
+describe('a disk that another program has filled completely', () => {
+  it('does not stop reads, and held writes continue once there is room', async () => {
     const cluster = new FilledCluster()
     await cluster.begin()
     await cluster.fill()
@@ -51,7 +51,7 @@ describe('a disk that somebody else has filled to the last byte', () => {
     for (const host of cluster.nodes) await cluster.settle(host.stop())
   })
 
-  it('keeps no operator waiting: repair pauses, and a bucket and the quarantine stay as they are', async () => {
+  it('does not block administration: repair pauses, and bucket and quarantine changes are refused', async () => {
     const cluster = new FilledCluster()
     await cluster.begin()
     const key = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -77,13 +77,13 @@ describe('a disk that somebody else has filled to the last byte', () => {
     assert.equal(cluster.nodeAt(2).repair.service.pauseReason, 'paused by an operator')
   })
 
-  it('keeps no two other nodes from being repaired', async () => {
+  it('does not block repair between the other nodes', async () => {
     const cluster = new FilledCluster()
     await cluster.begin()
     await cluster.fill()
     const [, second, third] = [cluster.full, ...cluster.nodes]
     assert.ok(second && third)
-    // A restart, as for an update: there is something new to be proven, and to be written down.
+    // A restart creates something new to prove and to store.
     await cluster.settle(second.stop())
     void second.start()
     assert.ok(await cluster.untilReady(60_000))

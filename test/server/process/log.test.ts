@@ -44,7 +44,7 @@ describe('log', () => {
     assert.deepEqual(others, [])
   })
 
-  test('what is below the level is not written', () => {
+  test('events below the level are dropped', () => {
     const lines = new Lines()
     const log = logTo(lines, 'warn')
     log.debug({}, 'no')
@@ -54,7 +54,7 @@ describe('log', () => {
     assert.equal(lines.all.length, 2)
   })
 
-  test('what authenticates is never written, however deep it lies', () => {
+  test('credentials are redacted at any depth', () => {
     const lines = new Lines()
     const secret = 'hunter2'
     const headers = { authorization: secret, Authorization: secret, accept: 'x' }
@@ -130,7 +130,7 @@ describe('rate-limited log', () => {
     }
   }
 
-  test('passes so many lines a minute for each event, then says how many were left out', async () => {
+  test('limits the lines per minute of each event, and reports how many were dropped', async () => {
     const time = new VirtualTime()
     const lines: Line[] = []
     const log = rateLimitedLog(recordingLog(lines), time.clock, 2)
@@ -153,7 +153,7 @@ describe('rate-limited log', () => {
     ])
   })
 
-  test('events without number are held to one limit together', () => {
+  test('an unbounded number of distinct events shares one limit', () => {
     const lines: Line[] = []
     const log = rateLimitedLog(recordingLog(lines), new VirtualTime().clock, 2)
     for (let i = 0; i < 10_000; i++) log.info({}, `key ${i}`)

@@ -37,7 +37,7 @@ class Filling extends SimCluster {
     return this.settle(this.nodeAt(at).data.delete('x', key, { w }))
   }
 
-  /** From now on so much is free on their disks, and everybody has heard of it. */
+  /** Sets the free space of some nodes, and waits until their peers know it. */
   async leave(bytes: number, ...nodes: readonly SimNode[]): Promise<void> {
     for (const { disk } of nodes) disk.freeBytes = bytes
     await this.time.advance(10_000)
@@ -68,7 +68,7 @@ async function failure(writing: Promise<unknown>): Promise<AnnealError> {
 }
 
 describe('while all disks are nearly full', () => {
-  it('values are refused with the nodes, what is free and what to do', async () => {
+  it('the error for a value names the nodes, the free space and the remedy', async () => {
     for (const nodes of [3, 5]) {
       const cluster = await new Filling(nodes).begin()
       await cluster.leave(nearlyFullBytes, ...cluster.nodes)
@@ -85,7 +85,7 @@ describe('while all disks are nearly full', () => {
     }
   })
 
-  it('deletes are taken by all of them', async () => {
+  it('every node accepts deletes', async () => {
     const cluster = await new Filling(5).begin()
     await cluster.leave(nearlyFullBytes, ...cluster.nodes)
     for (const [at] of cluster.nodes.entries()) await cluster.delete(at, `no ${at}`, 'all')
@@ -108,7 +108,7 @@ describe('while all disks are nearly full', () => {
     assert.equal((await failure(cluster.put(0, 'b'))).code, 'quorum_unavailable')
   })
 
-  it('with hardly anything left deletes are refused too, and taken again with a little room', async () => {
+  it('deletes are refused below their reserve, and accepted again above it', async () => {
     const cluster = await new Filling(3).begin()
     await cluster.leave(fullBytes, ...cluster.nodes)
     const { code, message } = await failure(cluster.delete(0, 'a'))
@@ -121,7 +121,7 @@ describe('while all disks are nearly full', () => {
 })
 
 describe('while one disk of three is nearly full', () => {
-  it('it takes deletes from every node, and no values', async () => {
+  it('it accepts deletes from every node, but no values', async () => {
     const cluster = await new Filling(3).begin()
     const [full] = cluster.nodes
     assert.ok(full)
@@ -137,7 +137,7 @@ describe('while one disk of three is nearly full', () => {
     assert.match(message, /100 MiB free/)
   })
 
-  it('it refuses values also before the others have heard of it, and says what is free', async () => {
+  it('it refuses values before its peers know, and reports its free space', async () => {
     const cluster = await new Filling(3).begin()
     const [full] = cluster.nodes
     assert.ok(full)
@@ -148,7 +148,7 @@ describe('while one disk of three is nearly full', () => {
     assert.match(message, new RegExp(`${full.id} .100 MiB free, limit 256 MiB`))
   })
 
-  it('what is deleted while it is away reaches it by hints and by repair, and new values wait', async () => {
+  it('missed deletes reach it by hints and repair, while new values wait', async () => {
     for (const way of ['hints.enabled=true', 'hints.enabled=false']) {
       const cluster = await new Filling(3, [way]).begin()
       const [first, , full] = cluster.nodes

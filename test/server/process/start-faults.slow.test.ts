@@ -9,7 +9,7 @@ import { RawConnection } from '../../support/raw-connection.ts'
 import { runAnneal } from '../../support/run-anneal.ts'
 import { type Ending, ServerProcess } from '../../support/server-process.ts'
 
-/** One node that runs, one data directory of a node that was stopped, and starts that must fail beside them. */
+/** The tests share one running node and the data directory of a stopped one. */
 const keys = Array.from({ length: 20 }, (_, i) => `/kv/start/${i}`)
 let directory = ''
 let running: ServerProcess
@@ -41,7 +41,7 @@ function settings(id: string) {
   return { id, data: join(directory, id), http, peer, seeds: [] }
 }
 
-/** Starts a node and waits for it to give up; answers with what it says. */
+/** Starts a node that must fail, and returns its output. */
 async function refusal(
   other: Partial<ServerProcess['settings']>
 ): Promise<{ ending: Ending; said: readonly string[] }> {
@@ -65,7 +65,7 @@ async function assertRefused(
   assertSays(said, patterns)
 }
 
-/** A mistake in the settings, which starting again does not mend: the exit code says so to whoever restarts the node. */
+/** Asserts the exit code for a wrong setting, which stops a supervisor from restarting the node. */
 async function assertMisset(
   other: Partial<ServerProcess['settings']>,
   ...patterns: readonly (RegExp | string)[]
@@ -106,14 +106,14 @@ test('a data directory that a running node has open is refused', () => {
   return assertRefused({ id: 'running', data }, data, /another process/i)
 })
 
-test('a node that is alone says that reads and writes need more, and how it serves by itself', async () => {
+test('a single node logs that it lacks a quorum, and how to run alone', async () => {
   assert.equal((await get(running.url, '/kv/start/0')).status, 503)
   const status = await runAnneal(['status', '--node', running.url])
   assert.equal(status.exitCode, 3)
   assert.match(status.stdout.toString(), /a quorum is 2 .* there is 1 member .*`replication\.n` 1/)
 })
 
-test('a process that is refused takes away nothing by which the next one learns of the last', async (t) => {
+test('a refused process leaves the crash markers in place', async (t) => {
   const [, , , , http = '', peer = ''] = ports
   const node = new ServerProcess({ ...settings('beset'), http, peer })
   t.after(() => node.end('SIGKILL'))
@@ -154,7 +154,7 @@ const damages: Record<string, (database: string, manifest: string) => Promise<vo
   'a CURRENT that is gone': (database) => rm(join(database, 'CURRENT'))
 }
 
-test('with damaged MANIFEST and CURRENT the node starts with all that it had written, time after time', async (t) => {
+test('the node repeatedly recovers all data after damage to MANIFEST and CURRENT', async (t) => {
   const data = join(directory, 'damaged')
   await cp(stopped.settings.data, data, { recursive: true })
   const database = join(data, 'db')
@@ -183,7 +183,7 @@ test('with damaged MANIFEST and CURRENT the node starts with all that it had wri
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('with a damaged database of which nothing is left the start says what to do, and does it once that is moved away', async () => {
+test('an unsalvageable database fails the start with advice that works', async () => {
   const data = join(directory, 'nothing-left')
   const database = join(data, 'db')
   await cp(stopped.settings.data, data, { recursive: true })
@@ -199,7 +199,7 @@ test('with a damaged database of which nothing is left the start says what to do
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('two processes in a row that ended without a word while the database was opened are warned of', async (t) => {
+test('two consecutive crashes while opening the database log a warning', async (t) => {
   const [, , , , http = '', peer = ''] = ports
   const node = new ServerProcess({ ...settings('abrupt'), http, peer })
   t.after(() => node.end('SIGKILL'))
@@ -231,7 +231,7 @@ test('the young generation of the heap stays small under load', async () => {
   assert.ok(Number(bytes) <= 16 * 2 ** 20, `${bytes} bytes`)
 })
 
-test('where the system chooses the ports, others are told the ones that it chose', async () => {
+test('with port 0, the chosen ports are advertised', async () => {
   const any = { http: '127.0.0.1:0', peer: '127.0.0.1:0', seeds: [running.settings.peer] }
   const node = new ServerProcess({ ...settings('any'), ...any })
   node.spawn()

@@ -41,7 +41,7 @@ describe('system timers', () => {
     await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])
   })
 
-  test('ends of one turn run in order, after continuations, in one immediate', async () => {
+  test('end-of-tick callbacks run in order, after microtasks, in one immediate', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
       systemTimers.atEndOfTick(() => {
@@ -58,7 +58,7 @@ describe('system timers', () => {
     assert.deepEqual(log, ['continuation', 'first', 'second', 'after the turn', 'next turn'])
   })
 
-  test('where somebody ends a turn, what waits for its end is done there, and once', async () => {
+  test('endTick runs the waiting callbacks at once, and only once', async () => {
     const log: string[] = []
     systemTimers.atEndOfTick(() => log.push('waited'))
     endTick()
@@ -68,7 +68,7 @@ describe('system timers', () => {
     assert.deepEqual(log, ['waited', 'ended'])
   })
 
-  test('a callback that throws does not take the others along', { timeout: 120_000 }, async () => {
+  test('a callback that throws does not cancel the others', { timeout: 120_000 }, async () => {
     const url = new URL('../../../server/process/system-ports.ts', import.meta.url).href
     const program = `
       import { systemTimers } from '${url}'
@@ -106,7 +106,7 @@ describe('system clock and random', () => {
     assert.ok(Math.abs(systemClock.now() - Date.now()) < 1000)
   })
 
-  test('bytes have the length asked for, do not repeat, and stay what they are', () => {
+  test('random bytes have the requested length, do not repeat, and are not overwritten', () => {
     const all = Array.from({ length: 2000 }, () => systemRandom.bytes(16))
     const seen = new Set(all.map((bytes) => Buffer.from(bytes).toString('hex')))
     assert.equal(seen.size, all.length)

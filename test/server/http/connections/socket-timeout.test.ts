@@ -20,7 +20,7 @@ function timeoutOf({ url = '' }: IncomingMessage): number {
   return Number(new URL(url, 'http://a').searchParams.get('timeout'))
 }
 
-test('a connection is given the time of its request on top, and only for that request', async (t) => {
+test('a long request timeout extends the socket timeout for that request only', async (t) => {
   const sockets = new Set<unknown>()
   const granted: (number | undefined)[] = []
   const server = createServer((incoming, response) => {

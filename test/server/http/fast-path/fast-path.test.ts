@@ -10,10 +10,7 @@ import {
   sendJson
 } from '../../../support/http-request.ts'
 
-/**
- * Plain reads and writes take a way of their own through the server. With a question mark behind it, a path means the same
- * and its request takes the way of all others: nobody may see a difference.
- */
+/** A trailing `?` sends the same request through the routes. Both responses must be equal. */
 let cluster: ClusterProcess
 let n1: string
 
@@ -24,9 +21,9 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** What may differ from one request to the next, whichever way it takes: a read may ask one more replica, for speed. */
+/** Headers that vary between any two requests. A speculative read may ask one more replica. */
 const ownHeaders = new Set(['date', 'request-id', 'x-replicas'])
-/** Of a write, which is another one each time. */
+/** Headers that vary between any two writes. */
 const writtenHeaders = new Set([...ownHeaders, 'causal-context', 'etag'])
 
 function seen({ status, headers, text }: Received, own: ReadonlySet<string>): unknown {
@@ -41,7 +38,7 @@ async function sameRead(path: string, sent: Sent = {}): Promise<Received> {
   return plain
 }
 
-/** Writes two keys, each in one of the ways. */
+/** Writes one key through the fast path and one through the route. */
 async function sameWrite(path: string, sent: Sent): Promise<Received> {
   const plain = await send(n1, 'PUT', `${path}1`, sent)
   const usual = await send(n1, 'PUT', `${path}2?`, sent)
@@ -72,14 +69,14 @@ const statusOfWrites: readonly (readonly [status: number, sent: Sent])[] = [
   [412, { body: 'x', headers: { 'If-Match': '"none"' } }]
 ]
 
-test('a plain write is answered as any other', async () => {
+test('a write gets the same response on both paths', async () => {
   for (const [i, [status, sent]] of statusOfWrites.entries()) {
     const answer = await sameWrite(`/kv/plain/write-${i}-`, sent)
     assert.equal(answer.status, status, `${i}: ${describe(answer)}`)
   }
 })
 
-test('a plain read is answered as any other, whatever the key holds', async () => {
+test('a read gets the same response on both paths', async () => {
   const put = (key: string, sent: Sent) => send(n1, 'PUT', `/kv/plain/${key}`, sent)
   await put('value', { body: 'a value', headers: { 'Content-Type': 'text/plain', ...meta } })
   await put('empty', { body: '' })
@@ -105,7 +102,7 @@ test('a plain read is answered as any other, whatever the key holds', async () =
   assert.equal((await sameRead('/kv/plain/value', { headers: etag })).status, 304)
 })
 
-test('names mean the same, whatever is in them', async () => {
+test('special characters in names mean the same on both paths', async () => {
   const names = [
     '.',
     '..',
@@ -131,13 +128,13 @@ test('names mean the same, whatever is in them', async () => {
     const usual = await send(n1, 'PUT', `/kv/plain/${name}?`, { body: name })
     assert.deepEqual(seen(plain, writtenHeaders), seen(usual, writtenHeaders), name)
     if (plain.status !== 204) continue
-    // Both have written the same key, without having seen each other.
+    // Two blind writes to the same key are siblings.
     assert.equal((await sameRead(`/kv/plain/${name}`)).status, 300, name)
   }
   for (const path of ['/kv/plain/', '/kv//x', '/kv/plain/a/b', '/kv/plain/é']) await sameRead(path)
 })
 
-test('a write that is not confirmed is made once, and answered as any other', async () => {
+test('a write that times out is applied once, with the same response on both paths', async () => {
   await sendJson(n1, 'PUT', '/buckets/strict', { w: 'all' })
   const stopped = cluster.node(3)
   stopped.signal('SIGSTOP')

@@ -11,10 +11,10 @@ import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { version } from '../../../repair/anti-entropy/side.ts'
 
 const ops = Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))
-/** Those of one turn may all be on their way when the first answer comes. */
+/** All reads of one tick may start before the first one returns. */
 const atOnce = 32
 
-/** A node that only answers batches; `get` is what a read does. */
+/** A server with only the batch route. `get` implements reads. */
 async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promise<KeyView>) {
   const limits = { maxInFlightRequests: 10, maxInFlightBytes, maxValueBytes: 1024 * 1024 }
   const admission = new Admission(limits)
@@ -37,7 +37,7 @@ const nothing: KeyView = {
   hinted: 0
 }
 
-test('what a client that has left had asked of a batch is not read any more', async (t) => {
+test('a batch stops reading when its client disconnects', async (t) => {
   let reads = 0
   const { promise: hasLeft, resolve: leave } = Promise.withResolvers<void>()
   const { app, admission, url } = await serve(t, 1024 * 1024, async () => {
@@ -57,7 +57,7 @@ test('what a client that has left had asked of a batch is not read any more', as
   assert.ok(reads <= atOnce, `${reads} of ${ops.length} keys were read`)
 })
 
-test('once there is no room left for what a batch finds, nothing more is read for it', async (t) => {
+test('a batch stops reading when its results exceed the memory limit', async (t) => {
   let reads = 0
   const value = version('n1', [], { value: Buffer.alloc(60_000) })
   const { url } = await serve(t, 100_000, async () => {

@@ -7,7 +7,7 @@ const settings = ['storage.rowCacheBytes=0', 'repair.intervalMs=2000']
 const largeBytes = 10_000
 const tooManyFiles = 'IO error: db/000005.ldb: Too many open files'
 
-/** Nodes that for a while cannot open some of their files, as in a flood of connections. */
+/** Nodes that temporarily run out of file descriptors. */
 class FloodedCluster extends SimCluster {
   isFlooded = false
   floodsWalks = false
@@ -59,7 +59,7 @@ class FloodedCluster extends SimCluster {
   }
 }
 
-describe('what cannot be read for a moment, as no file can be opened, is not lost', () => {
+describe('a transient read error loses nothing', () => {
   for (const [what, value, kind] of [
     ['a small value', 'x', 'o'],
     ['a large value', 'x'.repeat(largeBytes), 'v']
@@ -77,7 +77,7 @@ describe('what cannot be read for a moment, as no file can be opened, is not los
     })
   }
 
-  test('large values that a scrub went past', async () => {
+  test('large values that a scrub could not read', async () => {
     const cluster = new FloodedCluster(1, 'v')
     assert.ok(await cluster.start())
     const names = Array.from({ length: 20 }, (_, i) => `key ${i}`)
@@ -116,7 +116,7 @@ describe('what cannot be read for a moment, as no file can be opened, is not los
     assert.deepEqual(node.node?.cluster.propertiesOf('bucket'), lww)
   }
 
-  test('a value beside which somebody writes another one', async () => {
+  test('a value that gets a sibling meanwhile', async () => {
     const cluster = new FloodedCluster(3, 'o')
     assert.ok(await cluster.start())
     await cluster.put('key', 'first')
@@ -129,7 +129,7 @@ describe('what cannot be read for a moment, as no file can be opened, is not los
   })
 })
 
-test('a node whose rows cannot be counted for now stops when it is told to', async () => {
+test('a node that cannot count its rows still stops on request', async () => {
   const cluster = new FloodedCluster(1, 'o')
   assert.ok(await cluster.start())
   for (let i = 0; i < 50; i++) await cluster.put(`key ${i}`, 'value')

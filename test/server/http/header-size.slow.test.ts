@@ -25,7 +25,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** As `send`, and notes what the head of the answer takes on the wire. */
+/** Like `send`, and records the size of the response headers. */
 async function sendNoting(node: number, method: string, path: string, sent: Sent = {}) {
   const answer = await send(cluster.urls[node % 3] ?? '', method, path, sent)
   longestHead = Math.max(longestHead, headBytesOf(answer))
@@ -40,7 +40,7 @@ function headBytesOf({ headers }: Received): number {
   )
 }
 
-/** What the answer would take from a node with the longest id, with the longest context. */
+/** The size of these headers with the longest node id and the longest context. */
 function headBytesAtMost(answer: Received): number {
   const { 'x-coordinator': id = '', 'causal-context': context = '' } = answer.headers
   const others = answer.headers['x-replicas'] === undefined ? 0 : '999/999'.length - '3/3'.length
@@ -59,7 +59,7 @@ function metaOf(bytes: number): Record<string, string> {
   return { [name]: 'm'.repeat(bytes - `${name}: \r\n`.length) }
 }
 
-test('an answer with all that it can have passes proxies that take 4 KiB', async () => {
+test('the largest response headers fit in 4 KiB', async () => {
   const path = keyPath('heads', 'longest')
   const headers = {
     'Content-Type': `text/${'x'.repeat(251)}`,
@@ -83,7 +83,7 @@ test('an answer with all that it can have passes proxies that take 4 KiB', async
   }
 })
 
-test('more X-Meta headers than an answer can have are refused by name, and nothing is written', async () => {
+test('too many X-Meta headers are refused, and nothing is written', async () => {
   const path = keyPath('heads', 'too much')
   const put = { headers: metaOf(metaBytesMax + 1), body: 'value' }
   const problem = expectProblem(await sendNoting(0, 'PUT', path, put), 400, 'bad_parameter')
@@ -92,7 +92,7 @@ test('more X-Meta headers than an answer can have are refused by name, and nothi
   assert.equal((await sendNoting(0, 'GET', path)).status, 404)
 })
 
-test('whatever clients do with their contexts, a key can be read and settled behind a proxy', async () => {
+test('contexts stay small enough for a proxy, however clients use them', async () => {
   const random = new SeededRandom('contexts')
   const path = keyPath('heads', 'cart')
   const own = new Map<number, string>()
@@ -101,7 +101,7 @@ test('whatever clients do with their contexts, a key can be read and settled beh
   for (let i = 0; i < 600; i++) {
     const client = i % clients
     const node = random.int(3)
-    // Nearly always the context of the own last write, as those have it who never read.
+    // Mostly reuse the context of the client's last write, like a client that never reads.
     const wish = random.int(20)
     if (wish === 0) own.delete(client)
     else if (wish === 1 && all.length > 0) own.set(client, random.pick(all))

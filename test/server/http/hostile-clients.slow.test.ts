@@ -42,14 +42,14 @@ function open(): Promise<RawConnection> {
   return RawConnection.open(node.url)
 }
 
-/** Checks that the answer is one of ours: a problem with this status and code. */
+/** Asserts a problem document with this status and code. */
 function assertProblem(answer: string, status: number, code: string): void {
   assert.match(answer, new RegExp(`^HTTP/1\\.1 ${status} `), answer.slice(0, 300))
   assert.match(answer, /content-type: application\/problem\+json/i, answer.slice(0, 300))
   assert.ok(answer.includes(`"code":"${code}"`), answer.slice(0, 300))
 }
 
-test('bytes that are no HTTP are answered as every other error', async () => {
+test('input that is not HTTP gets a problem document', async () => {
   for (const bytes of [randomBytes(4096), 'GET\r\n\r\n', 'HELLO / SPAM/9\r\n\r\n']) {
     const connection = await open()
     assertProblem(await connection.send(bytes).closed(), 400, 'bad_request')
@@ -57,7 +57,7 @@ test('bytes that are no HTTP are answered as every other error', async () => {
   await assertHealthy()
 })
 
-test('headers beyond all measure are 431', async () => {
+test('oversized headers get 431', async () => {
   const connection = await open()
   connection.send('GET /livez HTTP/1.1\r\nHost: a\r\n')
   connection.send(`X-Long: ${'x'.repeat(300_000)}\r\n\r\n`)
@@ -65,7 +65,7 @@ test('headers beyond all measure are 431', async () => {
   await assertHealthy()
 })
 
-test('a request that stops half way is told so and hung up on', async () => {
+test('an incomplete request times out and is disconnected', async () => {
   const halves = {
     'in its headers': 'PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nX-Slow: ',
     'in its body': 'PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\nhalf of it',
@@ -83,7 +83,7 @@ test('a request that stops half way is told so and hung up on', async () => {
   await assertHealthy()
 })
 
-test('clients that break off in a body leave nothing behind', async () => {
+test('aborted uploads leak nothing', async () => {
   const head = `PUT /kv/a/broken HTTP/1.1\r\nHost: a\r\nContent-Length: ${mebi}\r\n\r\n`
   const body = Buffer.alloc(mebi / 2)
   for (let round = 0; round < 8; round++) {
@@ -96,7 +96,7 @@ test('clients that break off in a body leave nothing behind', async () => {
   await assertHealthy()
 })
 
-test('clients that go on sending what came too late leave nothing behind', async () => {
+test('clients that keep sending after a timeout leak nothing', async () => {
   const head = `PUT /kv/a/late HTTP/1.1\r\nHost: a\r\nContent-Length: ${mebi}\r\n\r\n`
   const slow = await Promise.all(
     Array.from({ length: 4 }, () => RawConnection.open(node.url, true))
@@ -115,7 +115,7 @@ test('clients that go on sending what came too late leave nothing behind', async
   await assertHealthy()
 })
 
-test('a dashboard holds no room for a body that nobody reads', async () => {
+test('the event stream releases the body of its request', async () => {
   const request = `GET /admin/events HTTP/1.1\r\nHost: a\r\nContent-Length: ${mebi}\r\n\r\n`
   for (let i = 0; i < 4; i++) {
     const connection = await open()
@@ -136,7 +136,7 @@ test('clients that stop reading an answer hold no more than the limit', async ()
   }
   for (const connection of deaf) {
     connection.socket.pause()
-    // The first ones still fit what the system buffers.
+    // The first responses still fit the kernel's buffers.
     connection.send(request.repeat(20))
   }
   try {
@@ -151,7 +151,7 @@ test('clients that stop reading an answer hold no more than the limit', async ()
   assert.ok(afterwards.body.equals(value), describe(afterwards))
 })
 
-test('clients that have stopped reading give way to others, and those who read slowly do not', async () => {
+test('stalled readers are disconnected when memory is short, and slow readers are not', async () => {
   assert.equal((await put(node.url, '/kv/a/deaf', randomBytes(mebi))).status, 204)
   // More than the system buffers, and less than the limit.
   const ops = Array.from({ length: 5 }, () => ({ op: 'get', bucket: 'a', key: 'deaf' }))
@@ -177,7 +177,7 @@ test('clients that have stopped reading give way to others, and those who read s
   await node.until('forgot the deaf', isIdle)
 })
 
-/** Takes so many bytes a second, until what it answers with is called. */
+/** Reads at a fixed rate until the returned function is called. */
 function readSlowly(socket: Socket, bytesPerSecond: number): () => void {
   let isSlow = true
   socket.on('data', ({ length }) => {
@@ -190,7 +190,7 @@ function readSlowly(socket: Socket, bytesPerSecond: number): () => void {
   }
 }
 
-test('a batch that asks for more than the limit is given what there is room for', async () => {
+test('a batch over the memory limit gets the results that fit', async () => {
   const key = { bucket: 'batched', key: 'large' }
   const written = await put(node.url, '/kv/batched/large', randomBytes(mebi))
   assert.equal(written.status, 204, describe(written))
@@ -212,10 +212,10 @@ test('a batch that asks for more than the limit is given what there is room for'
   await assertHealthy()
 })
 
-test('clients that leave before their answers leave nothing behind', async () => {
+test('clients that disconnect before the response leak nothing', async () => {
   assert.equal((await put(node.url, '/kv/a/left', Buffer.alloc(mebi))).status, 204)
   const read = 'GET /kv/a/left HTTP/1.1\r\nHost: a\r\n\r\n'
-  // A write that answers with a large value, which is known only once the disk has confirmed it.
+  // The large response to this write is built only after the sync.
   const write = 'PUT /kv/a/left?return=body HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n1'
   for (let round = 0; round < 20; round++) {
     const hasty = await open()
@@ -245,10 +245,10 @@ test('pipelined requests are answered in their order', async () => {
   connection.destroy()
 })
 
-test('pipelined requests hold no more of their headers than there is room for', async () => {
+test('the buffered headers of pipelined requests are bounded', async () => {
   const one = `GET /kv/a/b HTTP/1.1\r\nHost: a\r\nX-Long: ${'x'.repeat(40_000)}\r\n\r\n`
   const connections = await Promise.all(Array.from({ length: 10 }, open))
-  // Nothing behind it is answered before it ends, which is never.
+  // This response never ends, so all later requests wait.
   for (const connection of connections)
     connection.send('GET /admin/events HTTP/1.1\r\nHost: a\r\n\r\n')
   for (const connection of connections) connection.send(one.repeat(200))
@@ -256,7 +256,7 @@ test('pipelined requests hold no more of their headers than there is room for', 
   await assertHealthy()
 })
 
-test('nor of their bodies', async () => {
+test('the buffered bodies of pipelined requests are bounded', async () => {
   const one = `PUT /kv/a/b HTTP/1.1\r\nHost: a\r\nContent-Length: 60000\r\n\r\n${'x'.repeat(60_000)}`
   const connection = await open()
   connection.send('GET /admin/events HTTP/1.1\r\nHost: a\r\n\r\n')
@@ -274,7 +274,7 @@ test('a value that is nearly all padding is refused at once', async () => {
   await assertHealthy()
 })
 
-test('JSON that is none is a bad_body', async () => {
+test('malformed JSON gets bad_body', async () => {
   for (const value of ['{"ops":', '[]', '"', '{"ops":{}}', randomBytes(200)]) {
     const connection = await open()
     connection.send('POST /kv/batch HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n')
@@ -285,7 +285,7 @@ test('JSON that is none is a bad_body', async () => {
   await assertHealthy()
 })
 
-test('ten thousand connections that say nothing are put up with', async () => {
+test('ten thousand idle connections are tolerated', async () => {
   const connections: RawConnection[] = []
   try {
     for (let i = 0; i < 20; i++) {
@@ -298,7 +298,7 @@ test('ten thousand connections that say nothing are put up with', async () => {
   await assertHealthy()
 })
 
-test('siblings that are too many to be held are refused, and can be read and settled', async () => {
+test('siblings over the size limit are refused, and the key can still be read and resolved', async () => {
   const path = '/kv/a/crowded'
   const value = randomBytes(mebi)
   await node.end('SIGTERM')
@@ -316,7 +316,7 @@ test('siblings that are too many to be held are refused, and can be read and set
   assert.ok((await get(node.url, path)).body.equals(value))
 })
 
-/** No request is in progress, and no bytes are held. While a request is, its answer may yet be. */
+/** Whether no request is in flight and no bytes are held. */
 async function isIdle(): Promise<boolean> {
   const { requests, bytes } = await inFlight()
   return requests === 0 && bytes === 0
