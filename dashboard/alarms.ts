@@ -2,19 +2,18 @@ import type { StateEvent } from './event-schemas.ts'
 
 type Alarm = StateEvent['alarms'][number]
 
-/** What the alarms are drawn from. */
 export type AlarmFacts = Omit<StateEvent, 'alarms'> & {
-  /** What keeps this node from serving, in words. */
+  /** The reasons why this node cannot serve requests. */
   readonly notServing: readonly string[]
 }
 
-/** What an operator should look at, the worst first. */
+/** Lists the conditions that need an operator's attention, problems before notices. */
 export function alarmsOf(facts: AlarmFacts): Alarm[] {
   const { members, quarantine, damage, watermarks, hints, repair, cluster } = facts
   const problems: string[] = [...facts.notServing]
   const notices: string[] = []
   for (const { id, up, state } of members) {
-    // One that waits outside the ring holds nothing that could be missed.
+    // A joining node holds no data yet.
     if (!up && state !== 'joining') problems.push(`${id} is down as this node sees it`)
     if (state !== 'normal') notices.push(`${id} is ${state}`)
   }
@@ -40,7 +39,7 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
   if (watermarks.membersUnheard.length > 0) {
     notices.push(`tombstones wait for a first report from ${watermarks.membersUnheard.join(', ')}`)
   }
-  // Without figures that change by the second: a screen reader reads out what is new here.
+  // Omit the counts: a screen reader announces every change of an alarm.
   if (hints.length > 0) {
     notices.push(`hints wait here for ${hints.map(({ target }) => target).join(', ')}`)
   }
@@ -55,7 +54,6 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
   ]
 }
 
-/** Empty where background repair runs. */
 function whyNotRunning({ background, isPaused, isEnabled }: StateEvent['repair']): string {
   if (background.state === 'running') return ''
   if (!isEnabled) return 'it is disabled (repair.enabled)'

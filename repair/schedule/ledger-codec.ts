@@ -1,16 +1,15 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
-/** What is kept on disk of one partition and one peer. */
+/** The stored state of one partition with one peer. */
 export interface LedgerRecord {
   readonly partition: number
-  /** Wall clock; null: never found equal. */
+  /** Wall clock; null if the two were never found equal. */
   readonly lastEqualMs: number | null
-  /** Why it is to be compared before its time; null where it is not. */
   readonly priority: PriorityReason | null
 }
 
-/** Why a partition is compared before its time. Stored by position: only ever append. */
+/** Why a partition is compared ahead of schedule. Stored by index, so only append. */
 export const priorityReasons = ['hints were lost', 'damage was found', 'marked'] as const
 export type PriorityReason = (typeof priorityReasons)[number]
 
@@ -27,7 +26,7 @@ export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
   return writer.finish()
 }
 
-/** Errors: DecodeError. */
+/** Throws `DecodeError` for malformed bytes. */
 export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
   const reader = new ByteReader(bytes)
   const found = reader.uint8()

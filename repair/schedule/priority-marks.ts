@@ -1,7 +1,6 @@
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
-/** Those who have to know. */
 interface Listeners {
   readonly service: Pick<RepairService, 'markPriority'>
   readonly watermarks: Pick<Watermarks, 'forget'>
@@ -10,8 +9,8 @@ interface Listeners {
 type Mark = (listeners: Listeners) => void
 
 /**
- * Brings news of ranges to look at to the repair of the node, and of damage to what it has proven, also what happens
- * before these are there.
+ * Reports damage and lost hints to the scheduler and the watermarks. The storage opens before both, so its reports are
+ * queued until `connect`.
  */
 export class PriorityMarks {
   #listeners: Listeners | null = null
@@ -23,25 +22,25 @@ export class PriorityMarks {
     this.#waiting = []
   }
 
-  /** Rows of the partition were found damaged, missing or old. */
+  /** Rows of the partition are damaged, missing or stale, so its proofs no longer hold. */
   damaged(partition: number): void {
-    this.#tell(({ service, watermarks }) => {
+    this.#notify(({ service, watermarks }) => {
       watermarks.forget(partition)
       service.markPriority(partition, 'damage was found')
     })
   }
 
-  /** Rows of the partition may be missing, or old, and nothing is known of it any more. */
+  /** After a salvage, any row of the partition may be missing or stale. */
   salvaged(partition: number): void {
-    this.#tell(({ service }) => service.markPriority(partition, 'damage was found'))
+    this.#notify(({ service }) => service.markPriority(partition, 'damage was found'))
   }
 
-  /** The target may have missed writes that nobody keeps for it any more. */
+  /** The target may have missed writes for which no hint exists. */
   missed(partition: number, target: string): void {
-    this.#tell(({ service }) => service.markPriority(partition, 'hints were lost', target))
+    this.#notify(({ service }) => service.markPriority(partition, 'hints were lost', target))
   }
 
-  #tell(mark: Mark): void {
+  #notify(mark: Mark): void {
     if (this.#listeners === null) this.#waiting.push(mark)
     else mark(this.#listeners)
   }

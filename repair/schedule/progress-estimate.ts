@@ -1,9 +1,9 @@
 import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
 
-/** How far back rates are measured: short enough to follow a throttle, long enough not to follow every message. */
+/** Short enough to follow the governor, long enough to smooth over single messages. */
 const windowMs = 5000
 const samplesMax = 64
-/** What a row costs next to a leaf, as long as it has not been measured. */
+/** The assumed cost of a row relative to a leaf, until the first row has been shipped. */
 const rowCostInLeaves = 0.4
 
 interface Sample {
@@ -13,9 +13,8 @@ interface Sample {
 }
 
 /**
- * How long a comparison still takes, from what is known to be left and the rates of the last seconds. Rows are known
- * after the listings; in leaves that were not listed yet as many are expected as were found in the others. Times are
- * monotonic milliseconds.
+ * Estimates the remaining time of a repair from its recent rates. It assumes that unlisted leaves hold as many
+ * differing rows as the listed ones. Times are monotonic.
  */
 export class ProgressEstimate {
   #samples: readonly Sample[] = []
@@ -29,15 +28,14 @@ export class ProgressEstimate {
     this.#leavesLeft = leavesToCompare
     this.#rowsLeft = rowsToShip + leavesToCompare * rowsPerLeaf
     const last = this.#samples.at(-1)
-    // Closely spaced samples tell nothing more and would push out the older ones.
     if (last !== undefined && nowMs - last.atMs < windowMs / samplesMax) return
     const samples = [...this.#samples, { atMs: nowMs, leaves: leavesCompared, rows }]
-    // The first one is the last from before the window, so that a slow run is measured over two samples at least.
+    // Keep one sample from before the window, so that a slow run still has two.
     const within = samples.findIndex(({ atMs }) => atMs >= nowMs - windowMs)
     this.#samples = samples.slice(Math.max(0, Math.min(within - 1, samples.length - 2)))
   }
 
-  /** Null while nothing can be said: nothing is known to be left, or nothing was done within the last seconds. */
+  /** Returns null if no work is known to remain, or if there was no recent progress. */
   etaSeconds(nowMs: number): number | null {
     if (this.#leavesLeft + this.#rowsLeft === 0) return null
     const first = this.#samples[0]
@@ -47,7 +45,7 @@ export class ProgressEstimate {
     const leavesPerSecond = (last.leaves - first.leaves) / elapsedSeconds
     const rowsPerSecond = (last.rows - first.rows) / elapsedSeconds
     const leavesSeconds = timeFor(this.#leavesLeft, leavesPerSecond)
-    // Where rows are shipped while leaves are listed each rate includes what the other costs: the slower one decides.
+    // Listing and shipping overlap, so the slower of the two decides.
     if (rowsPerSecond > 0) return Math.max(leavesSeconds ?? 0, this.#rowsLeft / rowsPerSecond)
     if (leavesSeconds === null) return null
     const assumedRowsPerSecond = leavesPerSecond / rowCostInLeaves

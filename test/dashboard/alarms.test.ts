@@ -28,7 +28,7 @@ const sound: AlarmFacts['damage'] = {
   scrubRounds: 0
 }
 
-/** A cluster in which nothing is wrong, but for what is given. */
+/** The alarms of a healthy cluster with the given facts overridden. */
 function alarms(given: Partial<AlarmFacts>): readonly string[] {
   const facts = {
     notServing: [],
@@ -44,7 +44,7 @@ function alarms(given: Partial<AlarmFacts>): readonly string[] {
   return alarmsOf(facts).map(({ severity, text }) => `${severity}: ${text}`)
 }
 
-test('nothing is said where nothing is wrong', () => {
+test('a healthy cluster has no alarms', () => {
   assert.deepEqual(alarms({}), [])
 })
 
@@ -65,7 +65,7 @@ test('problems come before notices', () => {
   ])
 })
 
-test('a link that is broken between two others is a problem, and so is another ring', () => {
+test('a broken link between two peers and a ring epoch mismatch are problems', () => {
   const members = [member('n1'), member('n2', ['n3']), member('n3', [], 'e2')]
   assert.deepEqual(alarms({ members }), [
     'problem: n2 does not see n3, but this node does',
@@ -73,7 +73,7 @@ test('a link that is broken between two others is a problem, and so is another r
   ])
 })
 
-test('damage, quarantine, and what cannot be served or proven are told', () => {
+test('damage, quarantine, unreadiness, watermarks and hints raise alarms', () => {
   const found = alarms({
     damage: { ...sound, leaves: 1 },
     quarantine: { count: 2, bytes: 10 },
@@ -90,7 +90,7 @@ test('damage, quarantine, and what cannot be served or proven are told', () => {
   assert.equal(found[5], 'notice: hints wait here for n2')
 })
 
-test('a database that had to be salvaged is damage, whatever was found since', () => {
+test('a salvaged database counts as damage', () => {
   assert.deepEqual(alarms({ damage: { ...sound, isSalvaged: true } }), [
     'problem: damage was found on the disk of this node since it started'
   ])

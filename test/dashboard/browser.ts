@@ -4,7 +4,7 @@ import { type Browser, type BrowserContext, chromium, type Page } from 'playwrig
 
 const executablePath = '/usr/bin/chromium'
 
-/** Why the tests cannot run in a browser here; false where they can. */
+/** The reason to skip the browser tests, or false. */
 export const noBrowser = existsSync(executablePath)
   ? false
   : `NOT TESTED: the dashboard. There is no ${executablePath}: apt-get install chromium`
@@ -19,12 +19,12 @@ const flags = [
   '--disable-sync'
 ]
 
-/** A page that notes what it must not do. */
+/** A page whose errors and requests are recorded. */
 export interface WatchedPage {
   readonly page: Page
-  /** Errors of scripts and on the console, but for those of a node that was taken away on purpose. */
+  /** Script and console errors. */
   readonly errors: string[]
-  /** Requests to other hosts than the one that the page is from. */
+  /** Requests to other origins. */
   readonly foreign: string[]
 }
 

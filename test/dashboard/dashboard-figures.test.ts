@@ -4,7 +4,7 @@ import { partitionStates } from '../../dashboard/partition-states.ts'
 import { RequestRates } from '../../dashboard/request-rates.ts'
 import type { PairReport } from '../../server/node/repair-report.ts'
 
-test('rates and percentiles are those since the last look, over all operations', () => {
+test('rates and percentiles cover the requests since the previous call', () => {
   const rates = new RequestRates()
   for (let i = 0; i < 1000; i++) rates.observe('get', 900)
   rates.take(0)
@@ -17,7 +17,7 @@ test('rates and percentiles are those since the last look, over all operations',
   assert.deepEqual(rates.take(3000), { perSecond: { get: 0, put: 0 }, p50Ms: null, p99Ms: null })
 })
 
-test('a partition stands as it does with the worst of its replicas', () => {
+test('a partition has the worst state of its pairs', () => {
   const pair = (partition: number, state: PairReport['state'], lastRepaired: string | null) =>
     ({ partition, state, lastRepaired }) as PairReport
   assert.deepEqual(

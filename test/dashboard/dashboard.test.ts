@@ -5,7 +5,7 @@ import { ClusterProcess } from '../support/cluster-process.ts'
 import { keyPath, send } from '../support/http-request.ts'
 import { noBrowser, openBrowser, openDashboard, untilText, type WatchedPage } from './browser.ts'
 
-// Nothing brings replicas together but what the test asks for, so that what it sees cannot go away by itself.
+// Disable automatic repair, so that differences stay until the test repairs them.
 const set = ['hints.enabled=false', 'readRepair.mode=off', 'repair.enabled=false']
 const bucket = 'shop'
 const nastyKey = '<img src=x onerror=alert(1)>"&\' ü'
@@ -25,7 +25,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await cluster?.stop()
   })
 
-  test('shows every member, who sees whom, and all partitions', async () => {
+  test('shows the members, their views of each other, and all partitions', async () => {
     const { page } = watched
     await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready.*up.*itself.*up/s)
     assert.equal(await page.locator('#ring path.arc').count(), 32)
@@ -35,7 +35,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#ring-detail', /Partition 0: owner n\d/)
   })
 
-  test('takes what users have written as text and nothing else, and shows siblings side by side', async () => {
+  test('renders keys as text, and siblings side by side', async () => {
     const { page, errors } = watched
     const path = keyPath(bucket, nastyKey)
     for (const body of ['one', 'two']) {
@@ -50,7 +50,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.deepEqual(errors, [])
   })
 
-  test('shows what was asked for last, however late other answers come', async () => {
+  test('ignores the late response for an earlier key', async () => {
     const { page } = watched
     const url = `${cluster.node(1).url}/admin/keys/${bucket}/late`
     const held = Promise.withResolvers<void>()
@@ -68,7 +68,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     const late = page.waitForResponse(url)
     held.resolve()
     await (await late).finished()
-    // What comes to the page after it is there only once it has been dealt with.
+    // One more round trip ensures that the page has handled the late response.
     await page.evaluate(() => fetch('/livez').then((answer) => answer.text()))
     assert.match((await page.locator('#inspected').textContent()) ?? '', /shop\/never/)
     await page.unroute(url)
@@ -76,7 +76,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#inspected', /A URL cannot address/)
   })
 
-  test('shows within seconds that a node was killed, what it has missed, and that a repair heals it', async () => {
+  test('shows a killed node, its missing writes, and their repair', async () => {
     const { page } = watched
     const victim = cluster.node(3)
     await victim.end('SIGKILL')
@@ -121,7 +121,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.match(held.text, /"state":"ok"/)
   })
 
-  test('pauses and resumes only what was confirmed', async () => {
+  test('pauses and resumes repair only after confirmation', async () => {
     const { page } = watched
     const isPaused = async () => {
       const { text } = await send(cluster.node(1).url, 'GET', '/admin/repair')
@@ -140,12 +140,12 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#open-pause', /Pause/)
   })
 
-  test('asked for nothing from other hosts, and nothing went wrong in it', () => {
+  test('made no request to another origin and logged no error', () => {
     assert.deepEqual(watched.foreign, [])
     assert.deepEqual(watched.errors, [])
   })
 
-  test('says that it lost its node, and is right again once it is back', async () => {
+  test('reports a lost connection and recovers from it', async () => {
     const { page } = await openDashboard(browser, cluster.node(1).url)
     const node = cluster.node(1)
     await node.end('SIGKILL')
@@ -158,7 +158,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready/s)
   })
 
-  test('fits a phone, in the dark, and every control has a name', async () => {
+  test('fits a phone in dark mode, and every control has an accessible name', async () => {
     const { page, errors } = await openDashboard(browser, cluster.node(2).url, {
       viewport: { width: 360, height: 740 },
       colorScheme: 'dark',

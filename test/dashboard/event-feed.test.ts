@@ -6,7 +6,6 @@ import { EventFeed, type EventSink } from '../../dashboard/event-feed.ts'
 
 const intervalMs = 1000
 
-/** A client that takes what it is sent, or does not. */
 class FakeClient extends EventEmitter implements EventSink {
   writableLength = 0
   isSlow = false
@@ -35,7 +34,7 @@ class FakeClient extends EventEmitter implements EventSink {
   }
 }
 
-/** A feed on a clock that the test moves, with events that the test sets. */
+/** Opens a feed with mock timers and events that the test controls. */
 function openFeed(context: TestContext, listenersMax = 2) {
   context.mock.timers.enable({ apis: ['setInterval'] })
   const world = { events: new Map([['a', '1']]), reads: 0, awakenings: 0, isStopping: false }
@@ -54,7 +53,7 @@ function openFeed(context: TestContext, listenersMax = 2) {
   return { feed, world, tick }
 }
 
-test('a listener is told everything at once, and then what has changed', (context) => {
+test('a listener receives all events at once, and then the changes', (context) => {
   const { feed, world, tick } = openFeed(context)
   world.events.set('b', '1')
   const client = new FakeClient()
@@ -67,7 +66,7 @@ test('a listener is told everything at once, and then what has changed', (contex
   assert.deepEqual(client.take(), ['b 2'])
 })
 
-test('a slow listener is skipped and then told the newest, all that it missed included', (context) => {
+test('a slow listener skips updates and then receives the latest of each event', (context) => {
   const { feed, world, tick } = openFeed(context)
   const slow = new FakeClient()
   slow.isSlow = true
@@ -83,7 +82,7 @@ test('a slow listener is skipped and then told the newest, all that it missed in
   assert.deepEqual(slow.take(), ['a 4', 'b 4'])
 })
 
-test('a listener that takes nothing is let go of', (context) => {
+test('a listener that reads nothing is disconnected', (context) => {
   const { feed, tick } = openFeed(context)
   const stuck = new FakeClient()
   stuck.isSlow = true
@@ -95,7 +94,7 @@ test('a listener that takes nothing is let go of', (context) => {
   assert.equal(feed.listenerCount, 0)
 })
 
-test('more listeners than are allowed are refused as overloaded, until one has gone', (context) => {
+test('listeners beyond the limit are refused until one leaves', (context) => {
   const { feed } = openFeed(context)
   const first = new FakeClient()
   feed.add(first)
@@ -108,7 +107,7 @@ test('more listeners than are allowed are refused as overloaded, until one has g
   assert.equal(feed.listenerCount, 2)
 })
 
-test('nothing is read while nobody listens', (context) => {
+test('the feed reads nothing while it has no listeners', (context) => {
   const { feed, world, tick } = openFeed(context)
   tick(5)
   assert.equal(world.reads, 0)
@@ -124,7 +123,7 @@ test('nothing is read while nobody listens', (context) => {
   assert.deepEqual(next.take(), ['a 1'], 'who comes later is told everything too')
 })
 
-test('all streams end when the node stops, and no new one begins', (context) => {
+test('a stopping node ends all streams and refuses new ones', (context) => {
   const { feed, world, tick } = openFeed(context)
   const client = new FakeClient()
   feed.add(client)

@@ -7,7 +7,7 @@ import { eventListenersMax } from '../../dashboard/routes.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { jsonOf, keyPath, send } from '../support/http-request.ts'
 
-/** So long a node that stops would wait for a stream that does not end. */
+/** How long a stopping node would wait for an open stream. */
 const drainMs = 60_000
 
 let cluster: ClusterProcess
@@ -22,7 +22,7 @@ interface ServerEvent {
   readonly data: unknown
 }
 
-/** Follows the events of a node until the stream ends, or the caller has seen enough. */
+/** Yields the events of a node until the stream ends. */
 async function* eventsOf(url: string, signal?: AbortSignal): AsyncGenerator<ServerEvent> {
   const answer = await fetch(`${url}/admin/events`, signal === undefined ? {} : { signal })
   assert.equal(answer.headers.get('content-type'), 'text/event-stream')
@@ -38,7 +38,7 @@ async function* eventsOf(url: string, signal?: AbortSignal): AsyncGenerator<Serv
   }
 }
 
-test('the events are what their description says, and every one comes first of all', async () => {
+test('a stream starts with all events, and they match their schemas', async () => {
   const schemas: Readonly<Record<string, TSchema>> = {
     ring: ringEvent,
     partitions: partitionsEvent,
@@ -61,7 +61,7 @@ test('the events are what their description says, and every one comes first of a
   assert.equal(seen.filter((name) => name === 'ring').length, 1, 'the ring has not changed')
 })
 
-test('every member tells what it sees of the others', async () => {
+test('the state includes the view of every member', async () => {
   type Member = { id: string; view: { up: string[]; down: string[] } | null }
   for await (const { name, data } of eventsOf(cluster.node(1).url)) {
     if (name !== 'state') continue
@@ -79,7 +79,7 @@ test('every member tells what it sees of the others', async () => {
   }
 })
 
-test('one listener too many is refused with the time to wait, and the others hear on', async () => {
+test('a listener beyond the limit gets Retry-After, and the others continue', async () => {
   const { url } = cluster.node(2)
   const leave = new AbortController()
   const streams = await Promise.all(
@@ -101,7 +101,7 @@ test('one listener too many is refused with the time to wait, and the others hea
   })
 })
 
-test('a node that is repaired by key says what its replicas hold then', async () => {
+test('repairing a key returns the new state of its replicas', async () => {
   const { url } = cluster.node(1)
   await send(url, 'PUT', keyPath('b', 'k'), { body: 'x' })
   const answer = await send(url, 'POST', '/admin/keys/b/k/repair')
@@ -114,7 +114,7 @@ test('a node that is repaired by key says what its replicas hold then', async ()
   assert.equal(new Set(replicas.map(({ digest }) => digest)).size, 1)
 })
 
-test('the page is served under a policy that runs nothing inline, with all that it asks for', async () => {
+test('the page and its assets are served with a policy that forbids inline code', async () => {
   const { url } = cluster.node(1)
   const page = await send(url, 'GET', '/')
   const policy = page.headers['content-security-policy'] ?? ''
@@ -130,7 +130,7 @@ test('the page is served under a policy that runs nothing inline, with all that 
   }
 })
 
-test('a stop in order ends the streams at once', async () => {
+test('a graceful stop ends the streams at once', async () => {
   const node = cluster.node(3)
   const events = eventsOf(node.url)
   await events.next()

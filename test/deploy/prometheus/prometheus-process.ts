@@ -17,7 +17,7 @@ export interface Alert {
   readonly state: 'pending' | 'firing'
 }
 
-/** A real Prometheus with a data directory of its own, that scrapes once a second. */
+/** A real Prometheus that scrapes once a second into a temporary directory. */
 export class PrometheusProcess {
   readonly #child: ChildProcess
   readonly #directory: string
@@ -29,7 +29,7 @@ export class PrometheusProcess {
     this.#url = url
   }
 
-  /** `targets`: host:port. Resolves once it answers; `stop` must be called. */
+  /** Starts Prometheus for the `host:port` targets. The caller must call `stop`. */
   static async start(targets: readonly string[], rules: string): Promise<PrometheusProcess> {
     const directory = await mkdtemp(join(tmpdir(), 'anneal-prometheus-'))
     const [port] = await freePorts(1)
@@ -80,7 +80,7 @@ export class PrometheusProcess {
     return answer.data.alerts.filter(({ state }) => state === 'firing')
   }
 
-  /** Prometheus tells nobody of what it finds, so it is asked again and again. */
+  /** Polls, because Prometheus offers no event to wait for. */
   async until(what: string, isSo: () => Promise<boolean>, seconds = 60): Promise<void> {
     const deadline = Date.now() + seconds * 1000
     let last: unknown = null

@@ -42,7 +42,7 @@ const panels = dashboards.flatMap((dashboard) =>
 )
 
 describe('rules and dashboards', () => {
-  it('have a runbook for every alert, at the place that it names', () => {
+  it('link every alert to an existing runbook', () => {
     const page = readFileSync(join(root, 'docs/how-to/alerts.md'), 'utf8')
     const headings = [...page.matchAll(/^## (\w+)$/gm)].map(([, name = '']) => name)
     assert.deepEqual(headings.sort(), alerts.map(({ alert = '' }) => alert).sort())
@@ -51,7 +51,7 @@ describe('rules and dashboards', () => {
     }
   })
 
-  it('say in every panel what is shown, in which unit, and of which data source', () => {
+  it('give every panel a description, a unit and a data source', () => {
     assert.ok(panels.length > 30)
     assert.equal(new Set(dashboards.map(({ uid }) => uid)).size, dashboards.length)
     for (const { name, panel } of panels) {
@@ -62,7 +62,7 @@ describe('rules and dashboards', () => {
     }
   })
 
-  it('go by metrics that the reference knows', () => {
+  it('use only documented metrics', () => {
     const reference = readFileSync(join(root, 'docs/reference/metrics.md'), 'utf8')
     const recorded = new Set(rules.map(({ record }) => record))
     const expressions = [...rules, ...panels.flatMap(({ panel }) => panel.targets)]
@@ -75,7 +75,7 @@ describe('rules and dashboards', () => {
     }
   })
 
-  it('pass the checks of promtool, and behave as their own tests say', { skip }, () => {
+  it('pass the checks and the rule tests of promtool', { skip }, () => {
     for (const args of [
       ['check', 'config', join(root, 'deploy/prometheus/prometheus.yml')],
       ['check', 'rules', rulesPath],
@@ -116,14 +116,14 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     assert.equal(code, 0, output)
   })
 
-  it('sees no alert while all is well', async () => {
+  it('raises no alert for a healthy cluster', async () => {
     for (let i = 0; i < 20; i++) assert.equal((await write(`k${i}`)).status, 204)
     const isEqual = 'count(anneal_repair_oldest_equal_age_seconds < 8) == 6'
     await prometheus.until('compared', async () => (await prometheus.query(isEqual)).length > 0)
     await prometheus.until('no alert', async () => (await firingNow()).length === 0)
   })
 
-  it('raises those that it should while a node is down and repair is paused', async () => {
+  it('raises alerts while a node is down and repair is paused', async () => {
     await cluster.node(3).end('SIGKILL')
     await cluster.settled()
     const paused = await fetch(`${cluster.node(2).url}/admin/repair/pause`, { method: 'POST' })
@@ -166,14 +166,14 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     }
   })
 
-  it('clears them once the node is back and repair goes on', async () => {
+  it('clears the alerts once the node is back and repair has resumed', async () => {
     cluster.node(3).spawn()
     await fetch(`${cluster.node(2).url}/admin/repair/resume`, { method: 'POST' })
     await cluster.settled()
     await prometheus.until('all clear', async () => (await firingNow()).length === 0)
   })
 
-  it('keeps its series, whatever keys, clients and nonsense there are', async () => {
+  it('gains no series from arbitrary keys, clients or invalid requests', async () => {
     const url = cluster.node(1).url
     const series = async () => {
       const lines = (await (await fetch(`${url}/metrics`)).text()).split('\n')
@@ -181,8 +181,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
         .filter((line) => line !== '' && !line.startsWith('#'))
         .map((line) => line.slice(0, line.lastIndexOf(' ')))
     }
-    // What a node estimates of its peers comes and goes with their exchanges, and a percentile with the requests of the
-    // last second.
+    // Divergence estimates and percentiles appear and disappear with sessions and requests.
     const isLasting = (name: string) =>
       !/^anneal_(repair_divergence_ratio|foreground_latency_seconds)\{/.test(name)
     const visit = async (round: number) => {

@@ -19,10 +19,7 @@ export const rules = (parse(text) as { groups: { rules: Rule[] }[] }).groups.fla
 )
 export const alerts = rules.filter(({ alert }) => alert !== undefined)
 
-/**
- * The same rules with all times and thresholds in seconds cut down, so that a test sees alerts fire and clear within a
- * minute: what is waited for, windows of rates, the age of repair and of hints.
- */
+/** The rules with shortened durations and age thresholds, so that alerts fire and clear within a minute. */
 export function hurriedRules(): string {
   return text
     .replaceAll(/^(\s+for:) .*$/gm, '$1 1s')
@@ -32,7 +29,7 @@ export function hurriedRules(): string {
     .replaceAll('> 5400', '> 3')
 }
 
-/** Names of metrics that an expression goes by, those of recording rules included. */
+/** The metrics and recording rules that an expression uses. */
 export function metricsOf(expression: string): string[] {
   return [...new Set(expression.match(/\b(anneal[_:][a-z0-9_:]+|up)\b/g) ?? [])]
 }

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { VirtualTime } from '../../sim/virtual-time.ts'
 import { timeBudget } from './time-budget.ts'
 
-/** Works in ticks of `tickMs` for as long as given, and answers how much of that was work. */
+/** Works in ticks of `tickMs` and returns the fraction of the time spent working. */
 async function workFor(
   durationMs: number,
   {
@@ -18,7 +18,7 @@ async function workFor(
   let workedMs = 0
   let longestRestMs = 0
   const clock = { now: () => 0, monotonic: () => time.nowMs + workedAheadMs }
-  // Work takes no virtual time: the clock is set ahead by it, and time catches up before the next tick.
+  // Work takes no virtual time, so the clock runs ahead until the next tick.
   let workedAheadMs = 0
   const budget = timeBudget({ clock, timers }, () => requests)
   const tick = () => {
@@ -44,13 +44,13 @@ async function workFor(
   return { part: workedMs / durationMs, longestRestMs }
 }
 
-describe('the share of repair', () => {
-  it('is all of the time while nobody else wants it', async () => {
+describe('the time budget of repair', () => {
+  it('is unlimited on an idle node', async () => {
     const { part } = await workFor(10_000, { tickMs: 4, requests: 9 })
     assert.ok(part > 0.99, `${part}`)
   })
 
-  it('is a fifth of it while users are hard at work', async () => {
+  it('is a fifth under heavy load', async () => {
     for (const tickMs of [2, 4, 20]) {
       for (const requests of [200, 10_000]) {
         const { part } = await workFor(10_000, { tickMs, requests })
@@ -59,7 +59,7 @@ describe('the share of repair', () => {
     }
   })
 
-  it('is larger where users ask for less', async () => {
+  it('is larger under light load', async () => {
     const { part: half } = await workFor(10_000, { tickMs: 4, requests: 50 })
     assert.ok(half > 0.45 && half < 0.51, `${half}`)
     const { part: most } = await workFor(10_000, { tickMs: 10, requests: 10 })
@@ -71,12 +71,12 @@ describe('the share of repair', () => {
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
-  it('takes waiting for a peer for rest', async () => {
+  it('counts waiting for a peer as rest', async () => {
     const { part } = await workFor(10_000, { tickMs: 4, requests: 100, waitMs: 8 })
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
-  it('rests no longer than a tenth of a second, however long something took', async () => {
+  it('limits a rest to 100 ms', async () => {
     const { longestRestMs } = await workFor(20_000, { tickMs: 2000, requests: 200 })
     assert.ok(longestRestMs <= 101, `${longestRestMs}`)
   })

@@ -4,7 +4,7 @@ import { ForegroundLatency } from '../../../repair/pacing/foreground-latency.ts'
 import { VirtualTime } from '../../sim/virtual-time.ts'
 
 describe('the foreground latency', () => {
-  it('says nothing about a few requests', () => {
+  it('has no percentile for fewer than ten requests', () => {
     const latency = new ForegroundLatency(new VirtualTime().clock)
     for (let i = 0; i < 9; i++) latency.observe(500)
     assert.equal(latency.percentileMs(0.99), null)
@@ -12,14 +12,14 @@ describe('the foreground latency', () => {
     assert.notEqual(latency.percentileMs(0.99), null)
   })
 
-  it('is within a quarter of the true percentile', () => {
+  it('is within 1 % of the true percentile', () => {
     const latency = new ForegroundLatency(new VirtualTime().clock)
     for (let i = 1; i <= 1000; i++) latency.observe(i / 10)
     const p99 = latency.percentileMs(0.99) ?? 0
-    assert.ok(p99 >= 99 && p99 <= 99 * 1.25, `${p99} ms`)
+    assert.ok(p99 >= 99 && p99 <= 99 * 1.01, `${p99} ms`)
   })
 
-  it('forgets what is older than a second', async () => {
+  it('forgets requests after a second', async () => {
     const time = new VirtualTime()
     const latency = new ForegroundLatency(time.clock)
     for (let i = 0; i < 100; i++) latency.observe(900)

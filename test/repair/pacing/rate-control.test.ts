@@ -30,19 +30,19 @@ const times = (count: number, observation: Load) =>
 const mean = (values: readonly number[]) => values.reduce((a, b) => a + b, 0) / values.length
 
 describe('rate control', () => {
-  it('gives the whole rate where nobody is disturbed, however late the event loop is', () => {
+  it('ignores event-loop delay if there are no requests', () => {
     const { pace } = stepped(times(20, { ...alone, eventLoopDelayMs: 500 }))
     assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: '' })
   })
 
-  it('halves the rate at once where the foreground is above its target, and says why', () => {
+  it('halves the rate above the latency target, and gives the reason', () => {
     const { pace } = stepped([slow(83)])
     assert.equal(pace.state, 'slowed')
     assert.equal(pace.bytesPerSecond, 500_000)
     assert.equal(pace.reason, 'foreground p99 83 ms is above 50 ms')
   })
 
-  it('does not pause for one slow moment, and does where it stays far above the target', () => {
+  it('pauses only if latency stays far above the target', () => {
     assert.equal(stepped(times(3, slow(400))).pace.state, 'slowed')
     assert.deepEqual(stepped(times(4, slow(400))).pace, {
       state: 'paused',
@@ -51,7 +51,7 @@ describe('rate control', () => {
     })
   })
 
-  it('pauses where the lowest rate does not help either', () => {
+  it('pauses if the lowest rate does not help', () => {
     assert.equal(stepped(times(5, slow(60))).pace.state, 'slowed')
     assert.equal(stepped(times(12, slow(60))).pace.state, 'paused')
   })
@@ -61,7 +61,7 @@ describe('rate control', () => {
     assert.match(stepped([{ ...alone, pendingBytes: 2048 }]).pace.reason, /2 KiB wait for the disk/)
   })
 
-  it('does not pause where a node answers no reads before it is repaired, and says so', () => {
+  it('does not pause an urgent repair, and gives the reason', () => {
     const control = stepped(times(10, slow(400)))
     const { state, bytesPerSecond, reason } = control.step({ ...slow(400), isUrgent: true })
     assert.equal(state, 'slowed')
@@ -70,7 +70,7 @@ describe('rate control', () => {
     assert.equal(control.step(slow(400)).state, 'paused')
   })
 
-  it('goes on by itself, slowly at first, and comes back to the whole rate', () => {
+  it('resumes at a low rate and returns to the full rate', () => {
     const control = stepped(times(10, slow(400)))
     assert.equal(control.pace.state, 'paused')
     assert.equal(control.step(calm).state, 'slowed')
@@ -80,7 +80,7 @@ describe('rate control', () => {
     assert.equal(control.pace.state, 'running')
   })
 
-  it('goes on where users wait as long without it, and takes what it saw then for its measure', () => {
+  it('resumes against a measured baseline if the pause does not help', () => {
     const control = stepped(times(60, slow(200)))
     assert.equal(control.pace.state, 'paused')
     for (const observation of times(70, slow(200))) control.step(observation)
@@ -94,7 +94,7 @@ describe('rate control', () => {
     assert.equal(control.step(slow(310)).state, 'slowed')
   })
 
-  it('stands still again now and then, to see whether users would be better off without it', () => {
+  it('pauses periodically to measure the baseline again', () => {
     const control = new RateControl(limits)
     const states = times(5000, slow(200)).map((observation) => control.step(observation).state)
     const begun = states.filter((state, i) => state === 'paused' && states[i - 1] !== 'paused')
@@ -103,7 +103,7 @@ describe('rate control', () => {
     assert.ok(pausedFraction > 0.1 && pausedFraction < 0.3, `paused for ${pausedFraction}`)
   })
 
-  it('goes on where users wait as long at its lowest rate, if it may not pause', () => {
+  it('measures the baseline at the lowest rate if repair is urgent', () => {
     const control = stepped(times(60, { ...slow(200), isUrgent: true }))
     assert.equal(control.pace.bytesPerSecond, lowest)
     for (const seen of times(80, { ...slow(200), isUrgent: true })) control.step(seen)
@@ -112,7 +112,7 @@ describe('rate control', () => {
     assert.equal(control.pace.state, 'running')
   })
 
-  it('goes on where users wait without it for nine seconds of ten', () => {
+  it('adds up short pauses to one baseline', () => {
     const control = new RateControl(limits)
     const rates = times(4000, slow(200)).map(
       (seen, i) => control.step(i % 40 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
@@ -120,12 +120,12 @@ describe('rate control', () => {
     assert.ok(mean(rates) > limits.bytesPerSecondMax / 2, `${mean(rates)} bytes per second`)
   })
 
-  it('does not take what the repair of other nodes does to users for the way things are without it', () => {
+  it('keeps the repair of other nodes out of the baseline', () => {
     const controls = [0, 1, 2].map(() => new RateControl(limits))
     const p99s = times(8000, calm).map(({ nowMs }) => {
       const rates = controls.map(({ pace }) => pace.bytesPerSecond / limits.bytesPerSecondMax)
       const p99 = 60 + 600 * mean(rates)
-      // They start one after the other.
+      // The nodes start one after another.
       for (const [i, control] of controls.entries()) {
         if (nowMs >= i * 40_000) control.step({ ...slow(p99), nowMs })
       }
@@ -135,19 +135,19 @@ describe('rate control', () => {
     assert.ok(Math.max(...later) < 60 * 2, `up to ${Math.max(...later)} ms, and 60 without repair`)
   })
 
-  it('says of a disk that is behind nothing that was seen of users', () => {
+  it('does not mention the baseline if the disk is the cause', () => {
     const control = stepped(times(140, slow(200)))
     const { reason } = control.step({ ...slow(200), pendingBytes: 2048 })
     assert.equal(reason, '2 KiB wait for the disk, which is above 1 KiB')
   })
 
-  it('stands still as long as the disk is behind', () => {
+  it('stays paused while the disk is behind', () => {
     const { pace } = stepped(times(1000, { ...calm, pendingBytes: 3000 }))
     assert.equal(pace.state, 'paused')
     assert.match(pace.reason, /3 KiB wait for the disk/)
   })
 
-  it('keeps to the target again once that has been met for a while', () => {
+  it('drops the baseline once the target is met again', () => {
     const control = stepped([...times(200, slow(200)), ...times(20, calm)])
     assert.equal(control.step(slow(60)).state, 'slowed')
     assert.equal(control.pace.reason, 'foreground p99 60 ms is above 50 ms')

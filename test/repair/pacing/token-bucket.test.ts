@@ -32,7 +32,7 @@ describe('a token bucket', () => {
     await fc.assert(property, lawRuns(100))
   })
 
-  it('holds what passes to its rate, in the order of asking', async () => {
+  it('serves callers in order at its rate', async () => {
     const { time, clock, bucket } = setUp(1000)
     const passed: [number, number][] = []
     for (const piece of [1, 2, 3, 4]) {
@@ -48,7 +48,7 @@ describe('a token bucket', () => {
     assert.equal(bucket.takenBytes, 2000)
   })
 
-  it('holds everybody at a rate of 0, and goes on when there is one again', async () => {
+  it('blocks callers while its rate is 0', async () => {
     const { time, bucket } = setUp(1000)
     bucket.setRate(0)
     let passed = false
@@ -63,7 +63,7 @@ describe('a token bucket', () => {
     assert.equal(passed, true)
   })
 
-  it('lets everybody go when it is closed', async () => {
+  it('releases all callers when it is closed', async () => {
     const { bucket } = setUp(1000)
     bucket.setRate(0)
     const waiting = Promise.all([bucket.take(1), bucket.take(1)])

@@ -23,7 +23,7 @@ function setUp(run: () => Promise<void>) {
 }
 
 describe('background tasks', () => {
-  it('does a task again and again, also after it has failed', async () => {
+  it('repeat, even after a failure', async () => {
     let times = 0
     const { time, warnings, backgroundTasks } = setUp(async () => {
       times++
@@ -38,7 +38,7 @@ describe('background tasks', () => {
     assert.ok(times <= 11)
   })
 
-  it('never does a task twice at the same time, and stops only behind it', async () => {
+  it('never overlap themselves, and delay the stop until they end', async () => {
     let running = 0
     let finish = () => {}
     const { time, backgroundTasks } = setUp(async () => {

@@ -35,7 +35,7 @@ function memory(): LedgerStorage & { readonly records: Map<string, Uint8Array> }
 const equal = (partition: number) => new Map([[partition, partitionOutcome('equal')]])
 
 describe('the ledger', () => {
-  it('knows after a restart when two nodes were last equal, and what is marked', () => {
+  it('keeps verification times and priority marks across a restart', () => {
     const storage = memory()
     const before = new Ledger(storage, log)
     before.record('n2', equal(7), { since: before.lastMark, nowMs: 1234 })
@@ -47,7 +47,7 @@ describe('the ledger', () => {
     assert.equal(after.entry(9, 'n3').priority, 'damage was found')
   })
 
-  it('keeps a mark until a session ends equal that began after it was set', () => {
+  it('clears a mark only by an equal session that started after it', () => {
     const ledger = new Ledger(memory(), log)
     ledger.mark(1, ['n2'], 'hints were lost')
     const since = ledger.lastMark
@@ -66,7 +66,7 @@ describe('the ledger', () => {
     assert.equal(ledger.entry(1, 'n2').priority, null)
   })
 
-  it('adds up what sessions did, and does not take busy for an answer', () => {
+  it('sums the counters and does not count a busy partition as compared', () => {
     const ledger = new Ledger(memory(), log)
     const found = { ...partitionOutcome('differs', 'hot'), differences: 3, rowsSent: 2 }
     for (const outcome of [found, found, partitionOutcome('busy', 'n2 is busy')]) {
@@ -83,7 +83,7 @@ describe('the ledger', () => {
     )
   })
 
-  it('forgets a member that is gone, also on disk', () => {
+  it('forgets a removed member, also on disk', () => {
     const storage = memory()
     const ledger = new Ledger(storage, log)
     ledger.record('n2', equal(7), { since: 0, nowMs: 1 })
@@ -92,7 +92,7 @@ describe('the ledger', () => {
     assert.equal(new Ledger(storage, log).entry(7, 'n2').lastEqualMs, null)
   })
 
-  it('takes a record that cannot be read for none, and says so', () => {
+  it('logs and ignores an unreadable record', () => {
     const storage = memory()
     storage.records.set('n2', Uint8Array.of(9, 9, 9))
     errors.length = 0
@@ -101,7 +101,7 @@ describe('the ledger', () => {
   })
 })
 
-describe('the codec of the ledger', () => {
+describe('the ledger codec', () => {
   const record: fc.Arbitrary<LedgerRecord> = fc.record(
     {
       partition: fc.nat(65_535),
@@ -111,7 +111,7 @@ describe('the codec of the ledger', () => {
     { noNullPrototype: true }
   )
 
-  it('gives back what it was given', () => {
+  it('round-trips records', () => {
     fc.assert(
       fc.property(fc.array(record), (records) => {
         assert.deepEqual(decodeLedger(encodeLedger(records)), records)
@@ -120,7 +120,7 @@ describe('the codec of the ledger', () => {
     )
   })
 
-  it('answers damage with a DecodeError or with records, never otherwise', () => {
+  it('throws only DecodeError for arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         try {

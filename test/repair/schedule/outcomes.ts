@@ -21,7 +21,7 @@ export function partitionOutcome(
   }
 }
 
-/** An exchange that was carried out; `others` came out otherwise than equal. */
+/** A completed session. `others` holds the partitions that were not equal. */
 export function doneOutcome(
   equal: readonly number[],
   others: Readonly<Record<number, PartitionOutcome>> = {},

@@ -139,7 +139,7 @@ describe('a repair run', () => {
     assert.deepEqual([state, skipped], ['done', ['n2']])
   })
 
-  /** Rows are found by listing leaves and shipped meanwhile; costs are in ms and not those that are assumed. */
+  /** Returns the ratios of estimated to true remaining time over a run with the given costs. */
   function etas(rows: number, costs: { readonly leafMs: number; readonly rowMs: number }) {
     const partitions = Array.from({ length: 256 }, (_, id) => id)
     const { time, run, start } = setUp({ n2: partitions, n3: partitions })
@@ -171,14 +171,14 @@ describe('a repair run', () => {
     return seen
   }
 
-  it('says nothing of the time left before it has a rate', () => {
+  it('gives no estimate before it has a rate', () => {
     const { time, run, start } = setUp({ n2: [0] })
     time.nowMs = 50
     start('n2').progress({ ...noCounters, rowsReceived: 200, rowsToShip: 20_000 })
     assert.equal(run.status().etaSeconds, null)
   })
 
-  it('says how long it takes within a factor of two after a tenth', () => {
+  it('estimates within a factor of two after a tenth of the work', () => {
     for (const rows of [10_000, 100_000, 1_000_000]) {
       for (const costs of [
         { leafMs: 0.02, rowMs: 0.03 },

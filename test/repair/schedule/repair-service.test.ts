@@ -22,7 +22,7 @@ interface Begun extends SessionRequest {
   end(outcome: SessionOutcome): void
 }
 
-/** Node n1 of three, whose exchanges are what the test says they are. */
+/** Node n1 of three. The test decides how its sessions end. */
 function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | null } = {}) {
   const time = new VirtualTime()
   const begun: Begun[] = []
@@ -100,7 +100,7 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
 
 const all = Array.from({ length: partitions }, (_, id) => id)
 
-describe('the repair of a node', () => {
+describe('the repair service', () => {
   it('compares with every peer, round after round', async () => {
     const { time, service, begun } = setUp()
     service.start()
@@ -112,7 +112,7 @@ describe('the repair of a node', () => {
     assert.ok(begun.length >= 8 && begun.length <= 14, `${begun.length} exchanges`)
   })
 
-  it('compares what a long exchange is done with with others', async () => {
+  it('frees the finished partitions of a long session for other peers', async () => {
     const { time, service, begun } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
@@ -123,7 +123,7 @@ describe('the repair of a node', () => {
     assert.deepEqual(begun.map(({ peer }) => peer).sort(), ['n2', 'n3'])
   })
 
-  it('says of partitions that they are equal when they are, and not when the exchange ends', async () => {
+  it('records a partition when it finishes, before the session ends', async () => {
     const { time, service, begun } = setUp({ answer: () => null })
     service.start()
     const run = service.runs.start({ mode: 'incremental', dryRun: false, partitions: null })
@@ -146,7 +146,7 @@ describe('the repair of a node', () => {
     assert.equal(service.runs.status(run.id).partitions.done, all.length)
   })
 
-  it('shows what it waits for, pair by pair', async () => {
+  it('reports a state and a reason for each pair', async () => {
     const { time, service, down } = setUp({
       answer: ({ partitions: asked }) =>
         doneOutcome(asked.slice(2), {
@@ -169,7 +169,7 @@ describe('the repair of a node', () => {
     assert.equal(summarizePairs(service, time.clock.now()).oldestEqualSeconds, null)
   })
 
-  it('looks at once at what was marked, with all who hold it', async () => {
+  it('compares a priority partition promptly with all its replicas', async () => {
     const { time, service, begun } = setUp()
     service.start()
     await time.advance(2500)
@@ -182,7 +182,7 @@ describe('the repair of a node', () => {
     assert.equal(pairReports(service, time.clock.now())[5]?.state, 'equal')
   })
 
-  it('begins nothing while it is paused, but runs go on', async () => {
+  it('starts only requested repairs while an operator has paused it', async () => {
     const { time, service, begun, world } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
@@ -208,7 +208,7 @@ describe('the repair of a node', () => {
     assert.ok(begun.length > 3)
   })
 
-  it('begins nothing while the governor is paused, and says why', async () => {
+  it('starts no session while the governor pauses, and gives the reason', async () => {
     const { time, service, begun, world } = setUp()
     world.pace = {
       state: 'paused',
@@ -224,7 +224,7 @@ describe('the repair of a node', () => {
     assert.equal(begun.length, 2)
   })
 
-  it('lets go of what it compares when the governor stays paused, so that others can', async () => {
+  it('cancels its sessions if the governor stays paused', async () => {
     const { time, service, begun, world } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
@@ -235,7 +235,7 @@ describe('the repair of a node', () => {
     assert.equal(begun[0]?.cancelled, 'paused: users wait')
   })
 
-  it('ends its exchanges where the ring changes, and begins anew', async () => {
+  it('restarts its sessions when the ring changes', async () => {
     const { time, service, begun, world } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
@@ -246,7 +246,7 @@ describe('the repair of a node', () => {
     assert.ok(begun.length > 1)
   })
 
-  it('asks nobody for what it compares with somebody else', async () => {
+  it('waits while all shared partitions are in another session', async () => {
     const { time, service, begun } = setUp({ answer: () => null })
     service.start()
     await time.advance(5000)
@@ -259,7 +259,7 @@ describe('the repair of a node', () => {
     assert.equal(begun[1]?.peer, other)
   })
 
-  it('never has more exchanges in progress than it may, and one with a peer', async () => {
+  it('keeps to the concurrency limit and to one session per peer', async () => {
     const { time, service, begun } = setUp({ answer: () => null })
     await service.pause()
     service.start()
@@ -272,7 +272,7 @@ describe('the repair of a node', () => {
     assert.equal(service.outgoing.freeSlots, 0)
   })
 
-  it('takes a peer that compared itself for compared', async () => {
+  it('counts a session that the peer initiated as a round', async () => {
     const { time, service, begun } = setUp()
     service.start()
     await time.advance(2500)
@@ -285,10 +285,10 @@ describe('the repair of a node', () => {
   })
 })
 
-describe('a repair that was asked for', () => {
+describe('a requested repair', () => {
   const everything = { mode: 'incremental', dryRun: false, partitions: null } as const
 
-  it('names who could not be reached, and is done with the others', async () => {
+  it('skips and names unreachable peers', async () => {
     const { time, service, down } = setUp()
     down.add('n3')
     service.start()
@@ -298,7 +298,7 @@ describe('a repair that was asked for', () => {
     assert.deepEqual([state, skipped, pairs], ['done', ['n3'], { done: 8, total: 8 }])
   })
 
-  it('fails where a peer goes away and stays away', async () => {
+  it('fails if a peer goes down and stays down', async () => {
     const { time, service, down, begun } = setUp({
       answer: ({ peer }) => (peer === 'n3' ? failedOutcome('the link was lost') : doneOutcome(all))
     })
@@ -314,7 +314,7 @@ describe('a repair that was asked for', () => {
     assert.ok(begun.length < 20)
   })
 
-  it('says that it waits for the exchanges of others', async () => {
+  it('reports that it waits for other sessions', async () => {
     const { time, service, begun } = setUp({ answer: () => null })
     await service.pause()
     service.start()
@@ -337,7 +337,7 @@ describe('a repair that was asked for', () => {
     )
   })
 
-  it('leaves what is marked to be compared when it is a dry run', async () => {
+  it('keeps priority marks in a dry run', async () => {
     const { time, service } = setUp()
     await service.pause()
     service.start()
@@ -372,7 +372,7 @@ describe('a repair that was asked for', () => {
     }
   })
 
-  it('recomputes in full mode what an exchange before did not get to', async () => {
+  it('recomputes the trees that an earlier session did not reach', async () => {
     const { time, service, begun } = setUp({
       answer: ({ partitions: asked, recompute = [] }) => {
         if (begun.length > 2) return { ...doneOutcome(asked), recomputed: recompute }
@@ -413,7 +413,7 @@ describe('a repair that was asked for', () => {
     )
   })
 
-  it('refuses ids that it does not know, and too many at a time', () => {
+  it('is refused for an unknown id, or if too many are running', () => {
     const { service } = setUp()
     const start = (wanted: readonly number[]) =>
       service.runs.start({ mode: 'incremental', dryRun: false, partitions: wanted })
@@ -422,7 +422,7 @@ describe('a repair that was asked for', () => {
     assert.throws(() => start([0]), { code: 'overloaded' })
   })
 
-  it('keeps the last hundred', async () => {
+  it('is remembered until a hundred newer ones exist', async () => {
     const { time, service } = setUp()
     await service.pause()
     service.start()

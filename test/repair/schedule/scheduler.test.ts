@@ -36,7 +36,7 @@ function facts(nowMs: number, peers: readonly PeerFacts[], more = {}): Scheduler
   return { nowMs, pauseReason: '', freeSlots: 2, peers, ...more }
 }
 
-/** The time at which something begins, looked at as often as a node does. */
+/** Polls the scheduler until it starts a session. */
 function startOf(scheduler: Scheduler, peers: readonly PeerFacts[], fromMs: number) {
   for (let nowMs = fromMs; nowMs < fromMs + 10 * intervalMs; nowMs += 50) {
     const { start } = scheduler.next(facts(nowMs, peers))
@@ -66,7 +66,7 @@ describe('the scheduler', () => {
     }
   })
 
-  it('compares soon with a peer that was back before it was seen to be down', () => {
+  it('compares soon with a peer that restarted unnoticed', () => {
     const scheduler = schedulerOf()
     const first = startOf(scheduler, [peer('n2')], 0)
     assert.ok(first !== null)
@@ -78,7 +78,7 @@ describe('the scheduler', () => {
     assert.deepEqual(second.partitions, [0, 1, 2])
   })
 
-  it('forgets what was left over of partitions that the two do not share any more', () => {
+  it('drops leftover partitions that are no longer shared', () => {
     const scheduler = schedulerOf()
     const first = startOf(scheduler, [peer('n2')], 0)
     assert.ok(first !== null)
@@ -91,7 +91,7 @@ describe('the scheduler', () => {
     )
   })
 
-  it('lets hints be handed over first, as long as they become fewer', () => {
+  it('waits while the hint backlog shrinks', () => {
     const scheduler = schedulerOf()
     let hints = 1000
     for (let nowMs = 0; nowMs < 100_000; nowMs += 1000) {
@@ -103,7 +103,7 @@ describe('the scheduler', () => {
     assert.equal(atOnce.start?.peer, 'n2')
   })
 
-  it('waits for hints neither where they are stuck nor for ever', () => {
+  it('stops waiting for hints that stall or take too long', () => {
     const stuck = startOf(schedulerOf(), [peer('n2', { hints: 5 })], 0)
     assert.ok(stuck !== null && stuck.atMs >= 10_000 && stuck.atMs <= 10_050)
     const scheduler = schedulerOf()
@@ -128,13 +128,13 @@ describe('the scheduler', () => {
     }
   })
 
-  it('takes the other side over where the lower id does not come', () => {
+  it('initiates from the higher id if the lower one does not', () => {
     const scheduler = schedulerOf('n2')
     const start = startOf(scheduler, [peer('n1')], 0)
     assert.ok(start !== null && start.atMs <= intervalMs / 4 + 1100)
   })
 
-  it('goes first where something was marked, and only there', () => {
+  it('compares only the priority partitions ahead of schedule', () => {
     const scheduler = schedulerOf()
     const calm = [peer('n2'), peer('n3')]
     scheduler.next(facts(0, calm))
@@ -147,7 +147,7 @@ describe('the scheduler', () => {
     assert.ok(start !== null && start.atMs <= 1050 && !start.isWholeRound)
   })
 
-  it('prefers who came up, then who waits longest, then who differed most', () => {
+  it('prefers a peer that has just come up', () => {
     const scheduler = schedulerOf()
     const all = [peer('n2'), peer('n3', { divergence: 0.9 }), peer('n4', { divergence: 0.5 })]
     const lateMs = 100 * intervalMs
@@ -165,7 +165,7 @@ describe('the scheduler', () => {
     assert.deepEqual([...begun].sort(), ['n2', 'n3', 'n4', 'n5'])
   })
 
-  it('tries again what was busy, later and later, and nothing else', () => {
+  it('retries only the busy partitions, with backoff', () => {
     const scheduler = schedulerOf()
     scheduler.next(facts(0, [peer('n2')]))
     const busy = { 1: partitionOutcome('busy', 'n2 is busy') }
@@ -188,7 +188,7 @@ describe('the scheduler', () => {
     assert.equal(startOf(scheduler, [peer('n2')], leftover?.atMs ?? 0)?.isWholeRound, true)
   })
 
-  it('says for every peer why nothing begins', () => {
+  it('gives a reason for every waiting peer', () => {
     const scheduler = schedulerOf()
     const peers = [
       peer('n2', { isRunning: true }),
@@ -218,7 +218,7 @@ describe('the scheduler', () => {
     assert.match(waiting, /^waiting: n5 is busy; next try in 1 s$/)
   })
 
-  it('asks to be looked at no later than something is due', () => {
+  it('returns the exact time until the next session is due', () => {
     const scheduler = schedulerOf()
     scheduler.next(facts(0, [peer('n2')]))
     scheduler.ended('n2', round(0), doneOutcome([0, 1, 2]))
@@ -227,7 +227,7 @@ describe('the scheduler', () => {
     assert.equal(scheduler.next(facts(waitMs, [peer('n2')])).start?.peer, 'n2')
   })
 
-  it('never tries twice without a pause, however it ends', () => {
+  it('backs off after every kind of failure', () => {
     const ends = fc.constantFrom('done', 'partly', 'busy', 'failed', 'cancelled')
     fc.assert(
       fc.property(fc.array(ends, { minLength: 1, maxLength: 30 }), fc.nat(), (history, seed) => {

@@ -6,7 +6,7 @@ import { parseMetrics } from '../../../support/parse-metrics.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 
-/** Three nodes; the third missed the latest write of the key, and its disk has no room for it either. */
+/** Three nodes. The third missed the latest write of the key and has a full disk. */
 class FailingCluster extends SimCluster {
   readonly #before = new Map<string, number>()
 
@@ -34,7 +34,7 @@ class FailingCluster extends SimCluster {
     await this.time.advance(10_000)
   }
 
-  /** By how much a metric of a node has risen since it was last asked for. */
+  /** Returns the increase of a metric since the previous call. */
   async rise(index: number, name: string): Promise<number> {
     const text = await this.nodeAt(index).metrics.registry.metrics()
     const value = parseMetrics(text).samples.get(name) ?? 0
@@ -43,13 +43,13 @@ class FailingCluster extends SimCluster {
     return value - before
   }
 
-  // As `df` shows it; nothing is written to the disk that the node does not want to write.
+  // Changes only the reported free space; writes would still succeed.
   #fill(isFull: boolean): void {
     Object.defineProperty(this.third.disk, 'isFull', { value: isFull, configurable: true })
   }
 }
 
-describe('metrics of what fails', () => {
+describe('failure metrics', () => {
   it('count a read repair that was refused as failed, and the next one as repaired', async () => {
     const cluster = new FailingCluster(['hints.enabled=false', 'readRepair.mode=async'])
     await cluster.begin()
@@ -83,7 +83,7 @@ describe('metrics of what fails', () => {
     assert.equal(await cluster.rise(0, 'anneal_hints{target="n3"}'), -1)
   })
 
-  it('count an exchange whose peer dies as failed, and say that the peer is down', async () => {
+  it('count a session whose peer dies as failed, and show the peer as down', async () => {
     const cluster = new FailingCluster(['hints.enabled=false', 'readRepair.mode=off'])
     await cluster.begin()
     await cluster.makeRoom()
