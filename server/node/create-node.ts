@@ -35,9 +35,8 @@ const metricTables = [
  */
 export async function createNode(ports: NodePorts): Promise<Node> {
   const storage = await openNodeStorage(ports, {
-    keys: ports.keys,
     metrics: new NodeMetrics(),
-    early: new PriorityMarks()
+    marks: new PriorityMarks()
   })
   try {
     return await assemble(await openCore(ports, storage))
@@ -50,7 +49,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
 async function assemble(core: NodeCore): Promise<Node> {
   const replica = await openReplica(core)
   const governor = createGovernor(core, replica)
-  const handoff = await openHints(core, replica, governor)
+  const handoff = await openHints(core, replica, governor.budget)
   const requests = openRequests({
     ...core,
     ...replica,

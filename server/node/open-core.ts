@@ -20,7 +20,7 @@ const pollMsMax = 10_000
 
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config, log } = ports
-  const { store, keys } = storage
+  const { store } = storage
   const { partitions, heartbeatMs } = config.cluster
   const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(config)
@@ -50,8 +50,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       },
       listenAddress: config.node.peer,
       seeds: config.seeds,
-      heartbeatMs,
-      keys
+      heartbeatMs
     },
     cluster
   )

@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { type DeliveryOutcome, HintDelivery } from '../../repair/hints/hint-delivery.ts'
 import type { DeliveryVerdict } from '../../repair/hints/send-window.ts'
-import type { Governor } from '../../repair/pacing/governor.ts'
+import type { Budget } from '../../repair/pacing/budget.ts'
 import { HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
@@ -21,13 +21,13 @@ export type HintedHandoff = Awaited<ReturnType<typeof openHints>>
 const deliveryTimeoutMsMin = 10_000
 
 /** Opens the hint store and prepares the delivery of its hints. */
-export async function openHints(core: NodeCore, replica: Replica, governor: Governor) {
+export async function openHints(core: NodeCore, replica: Replica, budget: Budget) {
   const { selfId, cluster, peers } = core
   const settings = core.config.hints
   const parts = {
     ...core,
     partitionOf: (key: ObjectKey) => partitionOf(key.token, core.partitions),
-    onRangeMissed: (partition: number, target: string) => core.early.missed(partition, target)
+    onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
   }
   const hints = await HintStore.open({
     ...parts,
@@ -39,7 +39,7 @@ export async function openHints(core: NodeCore, replica: Replica, governor: Gove
   const delivery = new HintDelivery({
     ...parts,
     hints,
-    budget: governor.budget,
+    budget,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     ringEpoch: () => cluster.ring.epoch,
@@ -76,22 +76,22 @@ function send(
   const { bucket } = key
   const body = { kind: 'replicate', bucket, key: key.key, object, synced: true } as const
   const timeoutMs = deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin
-  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(judge(outcome)))
+  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(classify(outcome)))
 }
 
-/** Full, slow and unreachable nodes are left alone for a while; any other refusal is about this one object. */
-function judge(outcome: Outcome): DeliveryOutcome {
+/** A full, overloaded or unreachable target is backpressure. Other refusals concern one hint. */
+function classify(outcome: Outcome): DeliveryOutcome {
   if (outcome.kind === 'acknowledged') return { verdict: 'acknowledged', reason: 'acknowledged' }
   if (outcome.kind === 'noResponse') return { verdict: 'backpressure', reason: outcome.reason }
   if (outcome.kind !== 'failure') return { verdict: 'refused', reason: 'unexpected' }
-  const isAboutAll = ['overloaded', 'disk_full', 'epoch'].includes(outcome.code)
-  const verdict: DeliveryVerdict = isAboutAll ? 'backpressure' : 'refused'
+  const isBackpressure = ['overloaded', 'disk_full', 'epoch'].includes(outcome.code)
+  const verdict: DeliveryVerdict = isBackpressure ? 'backpressure' : 'refused'
   return { verdict, reason: outcome.code }
 }
 
 /**
- * Whether the own row would not change by the object. Whatever of the row is not on disk yet is there before the
- * deletion of the hint is, since batches are written in order.
+ * Whether the local row already contains the versions. The row may still be staged, but it reaches
+ * the disk before the deletion of the hint does.
  */
 function isHeldHere({ store, modeOf }: NodeCore, key: ObjectKey, versions: Versions): boolean {
   try {

@@ -58,7 +58,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   })
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
   const { backgroundTasks, collection, scrubbed } = openMaintenance(core, parts)
-  core.early.connect({ service, watermarks: replica.watermarks })
+  core.marks.connect({ service, watermarks: replica.watermarks })
   return {
     service,
     governor,

@@ -84,13 +84,13 @@ export class PeerService implements PeerHandler {
       const found = buckets.differing(groupDigests, from, smallMessageBytesMax)
       return respond({ kind: 'bucketsFetched', ...found })
     }
-    // Those who look at the cluster want to know of other rings too.
+    // A survey works across ring epochs, so that the dashboard can show a mismatch.
     if (request.kind === 'survey') return respond(surveyOf(this.#node))
-    // Whoever goes by another ring may take other nodes for the replicas of a key: a write that {A, B} acknowledged
-    // would be read from {C, D}.
+    // A peer with another ring may choose other replicas for a key: a write that {A, B}
+    // acknowledged could then be read from {C, D}.
     if (origin.epoch !== cluster.ring.epoch) {
       this.#node.metrics.epochMismatches.inc()
-      const message = `node ${origin.nodeId} goes by ring ${origin.epoch}, this node by ${cluster.ring.epoch}`
+      const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${cluster.ring.epoch}`
       return respond({ kind: 'failure', code: 'epoch', message, details: '' })
     }
     if (request.kind === 'antiEntropy') {
@@ -129,14 +129,14 @@ export class PeerService implements PeerHandler {
     }
   }
 
-  /** Answers once what was learned is on disk. */
+  /** Answers once the merged metadata is durable. */
   #gossip(request: GossipRequest, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#node
     const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
     const answer = () =>
       respond({ kind: 'gossiped', metadata: metadataFor(origin.version, cluster, names) })
     if (request.metadata === null) return answer()
-    // Also where it is no news: it may have come another way, and still be on its way to the disk.
+    // Wait even if the merge changes nothing: the same change may still be on its way to disk.
     cluster.merge(request.metadata)
     cluster.persisted.then(answer, (error: unknown) =>
       respond(this.#failure(request, origin, error))
@@ -144,26 +144,20 @@ export class PeerService implements PeerHandler {
   }
 
   #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
+    const { log } = this.#node
+    const error = AnnealError.from(thrown)
+    const { code, message } = error
+    const fields = { peer: origin.nodeId, request: request.kind, reason: message }
     if (thrown instanceof DecodeError) {
-      this.#node.log.error(
-        { peer: origin.nodeId, request: request.kind, reason: thrown.message },
-        'a peer sent what cannot be read'
-      )
+      log.error(fields, 'a peer sent a malformed request')
       return { kind: 'failure', code: 'bad_request', message: thrown.message, details: '' }
     }
-    const error = AnnealError.from(thrown)
-    if (error.code === 'internal') {
-      this.#node.log.error(
-        { peer: origin.nodeId, request: request.kind, reason: error.message },
-        'a request of a peer failed'
-      )
-    }
-    const { code, message } = error
+    if (code === 'internal') log.error(fields, 'a peer request failed')
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
   }
 }
 
-/** The node's view of itself and its peers, for `anneal status` and the dashboard. */
+/** The node's view of itself and its peers, for the dashboard. */
 export function surveyOf(node: Node): Surveyed {
   const { cluster, peers } = node
   const others = cluster.others.map(({ id }) => id).sort()

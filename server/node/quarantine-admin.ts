@@ -14,7 +14,7 @@ type QuarantineParts = NodeCore & Replica & Requests
 /** A quarantined version as the admin API shows it. */
 export type QuarantineEntry = ReturnType<typeof describe>
 
-/** What an operator can do about versions that came up again after they had been done away with. */
+/** Lets an operator list, restore and drop quarantined versions. */
 export class QuarantineAdmin {
   readonly #options: QuarantineParts
   readonly #restoring = new Map<string, Promise<void>>()
@@ -23,26 +23,25 @@ export class QuarantineAdmin {
     this.#options = options
   }
 
-  /** Up to `limit`, in the order of their ids, after the one given. */
+  /** Lists entries in the order of their ids. */
   async list(limit: number, after = ''): Promise<readonly QuarantineEntry[]> {
     const entries = await this.#options.quarantine.list(limit, after)
     return entries.map((entry) => describe(entry, this.#options.selfId))
   }
 
   /**
-   * Writes the value anew, as a blind write of now, so that it lives everywhere again, beside whatever the key has, unless
-   * the key has it already; then lets the entry go. Whoever asks for one that is being restored is given what comes of that,
-   * and it is written once.
+   * Writes the value again as a blind write, unless the key already has it, and drops the entry. Concurrent calls for
+   * one id share a single write.
    *
-   * Errors: `not_found`; `bad_request` where it has expired meanwhile; `precondition_failed` where it would replace what was
-   * written since; `disk_full`; those of the coordinators.
+   * Rejects with `not_found`, `disk_full`, a quorum error, `bad_request` if the value has expired, or
+   * `precondition_failed` if it would supersede a newer value in an `lww` bucket.
    */
   restore(id: string): Promise<void> {
     const running = this.#restoring.get(id)
     if (running !== undefined) return running
-    const begun = this.#restore(id).finally(() => this.#restoring.delete(id))
-    this.#restoring.set(id, begun)
-    return begun
+    const started = this.#restore(id).finally(() => this.#restoring.delete(id))
+    this.#restoring.set(id, started)
+    return started
   }
 
   async #restore(id: string): Promise<void> {
@@ -50,12 +49,12 @@ export class QuarantineAdmin {
     const { w } = config.replication
     const timeoutMs = config.http.defaultTimeoutMs
     const entry = quarantine.get(id)
-    if (entry === null) throw this.#nothing(id)
+    if (entry === null) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
     const write = writeOf(entry, clock.now())
-    // A value that was written anew while its entry stays on disk would be restored once more.
+    // Without room to drop the entry, the value could be restored twice.
     disk?.checkRoom()
-    if (!(await this.#livesAgain(entry))) {
+    if (!(await this.#isRestored(entry))) {
       const options = { w, timeoutMs, wantedMs, sloppy: false, returnObject: false }
       await writes.write(entry.key, write, options)
     }
@@ -63,29 +62,27 @@ export class QuarantineAdmin {
   }
 
   /**
-   * Whether the key has this value already, and for as long, as where another node that had set it aside, too, was asked
-   * first: written once more it would stand beside itself.
-   *
-   * Errors: `precondition_failed` where the latest write wins and the value would take the place of what was written since.
+   * Whether the key already has the value. Several nodes may have quarantined the same version, and restoring it from
+   * each would create identical siblings.
    */
-  async #livesAgain({ id, key, version }: Quarantined): Promise<boolean> {
+  async #isRestored({ id, key, version }: Quarantined): Promise<boolean> {
     const { reads, modeOf, expiryMsOf, config } = this.#options
     const timeoutMs = config.http.defaultTimeoutMs
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
     const expiryMs = expiryMsOf(key)
-    const living = versions.filter((one) => isLive(one, expiryMs))
-    if (living.some((one) => standsFor(one, version))) return true
-    if (modeOf(key) !== 'lww' || living.length === 0) return false
+    const live = versions.filter((one) => isLive(one, expiryMs))
+    if (live.some((one) => isEquivalent(one, version))) return true
+    if (modeOf(key) !== 'lww' || live.length === 0) return false
     throw new AnnealError(
       'precondition_failed',
-      `${Buffer.from(key.key)} has a value again, and in its bucket the latest write wins: delete that value first if ${id} is to take its place, or drop ${id}`
+      `${Buffer.from(key.key)} has a value again, which restoring would supersede in this lww bucket; delete that value first, or drop ${id}`
     )
   }
 
-  /** Errors: `not_found`, `disk_full`. */
+  /** Rejects with `not_found` or `disk_full`. */
   async drop(id: string): Promise<void> {
-    if (!(await this.#drop(id))) throw this.#nothing(id)
+    if (!(await this.#drop(id))) throw this.#notFound(id)
   }
 
   #drop(id: string): Promise<boolean> {
@@ -94,17 +91,17 @@ export class QuarantineAdmin {
     return disk?.unlessFull(gone) ?? gone
   }
 
-  #nothing(id: string): AnnealError {
+  #notFound(id: string): AnnealError {
     return new AnnealError(
       'not_found',
-      `node ${this.#options.selfId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists what there is`
+      `node ${this.#options.selfId} has nothing in quarantine under the id ${JSON.stringify(id)}: GET /admin/quarantine lists the entries`
     )
   }
 }
 
-/** Whether nothing but their times tells the two values apart, and the one that lives expires no sooner. */
-function standsFor(living: Version, other: Version): boolean {
-  const { dot, timeMs, expiresAtMs, contentHash } = living
+/** Whether the live version has the same content and expires no sooner. */
+function isEquivalent(live: Version, other: Version): boolean {
+  const { dot, timeMs, expiresAtMs, contentHash } = live
   const lastsAsLong =
     expiresAtMs === 0 || (other.expiresAtMs !== 0 && expiresAtMs >= other.expiresAtMs)
   return lastsAsLong && equalBytes(hashContent(dot, { ...other, timeMs, expiresAtMs }), contentHash)
@@ -113,10 +110,7 @@ function standsFor(living: Version, other: Version): boolean {
 function writeOf({ version }: Quarantined, nowMs: number): Write {
   const { contentType, meta, expiresAtMs, value } = version
   if (expiresAtMs !== 0 && expiresAtMs <= nowMs) {
-    throw new AnnealError(
-      'bad_request',
-      'the value has expired meanwhile: all that is left is to drop it'
-    )
+    throw new AnnealError('bad_request', 'the value has expired and cannot be restored; drop it')
   }
   return {
     value,

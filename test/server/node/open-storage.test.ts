@@ -12,7 +12,7 @@ import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/op
 
 async function open(
   database: Database,
-  { early = new PriorityMarks(), metrics = new NodeMetrics(), isSalvaged = false }
+  { marks = new PriorityMarks(), metrics = new NodeMetrics(), isSalvaged = false }
 ): Promise<NodeStorage> {
   return openNodeStorage(
     {
@@ -31,14 +31,15 @@ async function open(
         env: {},
         readFile: () => ''
       }),
+      keys: await deriveKeys('a cluster', 'a secret'),
       readDisk: null,
       onFailure: (error) => assert.fail(error)
     },
-    { metrics, keys: await deriveKeys('a cluster', 'a secret'), early }
+    { metrics, marks }
   )
 }
 
-test('what cannot be read of a partition is damage of it, also where its leaves were not counted yet', async () => {
+test('an unreadable range marks its partition as damaged, even before its tree is built', async () => {
   const memory = await memoryDatabase()
   const database: Database = {
     ...memory,
@@ -47,21 +48,21 @@ test('what cannot be read of a partition is damage of it, also where its leaves 
         ? Promise.reject(new Error('Corruption: bad block contents'))
         : memory.slice(from, to, limit)
   }
-  const early = new PriorityMarks()
+  const marks = new PriorityMarks()
   const marked: number[] = []
   const forgotten: number[] = []
-  early.connect({
+  marks.connect({
     service: { markPriority: (partition) => marked.push(partition) },
     watermarks: { forget: (partition) => forgotten.push(partition) }
   })
-  const { store, keeper } = await open(database, { early })
+  const { store, keeper } = await open(database, { marks })
   for (let partition = 0; partition < 8; partition++) await keeper.ready(partition)
   assert.deepEqual(forgotten, [2])
   assert.deepEqual(marked, [2])
   await store.close()
 })
 
-test('damaged rows are counted, whether they are objects or what the node itself keeps beside them', async () => {
+test('damaged system rows are counted', async () => {
   const database = await memoryDatabase()
   const metrics = new NodeMetrics()
   const { store } = await open(database, { metrics })
@@ -78,7 +79,7 @@ test('damaged rows are counted, whether they are objects or what the node itself
   await store.close()
 })
 
-test('values whose rows a salvage could not read do not stay for ever', async () => {
+test('values orphaned by a salvage are deleted', async () => {
   const database = { ...(await memoryDatabase()), close: async () => {} }
   const { store } = await open(database, {})
   for (const name of ['kept', 'lost']) put(store, keyOf(name), writeOf(name.repeat(2000)))
