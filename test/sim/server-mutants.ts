@@ -32,7 +32,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'region-of-the-coordinator',
-    rule: 'A local quorum is one of the region of the node that was asked, whoever coordinates.',
+    rule: 'A local quorum uses the region of the node that received the request.',
     situation: regionsThatFail,
     edits: [
       {
@@ -92,7 +92,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'carried-out-late',
-    rule: 'A write that was passed on is not begun once it has been given up.',
+    rule: 'A forwarded write is not started after its sender has timed out.',
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
@@ -206,7 +206,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'passed-on-again',
-    rule: 'A write that was passed on, with an outcome that is not known, is not passed on again.',
+    rule: 'A forwarded write with an unknown outcome is not forwarded again.',
     edits: [
       {
         file: 'server/requests/write/forwarding.ts',
@@ -324,7 +324,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'no-widening',
-    rule: 'A read that is asked for something as new as a context does not answer with less.',
+    rule: 'A read with a causal context returns a result that covers it.',
     edits: [
       {
         file: 'server/requests/read/read-operation.ts',
@@ -379,7 +379,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'deleted-keys-listed',
-    rule: 'A listing names no key of which nothing is left.',
+    rule: 'A listing omits deleted keys.',
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
@@ -390,7 +390,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'matched-version-kept',
-    rule: 'A write that names the version which it replaces has seen it.',
+    rule: 'A conditional write supersedes the version that it matched.',
     edits: [
       {
         file: 'server/requests/data-service.ts',

@@ -264,7 +264,7 @@ describe('hints are delivered', () => {
     bench.replicas = ['n3', 'n4', 'n5']
     bench.epoch = 'two'
     await bench.time.advance(10_000)
-    assert.equal(bench.left, 1, 'nobody is there yet')
+    assert.equal(bench.left, 1, 'no replica is up yet')
     bench.able.add('n4')
     await bench.time.advance(10_000)
     assert.deepEqual([bench.sent.length, bench.left], [0, 1], 'one of three is not enough')

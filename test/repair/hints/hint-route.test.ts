@@ -37,14 +37,14 @@ test('a hint goes to its target, or to a majority of the replicas, or stays', ()
       if (isExpired || !isReplica) assert.ok(!isMajority, 'nothing stays that can go')
       return
     }
-    assert.ok(!isReplica || isExpired, 'nobody else gets what the target is still to get')
+    assert.ok(!isReplica || isExpired, 'an unexpired hint goes only to its target')
     assert.ok(isMajority)
     assert.equal(route.kind === 'handOver', isReplica)
     const holders = isHeldHere && present.includes('a') ? ['a'] : []
     assert.deepEqual(
       [...holders, ...route.to].sort(),
       [...present].sort(),
-      'nobody is sent it twice'
+      'no node receives it twice'
     )
     const whenGone = holders.length + route.needed
     assert.ok(2 * whenGone > replicas.length && 2 * (whenGone - 1) <= replicas.length)

@@ -158,7 +158,7 @@ describe('hinted handoff', () => {
 
   for (const hasReported of [false, true]) {
     const when = hasReported ? 'after it has reported' : 'before it has reported'
-    it(`keeps what only others hold for replicas when the coordinator's disk is lost ${when}`, async () => {
+    it(`keeps a write that exists only in hints if the coordinator's disk is lost ${when}`, async () => {
       const at = await ready(9, ['repair.intervalMs=20000'])
       const [first, ...away] = at.replicas
       assert.ok(first)

@@ -14,7 +14,7 @@ function up({ node }: SimNode) {
 
 describe('a hint from an old disk for a deleted version', () => {
   for (const n of [1, 2]) {
-    it(`is set aside where a key has ${n} of 2 nodes`, async () => {
+    it(`is quarantined if the key is on ${n} of 2 nodes`, async () => {
       const settings = [`replication.n=${n}`, 'repair.intervalMs=1000', 'tombstones.graceMs=0']
       const cluster = new SimCluster({ seed: 1, nodes: 2, partitions: 8, settings })
       assert.equal(await cluster.start(), true)

@@ -11,7 +11,7 @@ const settings = [
   // The result must not depend on which replica is asked.
   'readRepair.mode=off'
 ]
-const patienceMs = 120_000
+const waitMs = 120_000
 const hourMs = 3_600_000
 const text = (value: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(value) })
 
@@ -83,7 +83,7 @@ describe('an lww bucket', () => {
     await cluster.settle(data.put('b', 'k', text('old')))
     first?.jumpClock(hourMs)
     await cluster.settle(data.delete('b', 'k', {}))
-    await cluster.time.advance(patienceMs)
+    await cluster.time.advance(waitMs)
     first?.jumpClock(-hourMs)
     await cluster.time.advance(10_000)
     await cluster.settle(data.put('b', 'k', { ...text('new'), w: 'all' }))
@@ -104,7 +104,7 @@ describe('an lww bucket', () => {
       // These nodes collect later.
       if (node !== null) node.repair.collection.collectSome = async () => false
     }
-    await cluster.time.advance(patienceMs)
+    await cluster.time.advance(waitMs)
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('new'), w: 'all' }))
     await cluster.time.advance(10_000)
     assert.deepEqual(await cluster.values(), ['new'])
@@ -121,7 +121,7 @@ describe('an lww bucket', () => {
     const before = third.disk.copy()
     await cluster.settle(data.delete('b', 'k', {}))
     const isCollected = () => cluster.collected.every((count) => count === 1)
-    assert.ok(await cluster.time.runUntil(isCollected, patienceMs))
+    assert.ok(await cluster.time.runUntil(isCollected, waitMs))
     await cluster.settle(third.stop())
     third.replaceDisk(before)
     void third.start()
@@ -239,7 +239,7 @@ describe('a value with a time to live', () => {
 
   for (const condition of [undefined, () => {}]) {
     const how = condition === undefined ? 'the context of' : 'a condition that is checked by'
-    it(`outlives a write with ${how} a read that did not show it`, async () => {
+    it(`survives a write with ${how} a read that did not show it`, async () => {
       const cluster = new BucketCluster()
       await cluster.beginWithMonth()
       const [first] = cluster.nodes
@@ -259,7 +259,7 @@ describe('a value with a time to live', () => {
   }
 
   for (const ahead of [[1], [0, 1]]) {
-    it(`outlives ${ahead.length} of three clocks that are ahead for a while, and a lost disk`, async () => {
+    it(`survives ${ahead.length} of three clocks that are ahead for a while, and a lost disk`, async () => {
       const cluster = new BucketCluster()
       await cluster.beginWithMonth()
       for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)
@@ -273,7 +273,7 @@ describe('a value with a time to live', () => {
       assert.deepEqual(await cluster.values(), ['for a month'])
     })
 
-    it(`outlives ${ahead.length} of three clocks that are ahead, and two disks replaced one after the other`, async () => {
+    it(`survives ${ahead.length} of three clocks that are ahead, and two disks replaced one after the other`, async () => {
       const cluster = new BucketCluster()
       await cluster.beginWithMonth()
       for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)

@@ -168,7 +168,7 @@ describe('a plan for replicas that are down', () => {
         if (!acceptsWrites(replica)) assert.ok(cared.includes(replica))
         if (isUp(replica)) assert.ok(!plan.fallbacks.has(replica), 'reads ask the replica itself')
       }
-      if (asFallback) assert.ok(own.length + plan.kept.length > 0, 'it keeps what it has minted')
+      if (asFallback) assert.ok(own.length + plan.kept.length > 0, 'it stores its own version')
       if (!sloppy) assert.equal(nodes.length + own.length, 0)
     })
     fc.assert(law, lawRuns(500))

@@ -10,7 +10,7 @@ import type { SimNode } from '../../../sim/sim-node.ts'
 
 const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
 const put = { contentType: 'text/plain', meta: [], w: 'all' } as const
-const patienceMs = 120_000
+const waitMs = 120_000
 
 async function startCluster(seed: number, more: readonly string[] = []): Promise<SimCluster> {
   const cluster = new SimCluster({ seed, nodes: 3, settings: [...settings, ...more] })
@@ -32,7 +32,7 @@ function nodesOf(cluster: SimCluster): Node[] {
 async function compareAll(cluster: SimCluster, { repair }: Node): Promise<void> {
   const { runs } = repair.service
   const { id } = runs.start({ mode: 'incremental', dryRun: false, partitions: null })
-  await cluster.time.runUntil(() => runs.status(id).state !== 'running', patienceMs)
+  await cluster.time.runUntil(() => runs.status(id).state !== 'running', waitMs)
   assert.equal(runs.status(id).state, 'done')
 }
 
@@ -120,7 +120,7 @@ describe('reads in a simulated cluster', () => {
       }))
       down.crash()
       const { peers, data } = reader.node
-      await cluster.time.runUntil(() => !peers.isUp(down.id), patienceMs)
+      await cluster.time.runUntil(() => !peers.isUp(down.id), waitMs)
       const { state } = await cluster.settle(data.get('bucket', 'key', {}))
       assert.equal(state, 'found', `seed ${seed}`)
     }
@@ -138,11 +138,11 @@ describe('reads in a simulated cluster', () => {
     for (let i = 0; i < 50; i++) await cluster.settle(data.get('bucket', `other ${i}`, {}))
     for (const other of [b, c]) cluster.network.cut(a.id, other.id)
     const isAlone = () => ![b, c].some(({ id, node }) => peers.isUp(id) || node?.peers.isUp(a.id))
-    assert.ok(await cluster.time.runUntil(isAlone, patienceMs))
+    assert.ok(await cluster.time.runUntil(isAlone, waitMs))
     const write = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), sloppy: false }
     assert.equal((await cluster.settle(b.node.data.put('bucket', 'key', write))).answered, 2)
     for (const other of [b, c]) cluster.network.heal(a.id, other.id)
-    assert.ok(await cluster.time.runUntil(() => peers.isUp(b.id) && peers.isUp(c.id), patienceMs))
+    assert.ok(await cluster.time.runUntil(() => peers.isUp(b.id) && peers.isUp(c.id), waitMs))
     const reading = data.get('bucket', 'key', {})
     b.crash()
     const { state, hinted } = await cluster.settle(reading)
@@ -195,11 +195,11 @@ describe('reads in a simulated cluster', () => {
     peers.gossipMetadata = (_id, _timeoutMs, done) => done()
     let refuse = () => {}
     let reads = 0
-    const askedAnew: (() => void)[] = []
+    const repeated: (() => void)[] = []
     peers.request = (to, channel, body, timeoutMs, done) => {
       const send = () => request(to, channel, body, timeoutMs, done)
       if (body.kind === 'read') {
-        if (++reads > 2) askedAnew.push(send)
+        if (++reads > 2) repeated.push(send)
         else if (to === third.id) {
           refuse = () => done({ kind: 'failure', code: 'epoch', message: '', details: '' })
         } else send()
@@ -214,7 +214,7 @@ describe('reads in a simulated cluster', () => {
     }
     const reading = first.data.get('bucket', 'key', { r: 2 })
     await cluster.time.advance(1000)
-    for (const ask of askedAnew) ask()
+    for (const ask of repeated) ask()
     const { state, answered } = await cluster.settle(reading)
     assert.deepEqual([state, answered >= 2], ['found', true])
     await stop(cluster)
@@ -283,7 +283,7 @@ describe('reads in a simulated cluster', () => {
     assert.ok(before)
     const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
     const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
-    assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
+    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone goes')
     // Reverts the row to an older state with a valid checksum.
     third.store.mutate(key, () => ({
       next: { versions: before.versions, localActor: null },
@@ -312,7 +312,7 @@ describe('reads in a simulated cluster', () => {
     assert.ok(before)
     await cluster.settle(first.data.delete('bucket', 'key', { context }))
     const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
-    assert.equal(await cluster.time.runUntil(allGone, patienceMs), true, 'the tombstone goes')
+    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone goes')
     for (const { data } of nodesOf(cluster)) {
       third.store.mutate(key, () => ({
         next: { versions: before.versions, localActor: null },
@@ -336,7 +336,7 @@ describe('reads in a simulated cluster', () => {
     await cluster.settle(third.stop())
     third.replaceDisk(before)
     void third.start()
-    assert.equal(await cluster.untilReady(patienceMs), true)
+    assert.equal(await cluster.untilReady(waitMs), true)
     await cluster.time.advance(10_000)
     const read = cluster.nodeAt(0).data.get('bucket', 'key', { r: 3, timeoutMs: 1000 })
     const [answer] = await cluster.settle(Promise.allSettled([read]))

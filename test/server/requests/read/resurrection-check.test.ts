@@ -55,19 +55,19 @@ describe('a version that one replica shows and another lacks', () => {
 
   for (const isNamed of [true, false]) {
     const which = isNamed ? 'known' : 'not known'
-    test(`is not shown while not all can be asked, with a watermark that is ${which} here`, async () => {
+    test(`is not shown while a replica is unreachable, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
       replica.answers.set('n2', { vote: 'lacks', floor: watermark })
       assert.equal(await conclude(), 'refuse')
     })
 
-    test(`is hidden where all others lack it, with a watermark that is ${which} here`, async () => {
+    test(`is hidden if all others lack it, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
       for (const id of ['n2', 'n4']) replica.answers.set(id, { vote: 'lacks', floor: watermark })
       assert.equal(await conclude(), 'quarantine')
     })
 
-    test(`is shown where a third has it, with a watermark that is ${which} here`, async () => {
+    test(`is shown if a third has it, with a watermark that is ${which} here`, async () => {
       const { replica, watermark, conclude } = await denied({ isNamed })
       replica.answers.set('n2', { vote: 'lacks', floor: watermark })
       replica.answers.set('n4', { vote: 'has', floor: watermark })

@@ -69,7 +69,7 @@ it('a delete without a context works even if the causal context is too large for
 
 describe('a write to a node whose disk hangs', () => {
   for (const w of [1, 'all'] as const) {
-    it(`times out with w=${w}, and is stored once the disk goes on`, async () => {
+    it(`times out with w=${w}, and is stored once the disk recovers`, async () => {
       const { cluster, first, diskMs } = await clusterWithDisks()
       const beganMs = cluster.time.nowMs
       diskMs.min = diskMs.max = 90_000
@@ -105,7 +105,7 @@ describe('a write abandoned while its coordinator was paused', () => {
     ['after its timeout', request.timeoutMs, 10_000],
     ['sooner, with the link to that node', 60_000, 0]
   ] as const) {
-    it(`${when}, is not stored beside what was written since`, async () => {
+    it(`${when}, does not become a sibling of a later write`, async () => {
       const { cluster, replicas } = await clusterWithDisks()
       const [first] = replicas
       const other = cluster.nodes.findIndex((node) => !replicas.includes(node))
@@ -136,7 +136,7 @@ describe('a write whose node is paused after checking that the client waits', ()
     ['where that coordinates it', true],
     ['where that passes it on', false]
   ] as const) {
-    it(`is refused, ${where}, and takes the place of nothing`, async () => {
+    it(`is refused, ${where}, and supersedes nothing`, async () => {
       const { cluster, replicas, first } = await clusterWithDisks()
       const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
       await cluster.settle(changeBucket(first, 'b', properties))
@@ -166,8 +166,8 @@ describe('a write whose node is paused after checking that the client waits', ()
 })
 
 describe('a write forwarded right after two nodes connect', () => {
-  for (const how of ['stands still', 'is reached slowly'] as const) {
-    it(`is not stored once it is given up, by a node that ${how}`, async () => {
+  for (const how of ['is paused', 'is reached slowly'] as const) {
+    it(`is not stored after its timeout by a node that ${how}`, async () => {
       const { cluster, replicas } = await clusterWithDisks()
       const [first = assert.fail()] = replicas
       const other = cluster.nodes.find((node) => !replicas.includes(node)) ?? assert.fail()
@@ -175,7 +175,7 @@ describe('a write forwarded right after two nodes connect', () => {
       void other.start()
       const hasReached = () => other.node?.peers.isUp(first.id) === true
       assert.ok(await cluster.time.runUntil(hasReached, 60_000))
-      if (how === 'stands still') first.pause()
+      if (how === 'is paused') first.pause()
       else cluster.network.setLatency(other.id, first.id, { minMs: 2500, maxMs: 2500 })
       const { data } = other.node ?? assert.fail()
       const old = { ...request, value: Buffer.from('old'), w: 1 }
