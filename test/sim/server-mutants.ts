@@ -323,6 +323,18 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'late-answer-unchecked',
+    rule: 'An answer that arrives during a peer check is checked for resurrected versions too.',
+    test: 'test/server/requests/read/late-answers.test.ts',
+    edits: [
+      {
+        file: readOperation,
+        find: 'suspects.every(({ version }) => this.#conclusionOf(version.dot))',
+        replace: 'suspects.length === 0 || this.#conclusions !== null'
+      }
+    ]
+  },
+  {
     name: 'no-widening',
     rule: 'A read with a causal context returns a result that covers it.',
     edits: [

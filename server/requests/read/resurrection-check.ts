@@ -8,7 +8,7 @@ import {
 import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
-import { type Dot, formatDot } from '../../../storage/versions/version-vector.ts'
+import { type Dot, formatDot, sameDot } from '../../../storage/versions/version-vector.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 export interface ReplicaCopy {
@@ -64,13 +64,17 @@ export class ResurrectionCheck {
   async check(key: ObjectKey, suspects: readonly Suspect[]): Promise<Conclusions> {
     const cleared = suspects.map(({ version }) => [formatDot(version.dot), 'take'] as const)
     const denied = await this.#confirmDenials(key, suspects)
-    if (denied.length === 0) return new Map(cleared)
-    const dots = new Map(denied.map(({ version: { dot } }) => [formatDot(dot), dot]))
-    const [holder = null, ...otherHolders] = new Set(denied.map((suspect) => suspect.holder))
-    const sender = otherHolders.length === 0 ? holder : null
-    const required = denied.findLast(({ watermark }) => watermark !== null)?.watermark ?? null
-    const conclusions = await this.#askReplicas(key, [...dots.values()], sender, required, conclude)
-    return new Map([...cleared, ...conclusions])
+    // The only holder of a version must not vote on it, or it would confirm its own resurrection.
+    const soleHolder = ({ version, holder }: Suspect) =>
+      denied.some((other) => other.holder !== holder && sameDot(other.version.dot, version.dot))
+        ? null
+        : holder
+    const checks = [...Map.groupBy(denied, soleHolder)].map(async ([sender, group]) => {
+      const dots = new Map(group.map(({ version: { dot } }) => [formatDot(dot), dot]))
+      const required = group.findLast(({ watermark }) => watermark !== null)?.watermark ?? null
+      return [...(await this.#askReplicas(key, [...dots.values()], sender, required, conclude))]
+    })
+    return new Map([...cleared, ...(await Promise.all(checks)).flat()])
   }
 
   /** Whether all replicas once had these versions and have since deleted them. */
