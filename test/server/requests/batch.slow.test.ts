@@ -116,7 +116,7 @@ test('a malformed batch is refused whole, naming the field', async () => {
     [{ ops: [{ ...get, key: 1 }] }, /ops\[0\]\.key is 1/],
     [{ ops: [{ ...get, meta: 1 }] }, /ops\[0\]\.meta is not a field/],
     [{ ops: [{ ...get, ttl: -1 }] }, /ops\[0\]\.ttl is -1.*from 0/],
-    [{ ops: [{ ...get, context: 1 }] }, /ops\[0\]\.context is 1: it must be a string, or null/],
+    [{ ops: [{ ...get, context: 1 }] }, /ops\[0\]\.context is 1: it must be a string or null/],
     [{ ops: [null] }, /ops\[0\] is null/],
     [{ ops: [], atomic: true }, /atomic is not a field/],
     [{ ops: new Array(1001).fill(get) }, /1001.*1000/],
