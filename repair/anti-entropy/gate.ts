@@ -1,9 +1,9 @@
-/** Lets in one at a time, in the order in which they came. */
+/** A first-in, first-out lock for async work. */
 export class Gate {
   #taken = false
   readonly #waiting: (() => void)[] = []
 
-  /** Does the work once nobody else is in. */
+  /** Runs `work` while holding the lock. */
   async inside<T>(work: () => Promise<T>): Promise<T> {
     await this.#enter()
     try {
@@ -13,7 +13,7 @@ export class Gate {
     }
   }
 
-  /** Whoever is in waits for something outside, where it holds up nobody, and comes back. */
+  /** Releases the held lock until `awaited` settles. */
   async outside<T>(awaited: Promise<T>): Promise<T> {
     this.#leave()
     try {

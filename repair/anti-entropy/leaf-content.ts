@@ -3,7 +3,7 @@ import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
-import type { AbsenceRule, LeafListing, ListedRow, RangeSide } from './range-side.ts'
+import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './range-side.ts'
 
 export const keyDigestBytes = 5
 export const keyPrefixBytes = 3
@@ -21,29 +21,33 @@ export interface LeafContent {
 
 /** Returns the versions that are not collectable, as the same array if that is all of them. */
 export function presentVersions(
-  side: Pick<RangeSide, 'modeOf' | 'collectable'>,
+  replica: Pick<SessionReplica, 'modeOf' | 'collectable'>,
   partition: number,
   { key, versions }: Pick<ListedRow, 'key' | 'versions'>,
   rule: AbsenceRule
 ): Versions {
   const isAbsent = (version: Version) =>
-    (version.tombstone || version.expiresAtMs > 0) && side.collectable(partition, version, rule)
-  return withoutCollectable(versions, side.modeOf(key), isAbsent)
+    (version.tombstone || version.expiresAtMs > 0) && replica.collectable(partition, version, rule)
+  return withoutCollectable(versions, replica.modeOf(key), isAbsent)
 }
 
-export function contentOf(side: RangeSide, listing: LeafListing, rule: AbsenceRule): LeafContent {
+export function contentOf(
+  replica: SessionReplica,
+  listing: LeafListing,
+  rule: AbsenceRule
+): LeafContent {
   const rows: ListedRow[] = []
   const collectable: ListedRow[] = []
   for (const row of listing.entries) {
     const { key } = row
-    const versions = presentVersions(side, listing.partition, row, rule)
+    const versions = presentVersions(replica, listing.partition, row, rule)
     if (versions === row.versions) {
       rows.push(row)
       continue
     }
     collectable.push(row)
     if (versions.length === 0) continue
-    rows.push({ key, versions, entryDigest: side.entryDigest(key, hashObject(versions)) })
+    rows.push({ key, versions, entryDigest: replica.entryDigest(key, hashObject(versions)) })
   }
   return { rows, collectable }
 }

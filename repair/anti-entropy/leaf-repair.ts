@@ -89,7 +89,7 @@ export class LeafRepair {
 
   /** Returns the transfers that are due now, and records the leaf if it needs another round. */
   #plan(difference: LeafDifference, round: Round, nowMs: number): RowTransfer[] {
-    const { side, id: session, spec } = this.#context
+    const { replica, id: session, spec } = this.#context
     const { leaf, ours, theirs, collectable } = difference
     const progress = this.#progressOf(leaf)
     if (ours.length + theirs.length === 0) {
@@ -97,7 +97,7 @@ export class LeafRepair {
       return []
     }
     const { connectedSinceMs, table } = spec
-    const transfers = planTransfers(difference, { side, session, nowMs, connectedSinceMs })
+    const transfers = planTransfers(difference, { replica, session, nowMs, connectedSinceMs })
     if (transfers.length === 0 && collectable.length === 0) {
       progress.obstacle = 'rows differ although neither replica lacks a version'
     }
@@ -106,7 +106,10 @@ export class LeafRepair {
       this.#young.add(leaf)
       this.#youngMs = Math.max(this.#youngMs, youngMs)
       // A version above the report table may differ, because the proof does not cover it.
-      if (round === 'last' && dots.some((dot) => side.isReported(table, progress.partition, dot))) {
+      if (
+        round === 'last' &&
+        dots.some((dot) => replica.isReported(table, progress.partition, dot))
+      ) {
         progress.obstacle = 'rows that differ are still being written'
       }
     }
@@ -125,9 +128,9 @@ async function compareLeaves(
   leaves: readonly number[],
   wide: boolean
 ): Promise<LeafDifference[]> {
-  const { side, facts, worker } = context
+  const { replica, facts, worker } = context
   const listings = await worker.list(leaves)
-  const contents = listings.map((each) => contentOf(side, each, facts.absenceIn(each.partition)))
+  const contents = listings.map((each) => contentOf(replica, each, facts.absenceIn(each.partition)))
   const entries = contents.flatMap(({ rows }) => rows)
   const value = {
     leafDeltas: encodeDeltas(leaves),

@@ -34,7 +34,7 @@ async function recomputeTrees(context: SessionContext): Promise<void> {
   for (const partition of context.spec.recompute ?? []) {
     if (!context.partitions.has(partition)) continue
     const [, response] = await Promise.all([
-      context.worker.run(() => context.side.verify([partition])),
+      context.worker.run(() => context.replica.verify([partition])),
       context.request({ case: 'verify', value: partition })
     ])
     if (response !== null) context.recomputed.push(partition)

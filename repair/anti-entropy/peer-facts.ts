@@ -8,7 +8,7 @@ import {
 import { partitionsMax } from '../../ring/token.ts'
 import { decodeRanges, encodeRanges } from './columns.ts'
 import { check } from './messages.ts'
-import type { AbsenceRule, FactName, FactOffer, RangeSide } from './range-side.ts'
+import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './range-side.ts'
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
 
@@ -20,7 +20,7 @@ const requestedMax = 3 * partitionsMax
 
 /** Tracks the report tables, watermarks and proofs that the peer of one session offers and requests. */
 export class PeerFacts {
-  readonly #side: RangeSide
+  readonly #replica: SessionReplica
   readonly #peer: string
   #offers: readonly FactOffer[] = []
   #age = { nowMs: 0, graceMs: 0 }
@@ -28,8 +28,8 @@ export class PeerFacts {
   readonly #requestedByPeer = new Map<string, FactId>()
   readonly #attempts = new Map<string, number>()
 
-  constructor(side: RangeSide, peer: string) {
-    this.#side = side
+  constructor(replica: SessionReplica, peer: string) {
+    this.#replica = replica
     this.#peer = peer
   }
 
@@ -44,10 +44,10 @@ export class PeerFacts {
     for (const { name, partitions } of this.watermarks) {
       for (const partition of partitions) this.#watermarkOf.set(partition, name)
     }
-    this.#side.heardClock(this.#peer, Number(open.nowMs))
+    this.#replica.heardClock(this.#peer, Number(open.nowMs))
     this.#age = {
       nowMs: Math.min(nowMs, Number(open.nowMs)),
-      graceMs: Math.min(this.#side.graceMs, Number(open.graceMs))
+      graceMs: Math.min(this.#replica.graceMs, Number(open.graceMs))
     }
   }
 
@@ -64,7 +64,7 @@ export class PeerFacts {
       const partitions = offered.get(keyOf(id))?.flatMap((offer) => offer.partitions)
       offered.delete(keyOf(id))
       if (partitions !== undefined)
-        this.#side.learn({ ...id, partitions }, fact.content, this.#peer)
+        this.#replica.learn({ ...id, partitions }, fact.content, this.#peer)
     }
   }
 
@@ -74,7 +74,7 @@ export class PeerFacts {
     for (const offer of this.#offers) {
       const key = keyOf(offer)
       const attempts = this.#attempts.get(key) ?? 0
-      if (wanted.has(key) || attempts >= attemptsMax || this.#side.knows(offer)) continue
+      if (wanted.has(key) || attempts >= attemptsMax || this.#replica.knows(offer)) continue
       if (this.#attempts.size < requestedMax) this.#attempts.set(key, attempts + 1)
       wanted.set(key, offer)
     }
@@ -94,7 +94,7 @@ export class PeerFacts {
     for (const [key, id] of this.#requestedByPeer) {
       if (bytes >= factBytesMax) break
       this.#requestedByPeer.delete(key)
-      const content = this.#side.fact(id.kind, id.name)
+      const content = this.#replica.fact(id.kind, id.name)
       if (content === null) continue
       bytes += content.length
       facts.push({ ...encodeId(id), content })

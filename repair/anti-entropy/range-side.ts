@@ -2,16 +2,16 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 
-/** 8 bytes of a digest of a table or vector as hexadecimal digits: what both sides call it by. */
+/** The 8-byte hash of a fact, in hexadecimal. */
 export type FactName = string
 
 /**
- * What one side knows and the other may lack. `table`: the report table that the session proves, of all partitions.
- * `watermark`: what is proven of the partitions at the sender. `proofs`: pair proofs of other pairs.
+ * `table` is the report table that the session proves, `watermark` is the sender's watermark, and `proofs` are the
+ * proofs of other replica pairs.
  */
 export type FactKind = 'table' | 'watermark' | 'proofs'
 
-/** A fact by name; many partitions share one. Its content is bytes to the exchange and is sent where it is asked for. */
+/** The name of a fact and the partitions to which it applies. */
 export interface FactOffer {
   readonly kind: FactKind
   readonly name: FactName
@@ -20,58 +20,52 @@ export interface FactOffer {
 
 /** A copy of one partition's tree. Digests are 16 bytes; levels are 0 (root), 1 (16), 2 (256) and 3 (1024 leaves). */
 export interface PartitionSnapshot {
-  /** Never the same for two snapshots of a process; below 2^48. */
+  /** Unique within the process. */
   readonly id: number
   readonly partition: number
-  /** Rows in the tree. */
+  /** The number of rows. */
   readonly keys: number
   readonly root: Uint8Array
-  /** The digest of a node. */
   node(level: number, index: number): Uint8Array
 }
 
-/** A row as a leaf's listing has it; large values are not read. */
+/** A row without its large values. */
 export interface ListedRow {
   readonly key: ObjectKey
   readonly versions: Versions
-  /** 16 bytes over the row's key and the hash of its object. */
+  /** A 16-byte hash of the key and the object. */
   readonly entryDigest: Uint8Array
 }
 
-/** The rows of one leaf in the order of their keys, exact for one moment. */
+/** The rows of one leaf at one moment, in key order. */
 export interface LeafListing {
   readonly partition: number
   readonly leaf: number
   readonly entries: readonly ListedRow[]
 }
 
-/** A row to be read for shipping: all of its versions (null), or those with these dots that are still there. */
+/** The versions of a row to ship. Null selects all. */
 export interface WantedRow {
   readonly key: ObjectKey
   readonly dots: readonly Dot[] | null
 }
 
-/** A row on its way: the canonical bytes of an object with all its values. */
+/** A key and its canonical object, with all values. */
 export interface ShippedRow {
   readonly key: ObjectKey
   readonly object: Uint8Array
 }
 
-/** Rows that can be gone through, each time anew. */
-export interface RowSequence extends Iterable<ShippedRow> {
-  readonly length: number
-}
-
 export type RowOutcome =
   | { readonly kind: 'taken' }
-  /** These versions were set aside, the others taken: all other replicas knew that they are gone. */
+  /** The peer check found these versions resurrected. The other versions were merged. */
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
-  /** Nothing of the row was taken. */
+  /** No version was merged. */
   | { readonly kind: 'refused'; readonly reason: string }
 
 export interface RowSlice {
   readonly rows: readonly ShippedRow[]
-  /** The row key to go on at; null at the end. */
+  /** The row key at which to continue, or null at the end. */
   readonly next: Buffer | null
 }
 
@@ -80,109 +74,95 @@ export interface SliceRequest {
   readonly leafFrom: number
   /** Exclusive. */
   readonly leafTo: number
-  /** The row key to begin at; null for the first. */
+  /** The row key at which to start, or null for the first. */
   readonly from: Buffer | null
-  /** Stop after the row that exceeds it; at least one row is read where there is one. */
+  /** The slice ends with the row that exceeds this size. */
   readonly bytesMax: number
   readonly absence: AbsenceRule
 }
 
-/** How long something must have been dead for either side to have let it go, as the collection has it. */
-export interface AgeRule {
-  /** The earlier of both sides' clocks: what only one of them takes for expired is still shipped. */
+/** Decides which versions either side may have collected. */
+export interface AbsenceRule {
+  /** The earlier of the two clocks, so that a value is shipped until it has expired on both sides. */
   readonly nowMs: number
-  /** The shorter of both sides' grace periods. */
+  /** The shorter of the two grace periods. */
   readonly graceMs: number
-}
-
-/** By what a version counts as absent; see `RangeSide.collectable`. */
-export interface AbsenceRule extends AgeRule {
-  /** The peer's watermark of the partition; null where it is not known here. */
+  /** The peer's watermark of the partition, if it has offered one. */
   readonly watermark: FactName | null
 }
 
-/** What this side has found to be equal, up to the table's numbers. */
+/** Partitions that are equal on both sides up to the counters of a report table. */
 export interface PreparedProof {
   readonly peer: string
   readonly partitions: readonly number[]
   readonly table: FactName
 }
 
-/** What both sides have found to be equal, and hold durably. */
+/** A proof for which both sides have synced. */
 export interface ProofNote extends PreparedProof {
-  /** The peer's watermarks of these partitions as it named them at the beginning. */
+  /** The watermarks that the peer offered when the partitions were opened. */
   readonly watermarks: readonly FactOffer[]
 }
 
-/**
- * What an exchange needs of its own node, on either side. Whatever returns a promise may take its time; what does not
- * is answered from memory. A promise that rejects ends the session; nothing is retried by the session itself.
- */
-export interface RangeSide {
+/** The local replica, as the initiator and the responder of a session use it. A rejected promise ends the session. */
+export interface SessionReplica {
   readonly partitionCount: number
-  readonly leafCount: number
-  /** For how long what is dead is kept whatever is proven. */
+  /** The minimum time for which tombstones are kept. */
   readonly graceMs: number
 
-  /** Copies the trees as they are now; null where a partition's tree is not loaded, or this node is no replica of it. */
+  /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
   /** Recomputes trees from the rows, for `full` mode. */
   verify(partitions: readonly number[]): Promise<void>
 
-  /** The present content of leaves, in the order asked for. A row that cannot be read counts as absent. */
+  /** Lists the leaves in the given order, without corrupt rows. */
   list(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]>
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array
-  /** What this node holds of the key by now; nothing where that cannot be read. */
+  /** Returns the current versions of a key, or none if its row is corrupt. */
   held(key: ObjectKey): Versions
-  /** Rows with all values, in the order asked for; null for what is there no more or cannot be read. */
+  /** Reads rows in the given order. An entry is null if the versions are gone or corrupt. */
   readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>
-  /** Rows in the order of their keys, without the versions that count as absent. */
+  /** Reads rows in key order, without collectable versions. */
   slice(request: SliceRequest): Promise<RowSlice>
   modeOf(key: ObjectKey): ConflictMode
-  /** What the peer's clock says now. */
+  /** Records the peer's wall clock. */
   heardClock(peer: string, nowMs: number): void
 
   /**
-   * Takes rows in as any other write: merged, judged by the rule of arrival, `peer` being the sender. Resolves once all
-   * are judged and staged, but for those about which others are being asked: their outcomes follow. They are durable
-   * after `sync`. It is given a few rows at a time, and may hold back its answer while too much waits to be written.
-   * Where `isWanted` says no by the time it has waited for anything, the exchange was ended, and nothing more is written.
+   * Ingests rows from the peer. Resolves when they are staged; they are durable after `sync`. The outcome of a row that
+   * needs a peer check is a promise. Nothing is written once `isWanted` returns false.
    */
   receive(
     rows: readonly ShippedRow[],
     peer: string,
     isWanted: () => boolean
   ): Promise<readonly (RowOutcome | Promise<RowOutcome>)[]>
-  /** The peer set versions of this node aside: removes them from the row, and keeps them where an operator sees them. */
-  setAside(key: ObjectKey, dots: readonly Dot[]): Promise<void>
-  /** Resolves once all that was staged so far is on disk, also where the durability is `os`. */
+  /** Moves versions to the quarantine, after the peer has done the same. */
+  quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void>
+  /** Resolves when all staged writes are on disk, even with `durability: os`. */
   sync(): Promise<void>
 
-  /**
-   * A tombstone or expired version that, with its whole past, is at or below the join of this node's watermark and the
-   * peer's. Both sides take it for absent, since either may have collected it already.
-   */
+  /** Whether a version is dead and, with its causal context, at or below the join of both watermarks. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean
-  /** Whether the dot is at or below the table's numbers; true also where the table is not known: then nothing is above. */
+  /** Whether the report table covers the dot. An unknown table covers every dot. */
   isReported(table: FactName, partition: number, dot: Dot): boolean
 
   /**
-   * What this node can tell about the partitions: watermarks, and the proofs of pairs without the peer. Asked before
-   * their snapshots are taken: an exchange proves nothing of a partition in which damage was found since then.
+   * Returns this node's facts about the partitions. Call it before taking their snapshots: corruption that is found
+   * after this call prevents the proof.
    */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[]
-  /** Whether the content is known here already, or there is nothing in it. */
+  /** Whether the content is known. If so, it is applied to the offer's partitions. */
   knows(offer: FactOffer): boolean
-  /** Null for what this node does not have (any more). */
+  /** Returns the content of a fact, or null if it is unknown. */
   fact(kind: FactKind, name: FactName): Uint8Array | null
-  /** Errors: DecodeError for bytes that are no such fact, or have another name. */
+  /** Errors: DecodeError if the content is malformed or does not match its name. */
   learn(offer: FactOffer, content: Uint8Array, peer: string): void
   /**
-   * This side is about to tell the peer, which may note the proof then, and others hear of it, before this side does.
-   * What was prepared before a call of `sync` is durable after it. Resolves with the partitions that may be proven: not
-   * those in which damage was found since the exchange began.
+   * Stages the intent to prove, because the peer may record and spread the proof before this node does. Resolves with
+   * the partitions in which no corruption was found since `offers`.
    */
   prepareProof(prepared: PreparedProof): Promise<readonly number[]>
-  /** The pair's partitions hold the same up to the table's numbers, durably on both sides. Resolves once it is noted. */
+  /** Records the proof. */
   noteProof(note: ProofNote): Promise<void>
 }

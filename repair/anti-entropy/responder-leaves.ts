@@ -111,7 +111,7 @@ export class ResponderLeaves {
     return shipped.flatMap(({ key, object }) => {
       const stored = this.#collectable.get(key.id)?.[0]
       if (stored === undefined) return []
-      const mode = this.#session.side.modeOf(key)
+      const mode = this.#session.replica.modeOf(key)
       const dots = superseding(stored.versions, decodeForeignObject(object), mode)
       return dots.length > 0 ? { key, dots } : []
     })
@@ -123,17 +123,21 @@ export class ResponderLeaves {
   }
 
   #contentOf(listing: LeafListing) {
-    return contentOf(this.#session.side, listing, this.#session.facts.absenceIn(listing.partition))
+    return contentOf(
+      this.#session.replica,
+      listing,
+      this.#session.facts.absenceIn(listing.partition)
+    )
   }
 
   #describe({ partition, leaf }: LeafListing, rows: readonly ListedRow[]): DescribedRow[] {
-    const { id, side, clock } = this.#session
+    const { id, replica, clock } = this.#session
     const described = rows.map(({ key, versions }) => ({
       key,
       keyDigest: keyDigestOf(id, key),
       youngMs: Math.ceil(youngMsOf(versions, clock.now())),
       versions: versions.map(({ dot, causalContext, size, timeMs }) => {
-        return { dot, causalContext, size, timeMs: side.modeOf(key) === 'lww' ? timeMs : null }
+        return { dot, causalContext, size, timeMs: replica.modeOf(key) === 'lww' ? timeMs : null }
       })
     }))
     this.#described.set(partition * leavesPerPartition + leaf, described)

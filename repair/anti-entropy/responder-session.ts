@@ -57,7 +57,7 @@ export class ResponderSession {
     this.report = { peer, proven, rowsSent: 0, rowsReceived: 0, bytesSent: 0, bytesReceived: 0 }
     this.worker = new SessionWorker(ports, peer)
     this.#ports = ports
-    this.#facts = new PeerFacts(ports.side, peer)
+    this.#facts = new PeerFacts(ports.replica, peer)
     this.#leaves = new ResponderLeaves({ ...ports, id, worker: this.worker, facts: this.#facts })
   }
 
@@ -105,23 +105,23 @@ export class ResponderSession {
   }
 
   async #verify(partition: number): Promise<ResponseFields> {
-    const { side } = this.#ports
-    check(partition < side.partitionCount, 'a partition is out of range')
-    await this.worker.run(() => side.verify([partition]))
+    const { replica } = this.#ports
+    check(partition < replica.partitionCount, 'a partition is out of range')
+    await this.worker.run(() => replica.verify([partition]))
     return { step: { case: 'verify', value: true } }
   }
 
   async #open(request: OpenRequest): Promise<ResponseFields> {
-    const { side, locks, clock } = this.#ports
+    const { replica, locks, clock } = this.#ports
     const partitions = decodeRanges(request.partitionRanges)
     const noStream = new Set(decodeRanges(request.noStreamRanges))
-    check((partitions.at(-1) ?? 0) < side.partitionCount, 'a partition is out of range')
+    check((partitions.at(-1) ?? 0) < replica.partitionCount, 'a partition is out of range')
     check(request.roots.length === partitions.length, 'the number of roots is wrong')
     // A session that has ended would never release its locks.
     this.worker.checkRunning()
     const locked = new Set(locks.take(partitions, this))
     for (const partition of partitions) this.#partitions.delete(partition)
-    const offers = side.offers([...locked], this.report.peer)
+    const offers = replica.offers([...locked], this.report.peer)
     const loaded = (await this.worker.snapshots([...locked])).filter((tree) => tree !== null)
     const trees = new Map(loaded.map((tree) => [tree.partition, tree]))
     const snapshot = (loaded[0]?.id ?? 0) % 2 ** 32
@@ -137,7 +137,7 @@ export class ResponderSession {
     const differing = { trees, level: 0, nodes: having(RootStatus.DIFFERENT) } as const
     const value = {
       nowMs: BigInt(Math.floor(clock.now())),
-      graceMs: BigInt(side.graceMs),
+      graceMs: BigInt(replica.graceMs),
       offers: encodeOffers(filterOffers(offers, (partition) => trees.has(partition))),
       snapshot,
       statuses,
@@ -231,25 +231,25 @@ export class ResponderSession {
 
   /** See `closePartitions` for the order of syncs and proofs. */
   async #close(request: CloseRequest, rows: Rows | undefined): Promise<ResponseFields> {
-    const { side } = this.#ports
+    const { replica } = this.#ports
     const { worker, report } = this
     const finished = decodeRanges(request.finishedRanges)
-    const quarantined = decodeDotLists(request.quarantined)
-    for (const [i, row] of [...decodeRows(rows)].entries()) {
-      if (!this.#partitions.has(this.#partitionOf(row))) continue
-      await worker.run(() => side.setAside(row.key, quarantined[i] ?? []))
-    }
+    const keys = [...decodeRows(rows)]
+    const quarantined = decodeDotLists(request.quarantined).map((dots, i) =>
+      keys[i] && this.#partitions.has(this.#partitionOf(keys[i])) ? dots : []
+    )
+    await worker.quarantine(keys, quarantined)
     const table = toHex(request.table)
-    const isKnown = side.knows({ kind: 'table', name: table, partitions: [] })
+    const isKnown = replica.knows({ kind: 'table', name: table, partitions: [] })
     const equal = decodeRanges(request.equalRanges).filter(
       (p) => isKnown && this.#partitions.has(p)
     )
     const proof = { peer: report.peer, partitions: equal, table }
-    const proven = equal.length === 0 ? [] : await worker.run(() => side.prepareProof(proof))
-    await worker.run(() => side.sync())
+    const proven = equal.length === 0 ? [] : await worker.run(() => replica.prepareProof(proof))
+    await worker.run(() => replica.sync())
     if (proven.length > 0) {
       const { watermarks } = this.#facts
-      await worker.run(() => side.noteProof({ ...proof, partitions: proven, watermarks }))
+      await worker.run(() => replica.noteProof({ ...proof, partitions: proven, watermarks }))
       report.proven = report.proven.concat(proven)
     }
     this.#release([...proven, ...finished])
@@ -262,7 +262,7 @@ export class ResponderSession {
   }
 
   #partitionOf({ key }: ShippedRow): number {
-    return partitionOf(key.token, this.#ports.side.partitionCount)
+    return partitionOf(key.token, this.#ports.replica.partitionCount)
   }
 }
 

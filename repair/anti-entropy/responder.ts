@@ -20,7 +20,7 @@ export interface ResponderOptions extends SessionPorts {
 }
 
 /** The node that sent a request, and the connection that it used. */
-export interface Asker {
+interface RequestOrigin {
   readonly nodeId: string
   readonly connection: object
 }
@@ -63,7 +63,7 @@ export class Responder {
   }
 
   /** Calls `respond` exactly once, or throws DecodeError. */
-  handle(frame: RequestFrame, { nodeId, connection }: Asker, respond: Respond): void {
+  handle(frame: RequestFrame, { nodeId, connection }: RequestOrigin, respond: Respond): void {
     const request = decodeRequest(frame)
     const { number, step } = request
     const entry = this.#entryFor(nodeId, request)

@@ -1,6 +1,6 @@
 import { isLater } from '../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
-import { compareDots, covers, type Dot } from '../../storage/versions/version-vector.ts'
+import { covers, type Dot, sameDot } from '../../storage/versions/version-vector.ts'
 import type { VersionHeader } from './row-headers.ts'
 
 type Headers = readonly VersionHeader[]
@@ -15,9 +15,7 @@ export function differenceOf(ours: Versions, theirs: Headers, mode: ConflictMode
 
 function missingFrom(held: Headers, offered: Headers): Dot[] {
   const isKnown = (dot: Dot) =>
-    held.some(
-      (version) => compareDots(version.dot, dot) === 0 || covers(version.causalContext, dot)
-    )
+    held.some((version) => sameDot(version.dot, dot) || covers(version.causalContext, dot))
   return offered.map(({ dot }) => dot).filter((dot) => !isKnown(dot))
 }
 
@@ -26,7 +24,7 @@ function winnerMissingFrom(held: Headers, offered: Headers): Dot[] {
   if (candidate === null) return []
   if (current === null) return [candidate.dot]
   // Siblings from before the bucket became last-write-wins are dropped when the winner is merged again.
-  const isSame = compareDots(current.dot, candidate.dot) === 0
+  const isSame = sameDot(current.dot, candidate.dot)
   return (isSame ? held.length > 1 : isLater(candidate, current)) ? [candidate.dot] : []
 }
 
@@ -41,12 +39,12 @@ function latest(versions: Headers): VersionHeader | null {
 export function superseding(ours: Versions, theirs: Headers, mode: ConflictMode): Dot[] {
   const supersedes = (version: Version) =>
     theirs.some((other) => {
-      if (compareDots(version.dot, other.dot) === 0) return false
+      if (sameDot(version.dot, other.dot)) return false
       return covers(version.causalContext, other.dot) || (mode === 'lww' && isLater(version, other))
     })
   return ours.filter(supersedes).map(({ dot }) => dot)
 }
 
 export function includesDot(dots: readonly Dot[], dot: Dot): boolean {
-  return dots.some((other) => compareDots(dot, other) === 0)
+  return dots.some((other) => sameDot(dot, other))
 }

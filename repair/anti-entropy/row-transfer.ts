@@ -118,10 +118,9 @@ export async function recordShipped(
     const [reason, dots = []] = [refused.get(i), quarantined[i]]
     progress.countSent(rowBytes(row))
     if (reason !== undefined) progress.countRefused(reason)
-    if (dots.length === 0) continue
-    progress.countQuarantined(dots.length)
-    await context.worker.run(() => context.side.setAside(row.key, dots))
+    if (dots.length > 0) progress.countQuarantined(dots.length)
   }
+  await context.worker.quarantine(rows, quarantined)
 }
 
 /** Ingests the peer's rows of the partitions that are being compared. */

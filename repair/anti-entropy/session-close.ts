@@ -11,15 +11,17 @@ const quarantinedPerRequest = 1000
  * The peer's proof therefore stays true even if its response is lost.
  */
 export async function closePartitions(context: SessionContext): Promise<void> {
-  const { side, worker } = context
+  const { replica, worker } = context
   const { peer, table } = context.spec
   const candidates = context.inPhase('equal').map(({ partition }) => partition)
   if (candidates.length === 0 && context.quarantined.length === 0) return
-  const equal = await worker.run(() => side.prepareProof({ peer, partitions: candidates, table }))
+  const equal = await worker.run(() =>
+    replica.prepareProof({ peer, partitions: candidates, table })
+  )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
     context.progressOf(partition).end('later', 'a corrupt row was found during the session')
   }
-  await worker.run(() => side.sync())
+  await worker.run(() => replica.sync())
 
   const quarantined = context.quarantined.splice(0, quarantinedPerRequest)
   const value = {
@@ -36,7 +38,7 @@ export async function closePartitions(context: SessionContext): Promise<void> {
   const partitions = equal.filter((partition) => proven.has(partition))
   if (partitions.length > 0) {
     const { watermarks } = context.facts
-    await worker.run(() => side.noteProof({ peer, partitions, table, watermarks }))
+    await worker.run(() => replica.noteProof({ peer, partitions, table, watermarks }))
   }
   for (const partition of equal) {
     if (proven.has(partition)) context.progressOf(partition).end('equal')

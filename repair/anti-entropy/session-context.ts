@@ -18,7 +18,7 @@ import {
 } from './messages.ts'
 import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
 import { PeerFacts } from './peer-facts.ts'
-import type { FactName, RangeSide, ShippedRow } from './range-side.ts'
+import type { FactName, SessionReplica, ShippedRow } from './range-side.ts'
 import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
 import { noCounters, type PartitionOutcome } from './session-outcome.ts'
 import { SessionWorker } from './session-worker.ts'
@@ -60,7 +60,7 @@ type ResponseTo<Step extends RequestStep> = Pick<Response, 'rows'> &
 export class SessionContext {
   readonly id: Uint8Array
   readonly spec: SessionSpec
-  readonly side: RangeSide
+  readonly replica: SessionReplica
   readonly clock: Clock
   readonly worker: SessionWorker
   readonly facts: PeerFacts
@@ -78,10 +78,10 @@ export class SessionContext {
     this.#options = options
     this.id = options.random.bytes(sessionIdBytes)
     this.spec = spec
-    this.side = options.side
+    this.replica = options.replica
     this.clock = options.clock
     this.worker = new SessionWorker(options, spec.peer)
-    this.facts = new PeerFacts(options.side, spec.peer)
+    this.facts = new PeerFacts(options.replica, spec.peer)
     for (const partition of locked.toSorted((a, b) => a - b)) {
       this.partitions.set(partition, new PartitionProgress(partition, this.counters))
     }
@@ -98,7 +98,7 @@ export class SessionContext {
   }
 
   partitionOf({ key }: ShippedRow): number {
-    return partitionOf(key.token, this.side.partitionCount)
+    return partitionOf(key.token, this.replica.partitionCount)
   }
 
   /**

@@ -25,8 +25,8 @@ export async function openPartitions(
   context: SessionContext,
   partitions: readonly number[]
 ): Promise<Differences> {
-  const { side, spec } = context
-  const offers = side.offers(partitions, spec.peer)
+  const { replica, spec } = context
+  const offers = replica.offers(partitions, spec.peer)
   const nowMs = context.clock.now()
   const trees = new Map<number, PartitionSnapshot>()
   for (const tree of await context.worker.snapshots(partitions)) {
@@ -43,7 +43,7 @@ export async function openPartitions(
   const table = { kind: 'table', name: spec.table, partitions: [] } as const
   const value = {
     nowMs: BigInt(Math.floor(nowMs)),
-    graceMs: BigInt(side.graceMs),
+    graceMs: BigInt(replica.graceMs),
     offers: encodeOffers([table, ...filterOffers(offers, (partition) => trees.has(partition))]),
     partitionRanges: encodeRanges([...trees.keys()]),
     roots: [...trees.values()].map(({ partition, keys, root }) =>

@@ -1,25 +1,24 @@
-/** What one session has done so far; everything only rises while it runs. */
+/** The progress of one session. */
 export interface SessionCounters {
   readonly roundTrips: number
-  /** Bytes on the wire in both directions, but for the rows themselves. */
+  /** Bytes on the wire in both directions, without the rows. */
   readonly indexBytes: number
-  /** Bytes of the rows that were shipped. */
   readonly dataBytesSent: number
   readonly dataBytesReceived: number
   readonly rowsSent: number
   readonly rowsReceived: number
-  /** Rows known to be missing on one of the sides and not shipped yet. */
+  /** Rows that are known to be missing and are not yet shipped. */
   readonly rowsToShip: number
   readonly keysCompared: number
   readonly leavesCompared: number
-  /** Leaves known to differ and not looked into yet. */
+  /** Leaves that are known to differ and are not yet compared. */
   readonly leavesToCompare: number
   /** Keys found to differ. */
   readonly differences: number
-  /** Partitions that had to begin anew, since the snapshot that a message spoke of was another one. */
+  /** How often a partition had to restart from its root. */
   readonly restarts: number
   readonly quarantined: number
-  /** Rows that one side did not take for now. */
+  /** Rows that the receiver could not ingest. */
   readonly refused: number
 }
 
@@ -40,27 +39,13 @@ export const noCounters: SessionCounters = {
   refused: 0
 }
 
-/** Adds up what several sessions did. */
 export function addCounters(a: SessionCounters, b: SessionCounters): SessionCounters {
-  return {
-    roundTrips: a.roundTrips + b.roundTrips,
-    indexBytes: a.indexBytes + b.indexBytes,
-    dataBytesSent: a.dataBytesSent + b.dataBytesSent,
-    dataBytesReceived: a.dataBytesReceived + b.dataBytesReceived,
-    rowsSent: a.rowsSent + b.rowsSent,
-    rowsReceived: a.rowsReceived + b.rowsReceived,
-    rowsToShip: a.rowsToShip + b.rowsToShip,
-    keysCompared: a.keysCompared + b.keysCompared,
-    leavesCompared: a.leavesCompared + b.leavesCompared,
-    leavesToCompare: a.leavesToCompare + b.leavesToCompare,
-    differences: a.differences + b.differences,
-    restarts: a.restarts + b.restarts,
-    quarantined: a.quarantined + b.quarantined,
-    refused: a.refused + b.refused
-  }
+  const total = { ...a }
+  for (const name of Object.keys(noCounters) as (keyof SessionCounters)[]) total[name] += b[name]
+  return total
 }
 
-/** What was found and moved in one partition. */
+/** The work on one partition. Partitions share the round trips of their session. */
 export interface Shipped {
   readonly differences: number
   readonly rowsSent: number
@@ -80,10 +65,8 @@ export const nothingShipped: Shipped = {
 }
 
 /**
- * How one partition came out. `equal`: nothing that should have been the same differs any more. `differs`: something
- * does, and the reason says why it was not repaired. `busy`: the peer compares it with somebody else just now.
- * `later`: it was not got to. Round trips are those of the session up to here: partitions are compared side by side, and
- * share them.
+ * `differs` means that a difference could not be repaired, `busy` that another session holds the partition, and `later`
+ * that the comparison did not finish.
  */
 export interface PartitionOutcome extends Shipped {
   readonly verdict: 'equal' | 'differs' | 'busy' | 'later'
@@ -91,12 +74,12 @@ export interface PartitionOutcome extends Shipped {
   readonly reason: string
 }
 
-/** How a session ended; `reason` is for people, and empty where it is `done`. */
+/** How a session ended. `reason` is for operators, and is empty for `done`. */
 export interface SessionOutcome {
   readonly end: 'done' | 'busy' | 'failed' | 'cancelled'
   readonly reason: string
   readonly partitions: ReadonlyMap<number, PartitionOutcome>
-  /** Partitions whose trees both sides have recomputed from the rows, whatever became of the session afterwards. */
+  /** Partitions whose trees both sides have recomputed, even if the session failed later. */
   readonly recomputed: readonly number[]
   readonly counters: SessionCounters
 }

@@ -1,15 +1,22 @@
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Dot } from '../../storage/versions/version-vector.ts'
 import { type Budget, tickMsMax } from '../pacing/budget.ts'
 import { Gate } from './gate.ts'
 import type { PartitionLocks } from './partition-locks.ts'
-import type { RangeSide, RowOutcome, ShippedRow, SliceRequest, WantedRow } from './range-side.ts'
+import type {
+  RowOutcome,
+  SessionReplica,
+  ShippedRow,
+  SliceRequest,
+  WantedRow
+} from './range-side.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
 
 /** The parts of a node that all its sessions share. */
 export interface SessionPorts {
-  readonly side: RangeSide
+  readonly replica: SessionReplica
   readonly locks: PartitionLocks
   readonly clock: Clock
   readonly timers: Timers
@@ -122,15 +129,15 @@ export class SessionWorker {
 
   /** Copies trees without resting, because every write between the snapshots of the two sides makes a leaf differ. */
   snapshots(partitions: readonly number[]) {
-    const { side } = this.#ports
-    return this.run(() => this.#paced(batches(partitions), (batch) => side.snapshots(batch), 0))
+    const { replica } = this.#ports
+    return this.run(() => this.#paced(batches(partitions), (batch) => replica.snapshots(batch), 0))
   }
 
   /** Lists ascending leaves for one request at a time, so that each listing is fresh when it is compared. */
   list(leaves: readonly number[]) {
     const list = ([partition, group]: [number, number[]]) => {
       const indexes = group.map((leaf) => leaf % leavesPerPartition)
-      return this.#ports.side.list(partition, indexes)
+      return this.#ports.replica.list(partition, indexes)
     }
     const groups = Map.groupBy(leaves, partitionOfLeaf)
     return this.run(() => this.#listing.inside(() => this.#paced(groups, list)))
@@ -138,12 +145,14 @@ export class SessionWorker {
 
   async read(wanted: readonly WantedRow[]) {
     if (wanted.length === 0) return []
-    return this.run(() => this.#paced(batches(wanted), (batch) => this.#ports.side.readRows(batch)))
+    return this.run(() =>
+      this.#paced(batches(wanted), (batch) => this.#ports.replica.readRows(batch))
+    )
   }
 
   /** Reads one slice at a time, so that rows are shipped in key order. */
   slice(request: SliceRequest) {
-    return this.run(() => this.#slicing.inside(() => this.#ports.side.slice(request)))
+    return this.run(() => this.#slicing.inside(() => this.#ports.replica.slice(request)))
   }
 
   /**
@@ -152,10 +161,21 @@ export class SessionWorker {
    */
   ingest(rows: Iterable<ShippedRow>): Promise<RowOutcome[]> {
     const ingest = async (batch: readonly ShippedRow[]) => {
-      const outcomes = await this.#ports.side.receive(batch, this.#peer, () => !this.#stopped)
+      const outcomes = await this.#ports.replica.receive(batch, this.#peer, () => !this.#stopped)
       return outcomes.every(isDecided) ? outcomes : this.#ingesting.outside(Promise.all(outcomes))
     }
     return this.run(() => this.#ingesting.inside(() => this.#paced(batches(rows), ingest)))
+  }
+
+  /** Quarantines the versions `dots[i]` of each row `rows[i]`. */
+  async quarantine(rows: readonly ShippedRow[], dots: readonly (readonly Dot[])[]): Promise<void> {
+    if (dots.length === 0) return
+    await this.run(async () => {
+      for (const [i, { key }] of rows.entries()) {
+        this.checkRunning()
+        if (dots[i]?.length) await this.#ports.replica.quarantine(key, dots[i])
+      }
+    })
   }
 
   async #paced<Part, Result>(

@@ -1,6 +1,6 @@
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from './leaf-content.ts'
-import type { ListedRow, RangeSide, WantedRow } from './range-side.ts'
+import type { ListedRow, SessionReplica, WantedRow } from './range-side.ts'
 import { differenceOf, includesDot, superseding } from './row-difference.ts'
 import type { RowHeader } from './row-headers.ts'
 
@@ -14,7 +14,7 @@ export interface LeafDifference {
 }
 
 interface PlanRules {
-  readonly side: RangeSide
+  readonly replica: SessionReplica
   readonly session: Uint8Array
   readonly nowMs: number
   /** See `SessionSpec`. */
@@ -59,12 +59,12 @@ function planRow(
   row: ListedRow | undefined,
   stored: ListedRow | undefined,
   header: RowHeader | undefined,
-  { side, nowMs, connectedSinceMs }: PlanRules
+  { replica, nowMs, connectedSinceMs }: PlanRules
 ) {
   const ours = row?.versions ?? []
   const all = stored?.versions ?? []
   const theirs = header?.versions ?? []
-  const mode = stored ? side.modeOf(stored.key) : 'siblings'
+  const mode = stored ? replica.modeOf(stored.key) : 'siblings'
   const collectable = all.filter((version) => !ours.includes(version))
   const ship = [...differenceOf(ours, theirs, mode).ship, ...superseding(collectable, theirs, mode)]
   const missing = differenceOf(all, theirs, mode).fetch
@@ -73,7 +73,7 @@ function planRow(
   // On a busy node the listing may be seconds old, and a missing version may have arrived since.
   let fetch = missing
   if (stored && missing.length > 0) {
-    const missingNow = differenceOf(side.held(stored.key), theirs, mode).fetch
+    const missingNow = differenceOf(replica.held(stored.key), theirs, mode).fetch
     fetch = missing.filter((dot) => includesDot(missingNow, dot))
   }
   const shipped = all.filter(({ dot }) => ship.includes(dot))

@@ -1,6 +1,6 @@
 import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
-import type { Consult, Consulted } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { PeerCheckReply, PeerCheckRequest } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { encodeDots } from '../../storage/versions/dots-codec.ts'
 import { type Dot, formatDot } from '../../storage/versions/version-vector.ts'
@@ -18,7 +18,10 @@ interface PeerCheckOptions {
   readonly reports: KnownReports
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   /** Resolves with null if the peer does not answer. */
-  readonly request: (peer: string, body: Plain<Consult>) => Promise<Plain<Consulted> | null>
+  readonly request: (
+    peer: string,
+    body: Plain<PeerCheckRequest>
+  ) => Promise<Plain<PeerCheckReply> | null>
 }
 
 /** The votes, indexed by their code on the wire. */

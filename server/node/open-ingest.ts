@@ -50,8 +50,12 @@ export async function openIngest(core: NodeCore) {
     request: (peer, body) =>
       new Promise((resolve) => {
         if (!peers.isUp(peer)) return resolve(null)
-        peers.request(peer, 'small', { kind: 'consult', ...body }, peerCheckTimeoutMs, (outcome) =>
-          resolve(outcome.kind === 'consulted' ? outcome : null)
+        peers.request(
+          peer,
+          'small',
+          { kind: 'peerCheck', ...body },
+          peerCheckTimeoutMs,
+          (outcome) => resolve(outcome.kind === 'peerCheckReply' ? outcome : null)
         )
       })
   })

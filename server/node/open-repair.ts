@@ -13,7 +13,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
 import { protobufRepairVersion } from '../peers/protocol-versions.ts'
-import { NodeRangeSide } from '../replica/node-range-side.ts'
+import { AntiEntropyReplica } from '../replica/node-range-side.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
@@ -96,7 +96,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
   const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
   const sessionParts = {
     ...core,
-    side: new NodeRangeSide({ ...core, ...replica, ...config.tombstones }),
+    replica: new AntiEntropyReplica({ ...core, ...replica, ...config.tombstones }),
     locks: new PartitionLocks(),
     budget: governor.budget
   }

@@ -112,7 +112,7 @@ export class PeerService implements PeerHandler {
         return this.#replica.replicate(request, origin.nodeId)
       case 'storeHint':
         return this.#replica.storeHint(request)
-      case 'consult':
+      case 'peerCheck':
         return this.#replica.vote(request)
       case 'coordinate':
         if (this.#node.isReady) return requests.writes.answerForwarded(request, origin.version)

@@ -253,7 +253,7 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'inspect',
   'listKeys',
   'gossip',
-  'consult',
+  'peerCheck',
   'report',
   'survey',
   'fetchBuckets'

@@ -1,32 +1,24 @@
 import type { Greeting } from './wire/handshake-codec.ts'
 
-/**
- * The versions of the peer protocol that this program speaks. Two nodes speak the latest one that both know.
- *
- * - 3: release 0.1
- * - 4: development builds of release 0.2
- * - 5: release 0.2
- *
- * docs/internals/peer-protocol.md says when to raise which.
- */
+/** The range of peer protocol versions that this program speaks. See docs/internals/peer-protocol.md. */
 export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 5 } as const
 
-/** The first version with ids of clusters, with buckets apart from the cluster document, and with contexts of heads alone. */
+/** The first version with cluster ids, separate bucket records and heads-only causal contexts. */
 export const versionOfRelease02 = 4
 
 /** The first version whose anti-entropy messages are protobuf. Older peers cannot hold a session with this node. */
 export const protobufRepairVersion = 5
 
-/** From `protocolVersion` to `latestProtocolVersion`, which release 0.1 leaves out: it speaks one version. */
+/** Release 0.1 speaks one version and omits `latestProtocolVersion`. */
 export type VersionRange = Pick<Greeting, 'protocolVersion' | 'latestProtocolVersion'>
 
-/** The version that two nodes speak with each other; null where they have none in common. */
+/** Returns the latest version that both nodes speak, or null if there is none. */
 export function agreedVersion(a: VersionRange, b: VersionRange): number | null {
   const latest = Math.min(latestOf(a), latestOf(b))
   return latest >= Math.max(a.protocolVersion, b.protocolVersion) ? latest : null
 }
 
-/** For a refusal: which node speaks what, and which of the two has to be upgraded. */
+/** Explains a refusal: the versions of each node, and which node to upgrade. */
 export function describeGap(a: Greeting, b: Greeting): string {
   const older = latestOf(a) < latestOf(b) ? a : b
   return `${describe(a)}, ${describe(b)}: upgrade node ${older.nodeId} to a release between the two first`

@@ -1,6 +1,6 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { sliceRowsMax } from '../../core/limits.ts'
 import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
 import type {
   AbsenceRule,
@@ -11,9 +11,9 @@ import type {
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
-  RangeSide,
   RowOutcome,
   RowSlice,
+  SessionReplica,
   ShippedRow,
   SliceRequest,
   WantedRow
@@ -32,7 +32,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
 import type { LocalReplica } from './local-replica.ts'
 
-export interface NodeRangeSideOptions {
+export interface AntiEntropyReplicaOptions {
   readonly store: Store
   readonly trees: HashTrees
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
@@ -46,7 +46,7 @@ export interface NodeRangeSideOptions {
   /** Null where there is none to watch. */
   readonly disk: Pick<DiskWatch, 'unlessFull'> | null
   readonly modeOf: (key: ObjectKey) => ConflictMode
-  /** See `RangeSide`. */
+  /** See `SessionReplica`. */
   readonly graceMs: number
 }
 
@@ -54,13 +54,12 @@ export interface NodeRangeSideOptions {
 const pendingBytesMax = 8 * 1024 * 1024
 
 /** What an exchange needs of this node: its trees, its rows, and what it has proven. */
-export class NodeRangeSide implements RangeSide {
+export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
-  readonly leafCount = leavesPerPartition
   readonly graceMs: number
-  readonly #options: NodeRangeSideOptions
+  readonly #options: AntiEntropyReplicaOptions
 
-  constructor(options: NodeRangeSideOptions) {
+  constructor(options: AntiEntropyReplicaOptions) {
     this.#options = options
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
@@ -156,7 +155,7 @@ export class NodeRangeSide implements RangeSide {
     return outcomes
   }
 
-  setAside(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
+  quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
     return this.#unlessFull(this.#options.ingest.setAside(key, dots))
   }
 

@@ -85,7 +85,7 @@ export class ReplicaService {
     const { votes, floor } = await ingest.votes(key, decodeDots(request.dots))
     const has = ingest.isOnlyDamaged(key) ? 'damaged' : 'has'
     const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote === 'has' ? has : vote))
-    return { kind: 'consulted', votes: codes, watermark: encodeWatermark(floor) }
+    return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
   }
 
   #readRow(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {

@@ -3,7 +3,7 @@ import type { Mutator } from './fuzz-target.ts'
 
 const interestingBytes = [0, 1, 2, 0x0f, 0x10, 0x7f, 0x80, 0x81, 0xfe, 0xff] as const
 
-/** Varints at the edges of what is read and written, the padded and the far too long ones included. */
+/** Boundary values, including padded and overlong varints. */
 export const interestingVarints: readonly Buffer[] = [
   [0],
   [1],
@@ -31,7 +31,7 @@ const spanMax = 24
 const changesMax = 4
 const repeatedBytes = 5000
 
-/** A stretch of the bytes: mostly short, sometimes up to the end. */
+/** Picks a range of the bytes, usually a short one. */
 function spanOf(random: SeededRandom, bytes: Buffer): { from: number; to: number } {
   const from = random.int(bytes.length + 1)
   const longest = random.chance(0.1) ? bytes.length : spanMax
@@ -49,7 +49,7 @@ function varintEnd(bytes: Buffer, from: number): number {
   return Math.min(at + 1, bytes.length)
 }
 
-/** A place where a byte could be the length of what follows it; any place where there is none. */
+/** Picks a byte that could be a length prefix, or any byte if there is none. */
 function likelyLength(random: SeededRandom, bytes: Buffer): number {
   for (let tries = 0; tries < 8; tries++) {
     const at = random.int(bytes.length)
@@ -61,16 +61,16 @@ function likelyLength(random: SeededRandom, bytes: Buffer): number {
 
 const changes: readonly Mutator[] = [
   function flipBit(random, bytes) {
-    const spoilt = Buffer.from(bytes)
+    const mutated = Buffer.from(bytes)
     const at = random.int(bytes.length)
-    spoilt[at] = (spoilt[at] ?? 0) ^ (1 << random.int(8))
-    return spoilt
+    mutated[at] = (mutated[at] ?? 0) ^ (1 << random.int(8))
+    return mutated
   },
   function setByte(random, bytes) {
-    const spoilt = Buffer.from(bytes)
+    const mutated = Buffer.from(bytes)
     const byte = random.chance(0.5) ? random.pick(interestingBytes) : random.int(256)
-    spoilt[random.int(bytes.length)] = byte
-    return spoilt
+    mutated[random.int(bytes.length)] = byte
+    return mutated
   },
   function truncate(random, bytes) {
     return Buffer.from(bytes.subarray(0, random.int(bytes.length)))
@@ -120,15 +120,15 @@ const changes: readonly Mutator[] = [
   }
 ]
 
-/** One to four changes that know of bytes, varints and lengths, and of nothing else. */
+/** Applies one to four changes to bytes, varints and lengths. */
 export const mutateBytes: Mutator = (random, input, donor) => {
-  let spoilt = input
+  let mutated = input
   const count = 1 + Math.min(random.int(changesMax), random.int(changesMax))
   for (let i = 0; i < count; i++) {
-    spoilt =
-      spoilt.length === 0
+    mutated =
+      mutated.length === 0
         ? Buffer.from(random.bytes(1 + random.int(spanMax)))
-        : random.pick(changes)(random, spoilt, donor)
+        : random.pick(changes)(random, mutated, donor)
   }
-  return spoilt
+  return mutated
 }

@@ -4,12 +4,12 @@ import { examine, fuzz } from './fuzz-run.ts'
 import { regressions } from './regressions.ts'
 import { targetOf, targets } from './targets.ts'
 
-// Always the same inputs, so that the suite fails for everybody or for nobody; `npm run fuzz` tries new ones.
+// A fixed seed keeps the suite deterministic. `npm run fuzz` tries new seeds.
 const seed = '20261121'
 const inputsPerTarget = 1500
 const untimed = { timeMsMax: null }
 
-describe('spoilt inputs break no rule of', () => {
+describe('mutated inputs break no rule of', () => {
   for (const name of Object.keys(targets)) {
     test(name, () => {
       const target = targetOf(name, seed)
@@ -25,7 +25,7 @@ describe('spoilt inputs break no rule of', () => {
   }
 })
 
-describe('an input that once broke a rule', () => {
+describe('regression', () => {
   for (const { name, target: targetName, input, verdict } of regressions) {
     test(`${targetName}: ${name}`, () => {
       const target = targetOf(targetName, seed)

@@ -4,7 +4,7 @@ import type { SeededRandom } from '../sim/seeded-random.ts'
 import { interestingVarints, mutateBytes } from './byte-mutations.ts'
 import type { Mutator } from './fuzz-target.ts'
 
-/** A field of a protobuf message: its tag, and what follows without a length. */
+/** A protobuf field: its tag, and its content without the length prefix. */
 interface Field {
   readonly tag: number
   readonly content: Buffer
@@ -16,7 +16,7 @@ const fixedBytes = new Map([
   [5, 4]
 ])
 
-/** The fields of a message of any kind, or null where the bytes are none. */
+/** Parses any protobuf message, or returns null if it is malformed. */
 function fieldsOf(bytes: Buffer): readonly Field[] | null {
   const reader = new ByteReader(bytes)
   const fields: Field[] = []
@@ -54,7 +54,7 @@ function bytesOf(fields: readonly Field[]): Buffer {
 
 type FieldMutator = (random: SeededRandom, fields: Field[], others: readonly Field[]) => void
 
-/** Field numbers that the schema uses, and some that nobody does. */
+/** Covers the field numbers of the schema and some unused ones. */
 const fieldNumberMax = 34
 
 const changes: readonly FieldMutator[] = [
@@ -111,7 +111,7 @@ const contents: readonly Buffer[] = ['', '__proto__', 'constructor', '0', '007',
 const changeHere = 0.4
 const grownBytes = 5000
 
-/** Lengths that nothing has in reason, at a place where the field still fits its message. */
+/** Makes a field unreasonably long. */
 function grow(random: SeededRandom, content: Buffer): Buffer {
   const filler = content.length === 0 ? Buffer.of(random.int(256)) : content
   return Buffer.alloc(grownBytes, filler)
@@ -140,12 +140,12 @@ function mutateMessage(random: SeededRandom, message: Buffer, donor: Buffer): Bu
 const bytesOnly = 0.3
 
 /**
- * Changes a protobuf message field by field, at any depth: fields come twice, change places, numbers or types, go
- * missing, or come from another message, while the lengths around them stay right. Now and then the bytes as such.
+ * Duplicates, reorders, renumbers, retypes, drops or splices fields at any depth, and keeps the enclosing lengths
+ * valid. Sometimes mutates raw bytes instead.
  */
 export const mutateFields: Mutator = (random, input, donor) => {
   if (random.chance(bytesOnly)) return mutateBytes(random, input, donor)
-  let spoilt = input
-  for (let i = 1 + random.int(3); i > 0; i--) spoilt = mutateMessage(random, spoilt, donor)
-  return spoilt
+  let mutated = input
+  for (let i = 1 + random.int(3); i > 0; i--) mutated = mutateMessage(random, mutated, donor)
+  return mutated
 }

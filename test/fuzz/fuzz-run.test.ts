@@ -10,7 +10,7 @@ import { shrink } from './shrink.ts'
 const untimed = { timeMsMax: null }
 const inputs = { seed: '1', from: 0, to: 3000 }
 
-/** A decoder of a number and so many bytes, which are given to `use`. */
+/** Returns a target that decodes a count and content, and passes them to `use`. */
 function targetWith(use: (count: number, content: Buffer) => void): FuzzTarget {
   const corpus = [Buffer.of(3, 1, 2, 3), Buffer.of(1, 0), Buffer.of(0)]
   const decode = (input: Buffer): void => {
@@ -27,8 +27,8 @@ function targetWith(use: (count: number, content: Buffer) => void): FuzzTarget {
   }
 }
 
-describe('a planted bug is found:', () => {
-  test('an exception that is not documented', () => {
+describe('the fuzzer finds a planted bug:', () => {
+  test('an undocumented exception', () => {
     const target = targetWith((count, content) => {
       if (count > content.length) content.readUInt8(count)
     })
@@ -38,7 +38,7 @@ describe('a planted bug is found:', () => {
     )
   })
 
-  test('memory for as many as a count claims', () => {
+  test('an allocation that trusts a count', () => {
     const target = targetWith((count, content) => {
       Buffer.alloc(Math.min(count, 2 ** 24))
       if (count !== content.length) throw new DecodeError('not as many as were announced')
@@ -46,12 +46,12 @@ describe('a planted bug is found:', () => {
     assert.match(fuzz(target, inputs, untimed).finding?.rule ?? '', /allocated \d+ bytes/)
   })
 
-  test('a second encoding of the same', () => {
+  test('a non-canonical encoding', () => {
     const target = targetWith((count, content) => mustHold(count === content.length, 'as many'))
     assert.equal(fuzz(target, inputs, untimed).finding?.rule, 'as many')
   })
 
-  test('a refusal that repeats what it refuses', () => {
+  test('an error message that echoes the input', () => {
     const target = targetWith(() => {})
     const run = (input: Buffer) =>
       attempt(() => {
@@ -67,7 +67,7 @@ describe('a planted bug is found:', () => {
   })
 })
 
-test('a decoder without bugs breaks no rule, and both verdicts are met', () => {
+test('a correct decoder breaks no rule, and both accepts and rejects inputs', () => {
   const target = targetWith((count, content) => {
     if (count !== content.length) throw new DecodeError('not as many as were announced')
   })
@@ -77,7 +77,7 @@ test('a decoder without bugs breaks no rule, and both verdicts are met', () => {
   assert.equal(tally.inputs, 3000)
 })
 
-test('an input depends on the seed and its index, and on nothing that came before', () => {
+test('an input depends only on the seed and its index', () => {
   const target = targetWith(() => {})
   const all = Array.from({ length: 50 }, (_, index) => inputAt(target, '1', index).toString('hex'))
   assert.equal(inputAt(target, '1', 17).toString('hex'), all[17])
@@ -87,7 +87,7 @@ test('an input depends on the seed and its index, and on nothing that came befor
   )
 })
 
-test('a failing input is shrunk to what makes it fail', () => {
+test('a failing input shrinks to its cause', () => {
   const input = Buffer.concat([Buffer.alloc(500, 1), Buffer.of(7, 9), Buffer.alloc(300, 2)])
   const target = targetWith((_, content) => mustHold(!content.includes(9), 'no nine'))
   const small = shrink(

@@ -2,7 +2,7 @@ import { getHeapStatistics } from 'node:v8'
 import { SeededRandom } from '../sim/seeded-random.ts'
 import { BrokenRule, type FuzzTarget, type Verdict } from './fuzz-target.ts'
 
-/** Which inputs of a target: the same seed and index give the same input on any machine, in any order. */
+/** A range of inputs. A seed and an index give the same input on any machine. */
 export interface FuzzRange {
   readonly seed: string
   readonly from: number
@@ -25,20 +25,20 @@ export interface Finding {
   readonly rule: string
 }
 
-/** What a long run allows; far above what any input takes, since other programs want the cores too. */
+/** Far above the time of any input, because the machine may be busy. */
 export const timeMsMax = 200
 
 export interface FuzzLimits {
-  /** How long an input of no bytes may take; null where time is not judged. */
+  /** The time limit for an empty input, or null for no limit. */
   readonly timeMsMax: number | null
 }
 
-const unspoilt = 1 / 32
+const unmutatedShare = 1 / 32
 
 export function inputAt(target: FuzzTarget, seed: string, index: number): Buffer {
   const random = new SeededRandom(`${seed}/${target.name}/${index}`)
   const original = random.pick(target.corpus)
-  if (random.chance(unspoilt)) return original
+  if (random.chance(unmutatedShare)) return original
   const donors = random.chance(0.7) ? target.corpus : target.donors
   return target.mutate(random, original, random.pick(donors))
 }
@@ -62,7 +62,7 @@ export function fuzz(
   return { tally: { inputs, ...counts, durationMs: performance.now() - startedMs }, finding }
 }
 
-/** The verdict on one input, or the rule that was broken. */
+/** Returns the verdict on one input, or the rule that it broke. */
 export function examine(
   target: FuzzTarget,
   input: Buffer,
@@ -77,7 +77,7 @@ export function examine(
   }
 }
 
-// What a rule itself allocates is in here too: encoding what was decoded, and comparing.
+// Includes the memory that the checks themselves allocate.
 const allocatedBytesMax = 1024 * 1024
 const allocatedBytesPerInputByte = 4096
 const timeMsPerInputByte = 0.1
@@ -87,7 +87,7 @@ function runBounded(target: FuzzTarget, input: Buffer, { timeMsMax }: FuzzLimits
   const bytesMax = allocatedBytesMax + allocatedBytesPerInputByte * input.length
   const msMax =
     timeMsMax === null ? Number.POSITIVE_INFINITY : timeMsMax + timeMsPerInputByte * input.length
-  // Compiling and collecting garbage cost as well, now and then: what is too much is too much every time.
+  // Compilation and garbage collection cause outliers, so an excess counts only if it repeats.
   for (let run = 1; ; run++) {
     const bytesBefore = allocatedBytes()
     const msBefore = performance.now()

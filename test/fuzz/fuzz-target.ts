@@ -1,21 +1,20 @@
 import { AnnealError, DecodeError, type ErrorCode } from '../../core/errors.ts'
 import type { SeededRandom } from '../sim/seeded-random.ts'
 
-/** What a decoder made of an input; everything else is a broken rule. */
 export type Verdict = 'accepted' | 'refused'
 
-/** A spoilt copy of `input`; `donor` is another input to take parts from. */
+/** Returns a mutated copy of `input`, which may contain parts of `donor`. */
 export type Mutator = (random: SeededRandom, input: Buffer, donor: Buffer) => Buffer
 
-/** Something that reads what came from outside, and what must be true whatever it is given. */
+/** A decoder of untrusted input, with the rules that must hold for every input. */
 export interface FuzzTarget {
   readonly name: string
-  /** Inputs that are accepted, to be spoilt. */
+  /** Valid inputs to mutate. */
   readonly corpus: readonly Buffer[]
-  /** Inputs that need not be accepted, to take parts from. */
+  /** Inputs to splice from. They need not be valid. */
   readonly donors: readonly Buffer[]
   readonly mutate: Mutator
-  /** Errors: anything thrown is a broken rule; a BrokenRule says which. */
+  /** Throws if the input breaks a rule. */
   readonly run: (input: Buffer) => Verdict
 }
 
@@ -30,15 +29,12 @@ export function mustHold(holds: boolean, rule: string): asserts holds {
   if (!holds) throw new BrokenRule(rule)
 }
 
-/** Messages end up in logs and answers, and must not carry the whole of a hostile input there. */
+/** Error messages reach logs and responses, so they must not echo a whole input. */
 const refusalCharactersMax = 1000
 
 export type Attempt<T> = { readonly ok: true; readonly value: T } | { readonly ok: false }
 
-/**
- * Decodes, and takes a refusal for an answer where it is the documented one: a DecodeError, or an AnnealError with the
- * given code. Whatever else is thrown goes on.
- */
+/** Runs a decoder and catches only its documented error: DecodeError, or AnnealError with the given code. */
 export function attempt<T>(decode: () => T, refusal: 'decode error' | ErrorCode): Attempt<T> {
   try {
     return { ok: true, value: decode() }
@@ -57,7 +53,7 @@ export function attempt<T>(decode: () => T, refusal: 'decode error' | ErrorCode)
   }
 }
 
-/** Whether an input is one of those that were made by the encoder. */
+/** Returns a membership test for `inputs`. */
 export function isAmong(inputs: readonly Buffer[]): (input: Uint8Array) => boolean {
   const known = new Set(inputs.map((input) => input.toString('latin1')))
   return (input) => known.has(Buffer.from(input).toString('latin1'))

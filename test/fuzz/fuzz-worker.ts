@@ -3,7 +3,7 @@ import { fuzz, timeMsMax } from './fuzz-run.ts'
 import { targetOf } from './targets.ts'
 import type { FuzzJob } from './worker-pool.ts'
 
-/** The program of a thread: takes one job after the other and answers each with its result. */
+/** A worker thread runs one job at a time and posts its result. */
 
 parentPort?.on('message', (message) => {
   // Only the main thread of the same program can send here.

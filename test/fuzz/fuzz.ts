@@ -110,7 +110,7 @@ function table(tallies: ReadonlyMap<string, Tally>): string {
     .join('\n')
 }
 
-/** The rate is that of one core. */
+/** The rate is per core. */
 function rowOf(name: string, { inputs, accepted, refused, durationMs }: Tally): string[] {
   const perSecond = Math.round(inputs / Math.max(durationMs / 1000, 1e-3))
   return [name, ...[inputs, accepted, refused, perSecond].map(String)]

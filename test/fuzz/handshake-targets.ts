@@ -18,7 +18,7 @@ import {
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
 
-/** Nonces that every run draws again, so that a conversation can be recorded once and spoilt many times. */
+/** Repeats its nonces, so that a handshake can be recorded once and mutated many times. */
 function fixedRandom(byte: number): RandomSource {
   return { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 }
 }
@@ -50,7 +50,7 @@ function optionsOf({ nodeId, nonce, ...rest }: Who): HandshakeOptions {
   return { self, cluster: withoutData, keys: rest.keys ?? keys, random: fixedRandom(nonce) }
 }
 
-/** What a node without data knows of its cluster. */
+/** The cluster of a node without data. */
 export const withoutData: OwnCluster = {
   identity: { ids: ['0123456789abcdef0123456789abcdef'], sealed: false },
   member: () => undefined,
@@ -75,7 +75,7 @@ export const dialerOptions: HandshakeOptions = selfOptions
 const peers: readonly Who[] = ['a', 'b', 'node-3', 'x'.repeat(64)].map((nodeId, index) => {
   return { nodeId, nonce: 2 + index }
 })
-// An acceptor refuses this one because of others of its name; to a dialer it is a peer like any.
+// An acceptor refuses this node because its id is taken. A dialer accepts it.
 const takenId: Who = { nodeId: 'taken', nonce: 23 }
 const strangers: readonly Who[] = [
   { nodeId: 'a', nonce: 20, keys: otherKeys },
@@ -87,7 +87,6 @@ const strangers: readonly Who[] = [
 ]
 
 interface Conversation {
-  /** What the dialer sent, and what the acceptor did. */
   readonly dialed: readonly Uint8Array[]
   readonly accepted: readonly Uint8Array[]
 }
@@ -107,12 +106,12 @@ function converse(dialerOf: HandshakeOptions, acceptorOf: AcceptorHandshakeOptio
   return { dialed, accepted }
 }
 
-/** What a dialer with the secret says to the acceptor of all targets. */
+/** Returns the messages that a legitimate dialer sends to the acceptor. */
 export function dialedBy(peer: number): readonly Uint8Array[] {
   return converse(optionsOf(peers[peer] ?? self), acceptorOptions).dialed
 }
 
-/** What an acceptor with the secret answers to the dialer of all targets. */
+/** Returns the messages that a legitimate acceptor sends to the dialer. */
 export function answeredBy(peer: number): readonly Uint8Array[] {
   const options = optionsOf(peers[peer] ?? self)
   return converse(dialerOptions, { ...options, ...knowsNobody }).accepted
@@ -153,8 +152,8 @@ const greetingsOfPeers = new Set(
 )
 
 /**
- * Whoever gets through has made the proof over just this greeting: the spoilt conversations contain the proofs of real
- * peers, so a greeting that no peer has is one that was taken without its proof.
+ * Mutated handshakes contain only the proofs of real peers. Any other greeting that passes was accepted without a
+ * proof.
  */
 function verdictOn(peer: Greeting | null): Verdict {
   if (peer === null) return 'refused'

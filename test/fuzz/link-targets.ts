@@ -17,8 +17,8 @@ import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshak
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
 import { mostlySmall, sample } from './samples.ts'
 
-/** Timers that never fire, but for the ends of turns. */
-class Turns implements Timers {
+/** Runs end-of-tick callbacks. Timers never fire. */
+class Ticks implements Timers {
   #ends: (() => void)[] = []
 
   set(): object {
@@ -59,7 +59,7 @@ class RecordedConnection implements Connection {
 const epoch = () => '0123456789abcdef'
 const closeCharactersMax = 1200
 
-/** Answers like a node that has nothing and stores nothing. */
+/** Responds like an empty node that stores nothing. */
 const handle: RequestHandler = (request, _origin, respond) => respond(answerTo(request))
 
 function answerTo(request: Request): Response {
@@ -95,18 +95,18 @@ function conversations(seed: string, bodies: fc.Arbitrary<Request | Response>): 
   return mostlySmall(sample(lists, seed, 200).map(packMessages))
 }
 
-/** The accepting half of a link, once a peer has proven who it is and then sends whatever it likes. */
+/** The accepting half of a link, with an authenticated peer that sends arbitrary messages. */
 export function peerAcceptorTarget(seed: string): FuzzTarget {
   const corpus = conversations(seed, fc.oneof(hotBodies, coldBodies))
   const hello = dialedBy(0)
   const donors = [packMessages(hello), packMessages(answeredBy(0))]
   const run = (input: Buffer): Verdict => {
     const connection = new RecordedConnection()
-    const turns = new Turns()
+    const ticks = new Ticks()
     let ready = false
     const acceptor = new PeerAcceptor(connection, {
       handshake: acceptorOptions,
-      timers: turns,
+      timers: ticks,
       epoch,
       handle,
       onReady: () => {
@@ -121,7 +121,7 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
     const seen: SeenIds = { answered: new Set(), highest: 0 }
     for (const message of unpackMessages(input)) {
       acceptor.onMessage(message)
-      turns.end()
+      ticks.end()
       const verdict = checkAnswers(connection, message, seen)
       if (verdict === 'refused') return verdict
     }
@@ -137,8 +137,8 @@ interface SeenIds {
 }
 
 /**
- * What cannot be read closes the connection; of all else every request is answered once, unless its id is so far below
- * the highest that it must be a late copy.
+ * A malformed message must close the connection. Every other request gets one response, unless its id marks it as a
+ * late duplicate.
  */
 function checkAnswers(connection: RecordedConnection, message: Buffer, seen: SeenIds): Verdict {
   const unknown: number[] = []
@@ -164,7 +164,7 @@ function checkAnswers(connection: RecordedConnection, message: Buffer, seen: See
       seen.answered.add(id)
     }
   }
-  // No request has the id 0, which counts as one that was seen before.
+  // Id 0 counts as a duplicate.
   wanted.delete(0)
   mustHold(wanted.size === 0, 'every request is answered')
   return 'accepted'
@@ -172,7 +172,7 @@ function checkAnswers(connection: RecordedConnection, message: Buffer, seen: See
 
 const requestsInFlight = 6
 
-/** The dialing half of a link with requests in flight, and a peer that answers whatever it likes. */
+/** The dialing half of a link, with requests in flight and a peer that sends arbitrary responses. */
 export function peerLinkTarget(seed: string): FuzzTarget {
   const corpus = conversations(seed, fc.oneof(hotBodies, coldBodies))
   const welcome = answeredBy(0)
@@ -221,7 +221,7 @@ function dial() {
     channel: 'small',
     transport,
     clock: { now: () => 0, monotonic: () => 0 },
-    timers: new Turns(),
+    timers: new Ticks(),
     random: dialerOptions.random,
     handshake: dialerOptions,
     epoch,

@@ -5,14 +5,14 @@ import type { Mutator } from './fuzz-target.ts'
 
 const messagesMax = 8
 
-/** The messages that are fed to a state machine, as the one input that is replayed. */
+/** Packs a sequence of messages into one fuzzer input. */
 export function packMessages(messages: readonly Uint8Array[]): Buffer {
   const writer = new ByteWriter()
   for (const message of messages) writer.lengthPrefixed(message)
   return writer.finish()
 }
 
-/** Any bytes are a list of messages: where a length does not fit, what is left is the last one. */
+/** Splits any bytes into messages. After an invalid length, the rest is the last message. */
 export function unpackMessages(input: Buffer): readonly Buffer[] {
   const messages: Buffer[] = []
   let rest = input
@@ -68,7 +68,7 @@ const changes: readonly ListMutator[] = [
   }
 ]
 
-/** Spoils a conversation: messages are changed, repeated, lost, come in another order or from another one. */
+/** Mutates, duplicates, drops, reorders or splices the messages of a sequence. */
 export const mutateMessages: Mutator = (random, input, donor) => {
   const messages = [...unpackMessages(input)]
   const others = unpackMessages(donor)

@@ -17,7 +17,7 @@ function versionsOf(bytes: Buffer): Versions {
   }
 }
 
-/** One version as it stands within an object: without the format and the count, a byte each, before it. */
+/** Encodes one version without the object's format and count bytes. */
 function segmentOf(random: SeededRandom, version: Version): Buffer {
   const isWhole = version.tombstone || version.value !== null
   const form: ObjectForm = isWhole && random.chance(0.5) ? 'whole' : 'row'
@@ -27,10 +27,7 @@ function segmentOf(random: SeededRandom, version: Version): Buffer {
 const bytesOnly = 0.5
 const countIsRight = 0.9
 
-/**
- * Changes an object version by version: they come twice, change places, go missing, are taken from another object, or
- * stand there in the other form. Half of the time the bytes as such.
- */
+/** Duplicates, reorders, drops or splices versions, or changes their form. Mutates raw bytes half of the time. */
 export const mutateObject: Mutator = (random, input, donor) => {
   const versions = versionsOf(input)
   const others = versionsOf(donor)
@@ -42,9 +39,9 @@ export const mutateObject: Mutator = (random, input, donor) => {
     chosen.splice(at, random.int(2), ...(random.chance(0.7) ? [random.pick(pool)] : []))
   }
   const segments = chosen.map((version) => segmentOf(random, version))
-  const spoiltAt = random.int(2 * segments.length + 1)
-  const spoilt = segments[spoiltAt]
-  if (spoilt !== undefined) segments[spoiltAt] = mutateBytes(random, spoilt, donor)
+  const mutatedAt = random.int(2 * segments.length + 1)
+  const mutated = segments[mutatedAt]
+  if (mutated !== undefined) segments[mutatedAt] = mutateBytes(random, mutated, donor)
   const count = random.chance(countIsRight) ? segments.length : random.int(segments.length + 3)
   const writer = new ByteWriter().uint8(format).varint(count)
   for (const segment of segments) writer.bytes(segment)

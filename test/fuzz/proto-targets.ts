@@ -42,7 +42,7 @@ export function framesTarget(seed: string): FuzzTarget {
     if (!frames.ok) return 'refused'
     const once = encodeLinkMessage(frames.value.map(encodeFrame))
     const twice = encodeLinkMessage(decodeLinkMessage(once).map(encodeFrame))
-    mustHold(equalBytes(once, twice), 'what frames say survives being passed on')
+    mustHold(equalBytes(once, twice), 'a round trip preserves frames')
     for (const { body } of frames.value) {
       if (body.kind !== 'failure' || body.code === 'epoch') continue
       mustHold(Object.hasOwn(errorStatus, body.code), 'failures have codes out of a closed set')
@@ -59,8 +59,8 @@ const kinds = [
   'keysListed',
   'gossip',
   'gossiped',
-  'consult',
-  'consulted',
+  'peerCheck',
+  'peerCheckReply',
   'report',
   'reported',
   'survey',
@@ -75,7 +75,7 @@ function isCold(body: Request | Response): body is ColdBody {
   return kinds.some((kind) => kind === body.kind)
 }
 
-/** Bodies of the generated code, each read as every kind that there is. */
+/** Cold bodies, each decoded as every kind. */
 export function coldBodyTarget(seed: string): FuzzTarget {
   const bodies = sample(coldBodies, seed, 300).filter(isCold)
   const corpus = mostlySmall(bodies.map((body) => Buffer.from(encodeColdBody(body))))
@@ -89,7 +89,7 @@ export function coldBodyTarget(seed: string): FuzzTarget {
       const once = encodeColdBody(body.value)
       const again = decodeColdBody(kind, once)
       mustHold(isCold(again), 'a body is of the kind asked for')
-      mustHold(equalBytes(once, encodeColdBody(again)), 'what a body says survives being passed on')
+      mustHold(equalBytes(once, encodeColdBody(again)), 'a round trip preserves a body')
     }
     return verdict
   }
@@ -119,7 +119,7 @@ const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
   fc.record({ step: fc.constant('refused' as const), code: text, detail: text })
 )
 
-/** Messages of a handshake, which anybody may send. */
+/** Handshake messages, whose sender is not authenticated. */
 export function handshakeTarget(seed: string): FuzzTarget {
   const corpus = mostlySmall(
     sample(steps, seed, 200).map((step) => Buffer.from(encodeHandshake(step)))
@@ -130,7 +130,7 @@ export function handshakeTarget(seed: string): FuzzTarget {
     if (!step.ok) return 'refused'
     const once = encodeHandshake(step.value)
     const twice = encodeHandshake(decodeHandshake(once))
-    mustHold(equalBytes(once, twice), 'what a handshake says survives being passed on')
+    mustHold(equalBytes(once, twice), 'a round trip preserves a handshake')
     return 'accepted'
   }
   return { name: 'handshake', corpus, donors: frames, mutate: mutateFields, run }
@@ -145,35 +145,35 @@ const ours: ClusterMetadata = {
 const ringOptions = { partitions: 16, replication: { n: 3 } } as const
 const largestRing = 12
 
-/** Gossiped documents: the body of a gossip is the document and nothing else, in field 1. */
-export function documentTarget(seed: string): FuzzTarget {
+/** Cluster metadata in a gossip request. */
+export function metadataTarget(seed: string): FuzzTarget {
   const corpus = mostlySmall(sample(documents, seed, 300).map((metadata) => gossipOf(metadata)))
   const run = (input: Buffer): Verdict => {
     const gossip = attempt(() => decodeColdBody('gossip', input), 'decode error')
     if (!gossip.ok) return 'refused'
     mustHold(gossip.value.kind === 'gossip', 'gossip is gossip')
     const { metadata } = gossip.value
-    if (metadata !== null) checkDocument(metadata)
+    if (metadata !== null) checkMetadata(metadata)
     return 'accepted'
   }
-  return { name: 'document', corpus, donors: corpus, mutate: mutateFields, run }
+  return { name: 'metadata', corpus, donors: corpus, mutate: mutateFields, run }
 }
 
 function gossipOf(metadata: ClusterMetadata): Buffer {
   return Buffer.from(encodeColdBody({ kind: 'gossip', metadata }))
 }
 
-function checkDocument(metadata: ClusterMetadata): void {
+function checkMetadata(metadata: ClusterMetadata): void {
   validateMetadata(metadata)
   const digest = metadataDigest(metadata)
   const again = decodeColdBody('gossip', gossipOf(metadata))
-  mustHold(again.kind === 'gossip' && again.metadata !== null, 'a document can be passed on')
-  mustHold(metadataDigest(again.metadata) === digest, 'a document keeps its digest on the way')
+  mustHold(again.kind === 'gossip' && again.metadata !== null, 'metadata can be passed on')
+  mustHold(metadataDigest(again.metadata) === digest, 'metadata keeps its digest on the way')
   const kept = encodeMetadata(metadata)
   const wire = toBinary(ClusterMetadataSchema, kept)
   mustHold(
     equalBytes(toBinary(ClusterMetadataSchema, fromBinary(ClusterMetadataSchema, wire)), wire),
-    'a document can be kept'
+    'metadata can be kept'
   )
   const merged = mergeMetadata(ours, metadata)
   validateMetadata(merged)

@@ -8,7 +8,7 @@ import { makeActor } from '../../storage/versions/version-vector.ts'
 import type { Verdict } from './fuzz-target.ts'
 import { packMessages } from './message-list.ts'
 
-/** An input that once broke a rule, or that shows where one stands. */
+/** An input that once broke a rule, or that marks a limit. */
 export interface Regression {
   readonly name: string
   readonly target: string
@@ -27,9 +27,9 @@ interface VersionFields {
   readonly flags?: number
   readonly counter?: number
   readonly timeMs?: number
-  /** What stands between the time and the content hash. */
+  /** The bytes between the time and the content hash. */
   readonly extra?: Uint8Array
-  /** What stands after the content hash. */
+  /** The bytes after the content hash. */
   readonly rest?: Uint8Array
 }
 
@@ -99,13 +99,13 @@ function closeOf(partitions: number): Buffer {
 export const regressions: readonly Regression[] = [
   ...objects,
   {
-    name: 'flags of a row that nobody knows',
+    name: 'unknown flags of a row',
     target: 'row-content',
     input: Buffer.concat([Buffer.of(1, 0x80), Buffer.alloc(16), Buffer.of(1, 1), versionOf()]),
     verdict: 'refused'
   },
   {
-    name: 'flags of an identity that nobody knows',
+    name: 'unknown flags of an identity',
     target: 'identity',
     input: Buffer.concat([Buffer.of(1, 2), Buffer.alloc(8, 1), Buffer.of(0)]),
     verdict: 'refused'
@@ -126,13 +126,13 @@ export const regressions: readonly Regression[] = [
   },
   {
     name: 'a member whose state would be repeated in the refusal',
-    target: 'document',
+    target: 'metadata',
     input: memberWithState(longText),
     verdict: 'refused'
   },
   {
     name: 'a member that is as it should be',
-    target: 'document',
+    target: 'metadata',
     input: memberWithState('normal'),
     verdict: 'accepted'
   },

@@ -5,14 +5,14 @@ import { type CausalHistory, causalHistories } from '../storage/versions/causal-
 const largeBytes = 700
 const largeMax = 6
 
-/** Values of an arbitrary that a seed determines. */
+/** Draws values deterministically from a seed. */
 export function sample<T>(values: fc.Arbitrary<T>, seed: string, count: number): T[] {
   let hash = 0
   for (const character of seed) hash = (Math.imul(hash, 31) + character.charCodeAt(0)) | 0
   return fc.sample(values, { numRuns: count, seed: hash })
 }
 
-/** Leaves out most large inputs and all that come twice: a change is to hit structure, not the middle of a value. */
+/** Drops duplicates and most large inputs, so that mutations hit structure rather than values. */
 export function mostlySmall(inputs: readonly Buffer[]): readonly Buffer[] {
   const distinct = [...new Map(inputs.map((input) => [input.toString('latin1'), input])).values()]
   const bySize = distinct.toSorted((a, b) => a.length - b.length)
@@ -20,7 +20,7 @@ export function mostlySmall(inputs: readonly Buffer[]): readonly Buffer[] {
   return bySize.slice(0, small.length + largeMax)
 }
 
-/** Objects out of histories of real writes. */
+/** Draws objects from histories of real writes. */
 export function sampleObjects(seed: string, count: number): Versions[] {
   const histories: CausalHistory[] = sample(causalHistories('siblings'), seed, count)
   return histories.flatMap(({ states }) => [

@@ -1,7 +1,4 @@
-/**
- * Makes a failing input smaller as long as it still fails: stretches are left out, half of the input first, single
- * bytes last.
- */
+/** Shrinks a failing input by removing ranges, from halves down to single bytes. */
 export function shrink(input: Buffer, fails: (candidate: Buffer) => boolean): Buffer {
   let smallest = input
   let tries = 0

@@ -48,7 +48,7 @@ function rowsOf(seed: string): readonly Buffer[] {
   return mostlySmall(rows)
 }
 
-/** Rows as they lie in the database: nothing but what was written is ever read. */
+/** Stored rows. Only unchanged rows may pass the checksum. */
 export function rowTarget(seed: string): FuzzTarget {
   const corpus = rowsOf(seed)
   const isWritten = isAmong(corpus)
@@ -64,7 +64,7 @@ export function rowTarget(seed: string): FuzzTarget {
   return { name: 'row', corpus, donors: corpus, mutate: mutateBytes, run }
 }
 
-/** What is in a row, with a checksum that is right: a bug of the writer, or a newer release. */
+/** Row contents with a valid checksum, as a buggy writer or a later release could store them. */
 export function rowContentTarget(seed: string): FuzzTarget {
   const corpus = rowsOf(seed).map((row) => row.subarray(checksumBytes))
   const run = (input: Buffer): Verdict => {
@@ -107,7 +107,7 @@ export function objectTarget(seed: string): FuzzTarget {
   return { name: 'object', corpus, donors: corpus, mutate: mutateObject, run }
 }
 
-/** What a node does with versions that it has accepted must not fail later, when nobody expects it any more. */
+/** Accepted versions must not make a later operation fail. */
 function checkUse(versions: Versions): void {
   const dots = versions.map(({ dot }) => formatDot(dot))
   for (const { dot, timeMs, expiresAtMs } of versions) {
@@ -125,7 +125,7 @@ function checkUse(versions: Versions): void {
   )
 }
 
-/** The same versions with hashes made to fit, as a peer would send them that knows how: they come back as they are. */
+/** Versions with recomputed hashes, as a hostile peer could send them, must survive a round trip. */
 function checkForged(versions: Versions): void {
   const forged = versions.map((version) => {
     return { ...version, contentHash: hashContent(version.dot, version) }
@@ -135,7 +135,7 @@ function checkForged(versions: Versions): void {
   mustHold(equalBytes(again, bytes), 'an object with hashes that fit is taken as it is')
 }
 
-/** What a node has written down of itself. */
+/** The stored identity of a node. */
 export function identityTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const corpus = Array.from({ length: 40 }, (_, index) => {
@@ -158,7 +158,7 @@ export function identityTarget(seed: string): FuzzTarget {
   return { name: 'identity', corpus, donors: corpus, mutate: mutateBytes, run }
 }
 
-/** Keys of rows, as a walk over the database meets them. */
+/** Row keys, as a scan reads them. */
 export function objectKeyTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const names = [0, 1, 2, 20, 255, 256, 300]

@@ -2,7 +2,7 @@ import { antiEntropyRequestTarget, antiEntropyResponseTarget } from './anti-entr
 import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
 import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
-import { coldBodyTarget, documentTarget, framesTarget, handshakeTarget } from './proto-targets.ts'
+import { coldBodyTarget, metadataTarget, framesTarget, handshakeTarget } from './proto-targets.ts'
 import {
   identityTarget,
   objectKeyTarget,
@@ -19,7 +19,7 @@ import {
 } from './text-targets.ts'
 import { watermarkTarget } from './watermark-targets.ts'
 
-/** Everything that reads bytes or text from outside, each made for a seed that its corpus is drawn from. */
+/** All decoders of untrusted input. The seed determines the corpus. */
 export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   row: rowTarget,
   'row-content': rowContentTarget,
@@ -28,7 +28,7 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   'object-key': objectKeyTarget,
   frames: framesTarget,
   'cold-body': coldBodyTarget,
-  metadata: documentTarget,
+  metadata: metadataTarget,
   handshake: handshakeTarget,
   'acceptor-handshake': acceptorHandshakeTarget,
   'dialer-handshake': dialerHandshakeTarget,
@@ -46,7 +46,7 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
 
 const made = new Map<string, FuzzTarget>()
 
-/** A target is made once for a seed: its corpus costs more than thousands of inputs. Null: there is none so named. */
+/** Returns the target, or null for an unknown name. Targets are cached, because a corpus is expensive. */
 export function targetOf(name: string, seed: string): FuzzTarget | null {
   const id = `${name}/${seed}`
   const known = made.get(id)

@@ -2,7 +2,7 @@ import type { SeededRandom } from '../sim/seeded-random.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import type { Mutator } from './fuzz-target.ts'
 
-/** What parsers of text have been seen to trip over. */
+/** Strings that often break parsers. */
 const pieces = [
   ...['', ' ', '\n', '\r\n', '\t', '\0', '\u00a0', '\ufeff', '\ud800', '\u0663', '\uff11', 'ß'],
   ...['0', '00', '1', '9', '-1', '+1', '0x10', '1e9', '1e400', '.', '.5', '5.', 'NaN', 'Infinity'],
@@ -31,7 +31,7 @@ function mutateOnce(random: SeededRandom, text: string, donor: string): string {
 
 const bytesOnly = 0.3
 
-/** Changes text, as UTF-8, by characters and by pieces that mean something somewhere. */
+/** Mutates UTF-8 text by characters and by troublesome strings. */
 export const mutateText: Mutator = (random, input, donor) => {
   if (random.chance(bytesOnly)) return mutateBytes(random, input, donor)
   let text = input.toString()
@@ -39,10 +39,10 @@ export const mutateText: Mutator = (random, input, donor) => {
   return Buffer.from(text)
 }
 
-/** Changes the bytes behind a base64url text, and writes them as such a text again. */
+/** Mutates the bytes that a base64url text encodes. */
 export const mutateBase64: Mutator = (random, input, donor) => {
   if (random.chance(bytesOnly)) return mutateText(random, input, donor)
   const decode = (text: Buffer): Buffer => Buffer.from(text.toString(), 'base64url')
-  const spoilt = mutateBytes(random, decode(input), decode(donor))
-  return Buffer.from(spoilt.toString('base64url'))
+  const mutated = mutateBytes(random, decode(input), decode(donor))
+  return Buffer.from(mutated.toString('base64url'))
 }

@@ -28,7 +28,7 @@ function tokensOf(seed: string): readonly Buffer[] {
   return mostlySmall(tokens)
 }
 
-/** Causal contexts as clients bring them back: only what was given out is taken, and only for its key. */
+/** Context tokens from clients. Only an issued token may pass, and only for its key. */
 export function tokenTarget(seed: string): FuzzTarget {
   const corpus = tokensOf(seed)
   const isGivenOut = isAmong(corpus)
@@ -46,7 +46,7 @@ export function tokenTarget(seed: string): FuzzTarget {
   return { name: 'token', corpus, donors: corpus, mutate: mutateBase64, run }
 }
 
-/** What is in a token, with a digest that is right: another release of the same cluster. */
+/** Token contents with a valid signature, as another release could issue them. */
 export function tokenContentTarget(seed: string): FuzzTarget {
   const corpus = tokensOf(seed).map((token) =>
     Buffer.from(token.toString(), 'base64url').subarray(0, -macBytes)
@@ -63,7 +63,7 @@ export function tokenContentTarget(seed: string): FuzzTarget {
   return { name: 'token-content', corpus, donors: corpus, mutate: mutateBytes, run }
 }
 
-/** Cursors of listings; whether one leads into its partition is for the walk to say. */
+/** Listing cursors. The key scan checks separately that a cursor lies in its partition. */
 export function cursorTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const listing = { bucket: random.bytes(5), prefix: random.bytes(2) }
@@ -98,7 +98,7 @@ function checkAddress({ host, port }: Address): void {
   mustHold(Number.isInteger(port) && port >= 0 && port <= 65_535, 'a port is a port')
 }
 
-/** Addresses to listen on, and those of peers that gossip brought. */
+/** Listen addresses and gossiped peer addresses. */
 export function addressTarget(): FuzzTarget {
   const run = (input: Buffer): Verdict => {
     const text = input.toString()
@@ -115,7 +115,7 @@ export function addressTarget(): FuzzTarget {
 const sizes = ['0 B', '1 B', '16 MiB', '1.5 GiB', '0.5 KiB', '64KiB', '8 TiB', '1024 KiB', '3 GiB']
 const sizeSettings = settings.filter(({ kind }) => kind === 'bytes')
 
-/** Sizes of the configuration. */
+/** Byte sizes in the configuration. */
 export function byteSizeTarget(): FuzzTarget {
   const corpus = sizes.map((text) => Buffer.from(text))
   const run = (input: Buffer): Verdict => {

@@ -9,7 +9,7 @@ import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.
 
 const corpusSize = 40
 
-/** What peers say of what has been proven: tables of reports, watermarks, and the dots that are in doubt. */
+/** Report tables, watermarks and dots from peers. */
 export function watermarkTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const incarnation = () => Buffer.from(random.bytes(8)).toString('latin1')

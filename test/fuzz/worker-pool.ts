@@ -2,7 +2,7 @@ import { availableParallelism } from 'node:os'
 import { Worker } from 'node:worker_threads'
 import type { Finding, FuzzRange, Tally } from './fuzz-run.ts'
 
-/** A stretch of the inputs of one target. */
+/** A range of the inputs of one target. */
 export interface FuzzJob extends FuzzRange {
   readonly target: string
 }
@@ -15,9 +15,8 @@ export interface JobResult {
 const jobMsMax = 120_000
 
 /**
- * Hands jobs to one thread for each core. A decoder that never comes back holds its thread, not the watch over it.
- *
- * Errors: rejects where a job takes minutes or a thread dies, naming the job.
+ * Runs jobs on one thread per core, so that a decoder that hangs cannot block the timeout. Rejects if a job times out
+ * or a thread dies.
  */
 export async function runJobs(
   jobs: readonly FuzzJob[],

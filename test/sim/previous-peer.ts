@@ -10,8 +10,8 @@ import type { DiskImage } from './sim-disk.ts'
 const linkMessage = messageDesc(fileDesc(previousSchema), 0)
 
 /**
- * The network of a node that is, as far as its peers can tell, of the release before: whatever the schema of that release
- * does not have is lost on the way, in both directions. A request that it did not know arrives without a body, and is refused.
+ * Makes a node look like release 0.1 by dropping, in both directions, all fields that its schema lacks. Unlike the real
+ * release, such a node holds no anti-entropy sessions at all.
  */
 export function asPreviousRelease(transport: Transport): Transport {
   return {
@@ -21,7 +21,7 @@ export function asPreviousRelease(transport: Transport): Transport {
   }
 }
 
-/** What the release before leaves on a disk: it drops the ids of its cluster. */
+/** Removes the cluster ids from a disk, as release 0.1 does. */
 export function withoutClusterIds(image: DiskImage): DiskImage {
   const key = metaRowKey('cluster-document')
   const row = image.get(key.toString('latin1'))

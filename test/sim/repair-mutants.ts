@@ -186,12 +186,12 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/anti-entropy/session-close.ts',
-        find: '  await worker.run(() => side.sync())\n',
+        find: '  await worker.run(() => replica.sync())\n',
         replace: ''
       },
       {
         file: responder,
-        find: '    await worker.run(() => side.sync())\n    if (proven',
+        find: '    await worker.run(() => replica.sync())\n    if (proven',
         replace: '    if (proven'
       }
     ]

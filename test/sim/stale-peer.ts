@@ -22,10 +22,7 @@ const busyPauseMs = 1000
 type Ask = (body: Request) => Promise<Outcome>
 type Conversation = (ask: Ask, pause: () => Promise<void>) => Promise<string>
 
-/**
- * A peer that knows the secret but goes by an old ring asks each node for a row. Answers whether every node refused it
- * for its epoch.
- */
+/** Sends each node a read with an old ring epoch. Resolves with whether all refused it. */
 export async function probeWithOldEpoch(cluster: SimCluster): Promise<boolean> {
   const probes = cluster.nodes.map((_, index) =>
     converse(cluster, index, () => oldEpoch, askForRow)
@@ -35,8 +32,7 @@ export async function probeWithOldEpoch(cluster: SimCluster): Promise<boolean> {
 }
 
 /**
- * A peer begins to compare itself with each node, and goes on by snapshots that are not those it had begun with. Answers
- * whether every node answered what goes by the right ones, and nothing else.
+ * Opens a session with each node and then names a wrong snapshot. Resolves with whether all found that request stale.
  */
 export async function probeWithOldSnapshots(cluster: SimCluster): Promise<boolean> {
   const probes = cluster.nodes.map(({ id, node }, index) => {
@@ -53,7 +49,7 @@ export async function probeWithOldSnapshots(cluster: SimCluster): Promise<boolea
 const refused = 'refused'
 const right = 'descend, stale'
 
-/** -1: none. */
+/** Returns -1 if the node replicates no partition. */
 function firstPartitionOf(ring: Ring, id: string): number {
   const partitions = Array.from({ length: ring.partitions }, (_, partition) => partition)
   return partitions.findIndex((partition) => ring.replicas(partition).includes(id))
@@ -79,7 +75,7 @@ async function askBySnapshots(
   return outcome
 }
 
-/** One session of an exchange. `busy`: the node compares itself with others just now. */
+/** Runs one session. Resolves with `busy` if the partition is not available. */
 async function compareBySnapshots(
   partition: number,
   ask: Ask,
@@ -138,7 +134,7 @@ async function converse(
       events: {
         onHeard: () => {},
         onDown: () => {},
-        // It is no member, which a node that speaks as the release before takes for a reason.
+        // A node of release 0.1 refuses this peer because it is not a member.
         onRefused: (code, detail) => resolve(code === 'cluster_id' ? refused : detail),
         onReady: () => {
           const ask: Ask = (body) =>

@@ -10,7 +10,7 @@ import { lacksRelease, previousRelease, programOf } from './previous-release.ts'
 
 const skip = lacksRelease(previousRelease)
 
-// With names of this length, one exchange of all buckets is 60 KiB.
+// With names of this length, all buckets together take 60 KiB.
 const names = Array.from({ length: 60 }, (_, i) => `${i}-`.padEnd(1000, 'x'))
 
 describe(`a cluster in which some nodes run ${previousRelease.name}`, {
@@ -53,7 +53,7 @@ describe(`a cluster in which some nodes run ${previousRelease.name}`, {
     }
   }
 
-  /** What all nodes write in a second, to each other and to their disks. */
+  /** Measures the network and disk writes of all nodes. */
   async function bytesPerSecond(): Promise<number> {
     const sum = async () => {
       const counts = cluster.nodes.map(async ({ pid }) =>
@@ -66,13 +66,13 @@ describe(`a cluster in which some nodes run ${previousRelease.name}`, {
     return ((await sum()) - before) / ((performance.now() - startedMs) / 1000)
   }
 
-  test('goes by the same buckets on all of them, and is quiet once it does', async (t) => {
+  test('agrees on the bucket settings, and then stops sending them', async (t) => {
     for (const [i, name] of names.entries()) await setBucket(cluster.node(1 + (i % 3)), name, 60)
     for (const upgraded of cluster.nodes) {
       assert.equal(await upgraded.end('SIGTERM'), 0, upgraded.lastLines())
       upgraded.program = program
       const stays = cluster.nodes.filter((node) => node !== upgraded)
-      // Of what happens meanwhile the node has to learn when it is back.
+      // The node must learn these changes when it returns.
       await setBucket(stays[0] as ServerProcess, names[1] as string, 100)
       await reset(stays[1] as ServerProcess, names[2] as string)
       await upgraded.start()
@@ -85,7 +85,7 @@ describe(`a cluster in which some nodes run ${previousRelease.name}`, {
       }
       await allAgree()
       if (process.platform !== 'linux') continue
-      // Nodes that never find that they are equal exchange all buckets with every heartbeat.
+      // Nodes whose digests never match would send all buckets with every heartbeat.
       await upgraded.until('is quiet, as the others are', async () => {
         const bytes = await bytesPerSecond()
         t.diagnostic(`${upgraded.id} upgraded: ${Math.round(bytes)} bytes a second`)

@@ -13,12 +13,12 @@ import type { ServerProcess } from '../support/server-process.ts'
 import { lacksRelease, olderReleases, previousRelease, programOf } from './previous-release.ts'
 import { UpgradeLoad } from './upgrade-load.ts'
 
-// Four nodes: with three, every node is a replica of all keys, and none asks another one to coordinate.
+// With only three nodes, each would replicate all keys and none would forward a write.
 const nodes = 4
 const paths = Array.from({ length: 60 }, (_, i) => `/kv/hinted/${i}`)
 const writesBetween = 150
 const waitSeconds = 300
-/** As long as a busy machine may take. A node that is down refuses a request at once. */
+/** Allows for a busy machine. A node that is down refuses a request at once. */
 const requestTimeoutMs = 15_000
 
 async function restart(
@@ -35,7 +35,7 @@ async function repair(node: ServerProcess): Promise<RepairRunStatus> {
   return ended(node, await startRepair(node), waitSeconds)
 }
 
-/** Whether all who hold a partition hold the same of it. */
+/** Whether all replicas of each partition have the same root. */
 async function areEqual(cluster: ClusterProcess): Promise<boolean> {
   const roots = new Map<number, string>()
   for (const { partition, root } of (
@@ -52,7 +52,7 @@ for (const release of olderReleases) {
     let cluster: ClusterProcess
 
     before(async () => {
-      // Repair would give way to users, whom a busy machine lets wait.
+      // On a busy machine, the default latency target would pause repair.
       const set = [
         'repair.intervalMs=2000',
         'repair.latencyTargetMs=5000',
@@ -129,7 +129,7 @@ for (const release of olderReleases) {
       }
       try {
         await writeOn(cluster.node(1))
-        // One that has written as the present release goes back to the old one, and takes its directory with it.
+        // An upgraded node rolls back with its data directory.
         await restart(cluster.node(1), await programOf(release))
         await cluster.settled()
         await writeOn(cluster.node(1))

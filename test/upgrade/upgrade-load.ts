@@ -9,8 +9,8 @@ const keys = 60
 const lwwShare = 0.2
 
 /**
- * Clients that read, write and delete without a break through all nodes: with the context of what they have seen last, with
- * an older one or with none. What one node fails they ask a second one.
+ * Clients that read, write and delete through all nodes, with a current, an old or no causal context. They retry a
+ * failed operation on a second node.
  */
 export class UpgradeLoad {
   readonly #nodes: readonly ServerProcess[]
@@ -19,9 +19,8 @@ export class UpgradeLoad {
   readonly #memories = new Map<string, Knowledge>()
   readonly #running: Promise<unknown>
   #isOver = false
-  /** Operations that a second node had to be asked for. */
   retried = 0
-  /** Operations that the second node has failed too. */
+  /** Operations that also failed on the second node. */
   readonly failed: string[] = []
 
   constructor(nodes: readonly ServerProcess[], oracle: Oracle, random: SeededRandom) {
@@ -31,7 +30,7 @@ export class UpgradeLoad {
     this.#running = Promise.all(Array.from({ length: clients }, () => this.#client()))
   }
 
-  /** Resolves when no call is in progress any more. */
+  /** Resolves when all calls have finished. */
   async stop(): Promise<void> {
     this.#isOver = true
     await this.#running
@@ -68,7 +67,7 @@ export class UpgradeLoad {
         : dice < 90 || known === null
           ? oracle.put(node, history, known, isLarge)
           : oracle.delete(node, history, known))
-      // Now and then an older context stays, and the next write makes a sibling.
+      // Sometimes the old context is kept, so that the next write creates a sibling.
       if (outcome.kind === 'answered' && dice % 4 !== 0) {
         this.#memories.set(history.name, outcome.knowledge)
       }

@@ -22,13 +22,13 @@ export type Request =
   | Body<'legacyAntiEntropy'>
   | StoreHintRequest
   | CoordinateRequest
-  | InspectRequest
+  | Body<'inspect'>
   | ListKeysRequest
   | GossipRequest
   | PeerCheckRequest
   | ReportRequest
   | Body<'survey'>
-  | FetchBucketsRequest
+  | Body<'fetchBuckets'>
 
 export type Response =
   | Pong
@@ -37,12 +37,12 @@ export type Response =
   | Coordinated
   | Inspected
   | KeysListed
-  | Gossiped
+  | Body<'gossiped', { metadata: ClusterMetadata }>
   | ResponseFrame
-  | Consulted
+  | Body<'peerCheckReply'>
   | Reported
   | Surveyed
-  | BucketsFetched
+  | Body<'bucketsFetched', { buckets: BucketTable }>
   | Failure
 
 type Bodies = schema.Frame['body']
@@ -63,22 +63,16 @@ export type CoordinateRequest = Body<
   { meta: Meta; ttlMs: number; contextTimeMs: number; notAfterMs: number }
 >
 export type Coordinated = Body<'coordinated', { contextTimeMs: number; expiresAtMs: number }>
-export type InspectRequest = Body<'inspect'>
 export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
 export type GossipRequest = Body<'gossip', { metadata: ClusterMetadata | null }>
-export type Gossiped = Body<'gossiped', { metadata: ClusterMetadata }>
-export type FetchBucketsRequest = Body<'fetchBuckets'>
-export type BucketsFetched = Body<'bucketsFetched', { buckets: BucketTable }>
-export type PeerCheckRequest = Body<'consult'>
-export type Consulted = Body<'consulted'>
+export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type Surveyed = Body<'surveyed'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 
-export type HintCount = Plain<schema.HintCount>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */

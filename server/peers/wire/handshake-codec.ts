@@ -12,7 +12,7 @@ import { timeMsMax } from '../../../storage/versions/version.ts'
 
 const handshakeBytesMax = 16 * 1024
 
-/** What both sides say of themselves before anything else, with whatever a later release has added to it. */
+/** A node's description of itself, including any fields that a later release has added. */
 export type Greeting = Hello
 
 export type HandshakeStep =
@@ -30,12 +30,12 @@ export function createGreeting(fields: MessageInitShape<typeof HelloSchema>): Gr
   return create(HelloSchema, fields)
 }
 
-/** The bytes of a greeting, as the proofs are computed over them. */
+/** Returns the bytes that the handshake proofs cover. */
 export function encodeGreeting(greeting: Greeting): Uint8Array {
   return toBinary(HelloSchema, greeting)
 }
 
-/** The same for release 0.1, which drops the fields that it does not know before it computes a proof. */
+/** Like `encodeGreeting` for release 0.1, which drops unknown fields before it computes a proof. */
 export function encodeFirstGreeting(greeting: Greeting): Uint8Array {
   const { protocolVersion, clusterName, partitions, replicas } = greeting
   const { nodeId, release, nonce, process } = greeting
@@ -45,9 +45,9 @@ export function encodeFirstGreeting(greeting: Greeting): Uint8Array {
 
 /** Errors: DecodeError for anything that is not a handshake message. */
 export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
-  // Before anything is made of it: whoever sends it has proven nothing yet.
+  // The sender is not authenticated yet.
   if (bytes.length > handshakeBytesMax) {
-    throw new DecodeError(`${bytes.length} bytes, which no handshake has`)
+    throw new DecodeError(`a handshake of ${bytes.length} bytes is too large`)
   }
   // A copy, so that a long-lived greeting does not pin the socket's buffer.
   const step = parse(ownBytes(bytes)).handshake?.step
@@ -77,13 +77,13 @@ function parse(bytes: Uint8Array) {
   }
 }
 
-/** What the sender's monotonic clock says. Deadlines are reckoned by it, and are written as whole numbers. */
+/** Returns the sender's monotonic clock. Errors: DecodeError if no deadline could be derived from it. */
 export function clockFrom({ clockMs }: { readonly clockMs: number }): number {
   if (clockMs >= 0 && clockMs <= timeMsMax) return clockMs
-  throw new DecodeError(`a clock at ${clockMs} ms`)
+  throw new DecodeError(`a clock of ${clockMs} ms is out of range`)
 }
 
-// Whoever sends a greeting has proven nothing yet, and what it says of itself is repeated in refusals and logs.
+// Refusals and logs quote the greeting of an unauthenticated sender.
 const greetingTextMax = 256
 const greetingBytesMax = 64
 

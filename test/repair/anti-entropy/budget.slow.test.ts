@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { BulkSide, Population } from './bulk-side.ts'
+import { BulkReplica, Population } from './bulk-side.ts'
 import { Pair } from './pair.ts'
 
 const partitionCount = 256
 const million = new Population(1_000_000, partitionCount)
 
 async function exchange(population: Population, stale: number, staleIsOurs: boolean) {
-  const ours = new BulkSide(population, 1)
-  const theirs = new BulkSide(population, 1)
+  const ours = new BulkReplica(population, 1)
+  const theirs = new BulkReplica(population, 1)
   const behind = staleIsOurs ? ours : theirs
   const step = Math.floor(population.size / Math.max(1, stale))
   for (let n = 0; n < stale; n++) behind.generations[n * step] = 0
@@ -36,7 +36,7 @@ describe('of 1,000,000 keys in 256 partitions', () => {
   })
 
   for (const staleIsOurs of [true, false]) {
-    const side = staleIsOurs ? 'on the side that asks' : 'on the side that is asked'
+    const side = staleIsOurs ? 'on the initiator' : 'on the responder'
     test(`3 are stale ${side}: at most 16 KB of index and 5 round trips`, async () => {
       const { indexBytes, roundTrips } = await exchange(million, 3, staleIsOurs)
       assert.ok(indexBytes <= 16 * 1024, `${indexBytes} bytes`)
@@ -50,8 +50,8 @@ describe('of 1,000,000 keys in 256 partitions', () => {
   }
 })
 
-// The side that asks needs more words to get rows than to give them.
-test('of 125,000 keys in 32 partitions a tenth is stale on the side that asks: the index is at most a fifth of the rows', async () => {
+// Fetching a row costs more index bytes than shipping it.
+test('a tenth of 125,000 keys is stale on the initiator: the index is at most a fifth of the rows', async () => {
   const population = new Population(125_000, partitionCount / 8)
   const { indexBytes, dataBytes } = await exchange(population, 12_500, true)
   assert.ok(indexBytes <= dataBytes / 5, `${indexBytes} of ${dataBytes} bytes`)

@@ -4,9 +4,9 @@ import type {
   LeafListing,
   PartitionSnapshot,
   PreparedProof,
-  RangeSide,
   RowOutcome,
   RowSlice,
+  SessionReplica,
   ShippedRow,
   SliceRequest,
   WantedRow
@@ -20,14 +20,14 @@ import { makeActor } from '../../../storage/versions/version-vector.ts'
 const leafCount = 1024
 const bucket = Buffer.from('bulk')
 
-/** Answers with what was there before. */
+/** Returns the previous value. */
 function increase(numbers: Uint32Array, at: number, by: number): number {
   const before = numbers[at] ?? 0
   numbers[at] = before + by
   return before
 }
 
-/** Which keys there are, and in which leaves: the same for all replicas of them. */
+/** The keys and their leaves, shared by all replicas. */
 export class Population {
   readonly partitionCount: number
   readonly size: number
@@ -81,7 +81,7 @@ export class Population {
     return this.members.subarray(this.leafStarts[number], this.leafStarts[number + 1])
   }
 
-  /** One version, the later overwriting the earlier, as three nodes would have minted them. */
+  /** Returns the only version of a key. Generation 1 supersedes generation 0. */
   versionsOf(i: number, generation: number): Versions {
     // A row that was new to its coordinator has an epoch of its own.
     const node = `node${i % 3}...`
@@ -109,17 +109,16 @@ export class Population {
 
 let snapshots = 0
 
-/** Only the later version has a past: format | count | flags | actor 14 | counter | entries of the past. */
+/** Only generation 1 has a causal context: format | count | flags | actor 14 | counter | entries. */
 function generationOf(object: Uint8Array): number {
   let at = 3 + 14
   while ((object[at] ?? 0) >= 0x80) at++
   return object[at + 1] === 0 ? 0 : 1
 }
 
-/** A replica that keeps nothing of a row but its generation (0 or 1; 2 for absent), so that a million cost little. */
-export class BulkSide implements RangeSide {
+/** A replica that stores only each row's generation (2 means absent), so that a million rows are cheap. */
+export class BulkReplica implements SessionReplica {
   readonly partitionCount: number
-  readonly leafCount = leafCount
   readonly graceMs = 0
   readonly population: Population
   readonly generations: Uint8Array
@@ -213,7 +212,7 @@ export class BulkSide implements RangeSide {
     return { rows, next: null }
   }
 
-  /** Nothing comes in here while leaves are compared, so that what a listing lacked is lacking still. */
+  /** No writes arrive during these sessions. */
   held(): never[] {
     return []
   }
@@ -252,7 +251,7 @@ export class BulkSide implements RangeSide {
   }
   learn(): void {}
   async verify(): Promise<void> {}
-  async setAside(): Promise<void> {}
+  async quarantine(): Promise<void> {}
   async sync(): Promise<void> {}
   async prepareProof({ partitions }: PreparedProof): Promise<readonly number[]> {
     return partitions

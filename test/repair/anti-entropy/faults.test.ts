@@ -8,15 +8,15 @@ import {
 } from '../../../repair/anti-entropy/messages.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { type Fate, Pair, stepOf } from './pair.ts'
-import { keyOf, MemorySide, tableName, version } from './side.ts'
+import { keyOf, MemoryReplica, tableName, version } from './side.ts'
 
 const partitionCount = 16
 const partitions = Array.from({ length: partitionCount }, (_, p) => p)
 
-/** Replicas of which each lacks something of the other. */
+/** Returns two replicas that each lack versions of the other. */
 function diverged(keys: number) {
-  const ours = new MemorySide(partitionCount)
-  const theirs = new MemorySide(partitionCount)
+  const ours = new MemoryReplica(partitionCount)
+  const theirs = new MemoryReplica(partitionCount)
   for (let i = 0; i < keys; i++) {
     const key = keyOf('b', `key ${i}`)
     const first = [version('x')]
@@ -28,9 +28,9 @@ function diverged(keys: number) {
   return { ours, theirs, pair: new Pair(ours, theirs) }
 }
 
-describe('messages that are lost, repeated and late', () => {
+describe('lost, duplicated and late messages', () => {
   for (const seed of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']) {
-    test(`end in equal replicas, or in a session that failed and let go of everything (${seed})`, async () => {
+    test(`end in equal replicas, and failed sessions release their locks (${seed})`, async () => {
       const { ours, theirs, pair } = diverged(300)
       const random = new SeededRandom(seed)
       const fates: readonly Fate[] = ['lost', 'twice', 'twice', 'late']
@@ -43,12 +43,12 @@ describe('messages that are lost, repeated and late', () => {
       }
       assert.deepEqual(ours.roots(), theirs.roots())
       await pair.time.pass(30_000)
-      assert.equal(pair.theirLocks.held, 0, 'the peer lets go of what it does not hear of')
+      assert.equal(pair.theirLocks.held, 0, 'the peer releases an idle session')
       assert.equal(pair.responder.sessions, 0)
     })
   }
 
-  test('a request that comes again is carried out once', async () => {
+  test('a duplicated request is executed once', async () => {
     const { ours, theirs, pair } = diverged(300)
     pair.fate = () => 'twice'
     const { counters } = await pair.run({ partitions })
@@ -59,16 +59,16 @@ describe('messages that are lost, repeated and late', () => {
   })
 
   for (const lost of [false, true]) {
-    test(`a session that proved nothing is over with its bye (whose answer is lost: ${lost})`, async () => {
+    test(`a session without proofs ends with an end request (response lost: ${lost})`, async () => {
       const { pair } = diverged(10)
-      let byes = 0
+      let ends = 0
       pair.onRequest = (frame) => {
-        if (stepOf(frame) === 'end') byes++
+        if (stepOf(frame) === 'end') ends++
       }
-      pair.fate = (direction) => (lost && byes === 1 && direction === 'answer' ? 'lost' : 'arrives')
+      pair.fate = (direction) => (lost && ends === 1 && direction === 'answer' ? 'lost' : 'arrives')
       const { end } = await pair.run({ partitions, dryRun: true })
       assert.equal(end, 'done')
-      assert.equal(byes, lost ? 2 : 1)
+      assert.equal(ends, lost ? 2 : 1)
       assert.equal(pair.responder.sessions, 0)
       assert.equal(pair.theirLocks.held, 0)
       assert.equal(pair.reports.length, 1)
@@ -76,7 +76,7 @@ describe('messages that are lost, repeated and late', () => {
     })
   }
 
-  test('no answer at all fails the session after three attempts, and nothing stays locked', async () => {
+  test('a silent peer fails the session after three attempts, and nothing stays locked', async () => {
     const { pair } = diverged(10)
     pair.fate = () => 'lost'
     const { end } = await pair.run({ partitions })
@@ -86,7 +86,7 @@ describe('messages that are lost, repeated and late', () => {
 })
 
 describe('messages of another session or snapshot', () => {
-  test('change nothing, whoever sends them again and whenever', async () => {
+  test('change nothing when they are replayed', async () => {
     const { ours, theirs, pair } = diverged(200)
     const sent: RequestFrame[] = []
     pair.onRequest = (body) => sent.push({ ...body, payload: Buffer.from(body.payload) })
@@ -107,7 +107,7 @@ describe('messages of another session or snapshot', () => {
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('a peer that forgot the session makes it begin anew from the roots', async () => {
+  test('partitions restart from their roots if the peer loses the session', async () => {
     const { ours, theirs, pair } = diverged(300)
     let forgotten = false
     pair.onRequest = () => {
@@ -117,15 +117,15 @@ describe('messages of another session or snapshot', () => {
     }
     const first = await pair.run({ partitions })
     assert.ok(forgotten)
-    // What was ended on purpose does not come back under its old name.
+    // An ended session cannot be reopened.
     assert.ok(first.counters.restarts > 0)
     assert.equal((await pair.run({ partitions })).end, 'done')
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('a snapshot that is not the session’s is refused by the side that is asked', async () => {
+  test('the responder rejects a snapshot of another session', async () => {
     const { theirs, pair } = diverged(300)
-    const other = new Pair(new MemorySide(partitionCount), theirs)
+    const other = new Pair(new MemoryReplica(partitionCount), theirs)
     let asked = 0
     theirs.onCall = (name) => {
       if (name === 'list') asked++
@@ -137,7 +137,7 @@ describe('messages of another session or snapshot', () => {
     assert.ok(open)
     asked = 0
     const answers: string[] = []
-    // The same conversation with a responder that took snapshots of its own.
+    // Replays the requests to a responder that has taken its own snapshots.
     for (const body of captured.slice(0, -1)) {
       other.deliver(body, (answer) => answers.push(answer.kind))
       await other.time.pass(5)
@@ -146,7 +146,7 @@ describe('messages of another session or snapshot', () => {
     assert.equal(asked, 0, 'no leaf is listed for a snapshot that is not known')
   })
 
-  test('a peer that has enough to do already is busy, which is no failure', async () => {
+  test('an overloaded peer ends the session as busy, not as failed', async () => {
     const { pair } = diverged(10)
     const message = 'n2 compares itself with 2 other nodes already'
     pair.answerInstead = () => ({ kind: 'failure', code: 'overloaded', message, details: '' })
@@ -155,7 +155,7 @@ describe('messages of another session or snapshot', () => {
     assert.equal(outcome.reason, message)
   })
 
-  test('another epoch ends the session cleanly', async () => {
+  test('a ring epoch mismatch ends the session cleanly', async () => {
     const { pair } = diverged(10)
     pair.answerInstead = () => ({
       kind: 'failure',
@@ -170,11 +170,11 @@ describe('messages of another session or snapshot', () => {
   })
 })
 
-describe('an answer that leads nowhere', () => {
-  test('ends a stream that would go on at the same place for ever', async () => {
-    const theirs = new MemorySide(1)
+describe('a pull response that does not advance', () => {
+  test('ends the stream', async () => {
+    const theirs = new MemoryReplica(1)
     theirs.set(keyOf('b', 'key'), [version('n2')])
-    const pair = new Pair(new MemorySide(1), theirs)
+    const pair = new Pair(new MemoryReplica(1), theirs)
     const next = Buffer.from('o')
     let pulls = 0
     pair.answerInstead = (frame) => {
@@ -190,9 +190,9 @@ describe('an answer that leads nowhere', () => {
   })
 })
 
-describe('a session that is cancelled', () => {
+describe('a cancelled session', () => {
   for (const at of ['list', 'read', 'receive', 'sync']) {
-    test(`writes nothing any more (during ${at})`, async () => {
+    test(`stops writing (during ${at})`, async () => {
       const { ours, pair } = diverged(3000)
       const running = pair.start({ partitions })
       let received = -1
@@ -206,7 +206,7 @@ describe('a session that is cancelled', () => {
       assert.equal(end, 'cancelled')
       assert.match(reason, /operator/)
       await pair.time.pass(20_000)
-      // The call in which it was cancelled had begun; it may end.
+      // The running call may finish.
       assert.ok(ours.received <= received + 64)
       assert.equal(ours.proofs.length, 0)
       assert.equal(pair.ourLocks.held + pair.theirLocks.held, 0)
@@ -214,9 +214,9 @@ describe('a session that is cancelled', () => {
   }
 })
 
-test('a session that is cancelled does not take in the rest of what had just arrived', async () => {
-  const ours = new MemorySide(partitionCount)
-  const theirs = new MemorySide(partitionCount)
+test('a cancelled session does not ingest the rest of a message', async () => {
+  const ours = new MemoryReplica(partitionCount)
+  const theirs = new MemoryReplica(partitionCount)
   for (let i = 0; i < 8000; i++) theirs.set(keyOf('b', `key ${i}`), [version('n2')])
   const pair = new Pair(ours, theirs)
   const running = pair.start({ partitions })
@@ -229,7 +229,7 @@ test('a session that is cancelled does not take in the rest of what had just arr
   assert.equal(calls, 1)
 })
 
-test('a session that is cancelled while rows are taken in says that they are not wanted any more', async () => {
+test('cancelling a session tells a running ingest to stop', async () => {
   const { ours, pair } = diverged(300)
   const running = pair.start({ partitions })
   const wanted: boolean[] = []
@@ -244,7 +244,7 @@ test('a session that is cancelled while rows are taken in says that they are not
   assert.deepEqual(wanted, [true, false])
 })
 
-test('a partition that changed while it was repaired is compared again before it is called equal', async () => {
+test('a partition that changes during its repair is compared again', async () => {
   const { ours, theirs, pair } = diverged(300)
   let changes = 0
   theirs.onCall = (name) => {
@@ -258,7 +258,7 @@ test('a partition that changed while it was repaired is compared again before it
 })
 
 describe('proofs', () => {
-  test('are noted where both sides are on disk, under the table that the session began with', async () => {
+  test('are recorded after both sides have synced, for the initial report table', async () => {
     const { ours, theirs, pair } = diverged(300)
     theirs.facts.clear()
     const { end, partitions: outcomes } = await pair.run({ partitions })
@@ -276,7 +276,7 @@ describe('proofs', () => {
     )
   })
 
-  test('are prepared durably on both sides before either notes one', async () => {
+  test('are prepared durably on both sides before either records one', async () => {
     const { ours, theirs, pair } = diverged(300)
     const sides = [ours, theirs]
     const unprepared = new Set<number>()
@@ -298,7 +298,7 @@ describe('proofs', () => {
   })
 
   for (const at of ['here', 'there'] as const) {
-    test(`are bounded by the damage that was known before the trees were copied (${at})`, async () => {
+    test(`treat corruption as new from the moment of the snapshot (${at})`, async () => {
       const { ours, theirs, pair } = diverged(0)
       const side = at === 'here' ? ours : theirs
       let found = 0
@@ -315,12 +315,12 @@ describe('proofs', () => {
       }
       await pair.run({ partitions: [0] })
       assert.equal(found, 1)
-      assert.equal(begun, 0, 'what is found with the copies or later is found during the exchange')
+      assert.equal(begun, 0, 'the offers precede the snapshots')
     })
   }
 
   for (const at of ['here', 'there'] as const) {
-    test(`are noted by neither side where damage was found meanwhile (${at})`, async () => {
+    test(`are recorded by neither side if corruption is found during the session (${at})`, async () => {
       const { ours, theirs, pair } = diverged(0)
       const side = at === 'here' ? ours : theirs
       side.damaged.add(1)
@@ -336,9 +336,9 @@ describe('proofs', () => {
     })
   }
 
-  test('are not noted here without the answer that the peer’s rows are on disk', async () => {
+  test('are not recorded by the initiator if the close response is lost', async () => {
     const { ours, theirs, pair } = diverged(0)
-    // The peer notes, and its answer is lost.
+    // The responder records the proof, and its response is lost.
     pair.fate = (direction, count) => (direction === 'answer' && count > 2 ? 'lost' : 'arrives')
     const { end } = await pair.run({ partitions })
     assert.equal(end, 'failed')
@@ -346,7 +346,7 @@ describe('proofs', () => {
     assert.equal(ours.proofs.length, 0)
   })
 
-  test('are not noted here where the peer could not note them', async () => {
+  test('are not recorded by the initiator if the responder cannot record them', async () => {
     const { ours, theirs, pair } = diverged(0)
     theirs.facts.clear()
     theirs.learn = () => {}
@@ -355,7 +355,7 @@ describe('proofs', () => {
     assert.equal(ours.proofs.length + theirs.proofs.length, 0)
   })
 
-  test('a row that was refused keeps its partition from being proven', async () => {
+  test('a refused row prevents the proof of its partition', async () => {
     const { ours, theirs, pair } = diverged(0)
     const key = keyOf('b', 'refused')
     theirs.set(keyOf('b', 'another'), [version('n2')])
@@ -378,10 +378,10 @@ describe('proofs', () => {
   })
 })
 
-describe('partitions that are taken', () => {
-  test('three nodes that compare in a ring all come to an end', async () => {
+describe('locked partitions', () => {
+  test('do not keep a cycle of three nodes from converging', async () => {
     const sides = ['a', 'b', 'c'].map((name) => {
-      const side = new MemorySide(partitionCount)
+      const side = new MemoryReplica(partitionCount)
       for (let i = 0; i < 100; i++) side.set(keyOf('b', `${name} ${i % 60}`), [version(name)])
       return side
     })
@@ -397,7 +397,7 @@ describe('partitions that are taken', () => {
     assert.equal(new Set(sides.map((side) => side.roots().join())).size, 1)
   })
 
-  test('are answered as busy on either side, and the others are compared', async () => {
+  test('end as busy on either side, and the others are compared', async () => {
     const { pair } = diverged(100)
     const holder = {}
     pair.theirLocks.take([3], holder)

@@ -11,11 +11,11 @@ import {
 import { mutateFields } from '../../fuzz/field-mutations.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { Pair } from './pair.ts'
-import { MemorySide, sideWith } from './side.ts'
+import { MemoryReplica, replicaWith } from './side.ts'
 
 /** Opens partition 0 at a responder and returns its reply to `step`. */
 async function replyTo(step: RequestStep) {
-  const pair = new Pair(new MemorySide(), sideWith(50))
+  const pair = new Pair(new MemoryReplica(), replicaWith(50))
   const send = (fields: RequestFields) => {
     const { promise, resolve } = Promise.withResolvers<ResponseFrame | FailureFrame>()
     pair.deliver(encodeRequest({ session: Buffer.alloc(8), ...fields }), resolve)
@@ -60,7 +60,7 @@ describe('the responder accepts the last valid number and rejects the next', () 
 test('a session with one corrupt message ends without an internal error and releases its locks', async () => {
   for (let seed = 0; seed < 200; seed++) {
     const random = new SeededRandom(`corrupt ${seed}`)
-    const pair = new Pair(sideWith(12), sideWith(30))
+    const pair = new Pair(replicaWith(12), replicaWith(30))
     let countdown = random.int(14)
     const corrupt = <Frame extends { payload: Uint8Array }>(frame: Frame): Frame => {
       const bytes = Buffer.from(frame.payload)

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { compareBytes } from '../../../core/bytes.ts'
-import type { RangeSide, ShippedRow } from '../../../repair/anti-entropy/range-side.ts'
+import type { SessionReplica, ShippedRow } from '../../../repair/anti-entropy/range-side.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { Pair } from './pair.ts'
-import { keyOf, MemorySide, sideWith, version } from './side.ts'
+import { keyOf, MemoryReplica, replicaWith, version } from './side.ts'
 
 const partitions = Array.from({ length: 16 }, (_, p) => p)
 const rows = 2000
 
-/** Takes in rows as an empty replica does that needs time for them: one message for each partition. */
-class SlowSide extends MemorySide {
-  /** The partitions of the rows, in the order in which they came. */
+/** An empty replica that ingests slowly. Each partition arrives as one message. */
+class SlowReplica extends MemoryReplica {
+  /** The partition of each ingested batch. */
   readonly taken: number[] = []
   work: (partition: number) => Promise<void> = () => Promise.resolve()
   /** Called for a few rows at a time. */
@@ -21,7 +21,7 @@ class SlowSide extends MemorySide {
     arriving: readonly ShippedRow[],
     peer: string,
     isWanted: () => boolean
-  ): ReturnType<RangeSide['receive']> {
+  ): ReturnType<SessionReplica['receive']> {
     const [first] = arriving
     assert.ok(first)
     const partition = partitionOf(first.key.token, this.partitionCount)
@@ -33,18 +33,18 @@ class SlowSide extends MemorySide {
   }
 }
 
-class OrderedSide extends MemorySide {
-  /** Rows that came after one with a greater key. */
-  outOfTurn = 0
+class OrderedReplica extends MemoryReplica {
+  /** The number of rows that arrived after a greater key. */
+  outOfOrder = 0
   #last: Buffer = Buffer.alloc(0)
 
   override receive(
     arriving: readonly ShippedRow[],
     peer: string,
     isWanted: () => boolean
-  ): ReturnType<RangeSide['receive']> {
+  ): ReturnType<SessionReplica['receive']> {
     for (const { key } of arriving) {
-      if (compareBytes(key.row, this.#last) < 0) this.outOfTurn++
+      if (compareBytes(key.row, this.#last) < 0) this.outOfOrder++
       else this.#last = key.row
     }
     return super.receive(arriving, peer, isWanted)
@@ -52,9 +52,9 @@ class OrderedSide extends MemorySide {
 }
 
 describe('messages with rows', () => {
-  test('are taken in one after the other, while the next ones are asked for', async () => {
-    const ours = new SlowSide()
-    const theirs = sideWith(rows)
+  test('are ingested one at a time while the next ones are requested', async () => {
+    const ours = new SlowReplica()
+    const theirs = replicaWith(rows)
     const pair = new Pair(ours, theirs)
     let requests = 0
     let asksMeanwhile = 0
@@ -72,9 +72,9 @@ describe('messages with rows', () => {
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('do not wait for one about whose rows others are asked', async () => {
-    const ours = new SlowSide()
-    const theirs = sideWith(rows)
+  test('overtake a message that waits for a peer check', async () => {
+    const ours = new SlowReplica()
+    const theirs = replicaWith(rows)
     const pair = new Pair(ours, theirs)
     const answered = Promise.withResolvers<void>()
     let isAsked = false
@@ -85,7 +85,7 @@ describe('messages with rows', () => {
     }
     const othersCame = Promise.withResolvers<void>()
     ours.work = async () => {
-      // The message that was asked for behind it waits for it.
+      // Only the next message of the same lane waits.
       if (new Set(ours.taken).size >= partitions.length - 1) othersCame.resolve()
     }
     const running = pair.start({ partitions })
@@ -97,18 +97,18 @@ describe('messages with rows', () => {
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('bring an empty replica its rows in the order of their keys, whoever begins', async () => {
+  test('fill an empty replica in key order, whichever side initiates', async () => {
     for (const isBegunByEmpty of [true, false]) {
-      const full = new MemorySide()
+      const full = new MemoryReplica()
       const value = Buffer.alloc(1000)
       for (let i = 0; i < 6000; i++)
         full.set(keyOf('b', `key ${i}`), [version('n1', [], { value })])
-      const empty = new OrderedSide()
+      const empty = new OrderedReplica()
       const pair = isBegunByEmpty ? new Pair(empty, full) : new Pair(full, empty)
       const { end, reason } = await pair.run({ partitions })
       assert.equal(end, 'done', reason)
       assert.deepEqual(empty.roots(), full.roots())
-      assert.equal(empty.outOfTurn, 0)
+      assert.equal(empty.outOfOrder, 0)
     }
   })
 })

@@ -3,14 +3,14 @@ import { describe, test } from 'node:test'
 import { decodeRequest, fetchesRows } from '../../../repair/anti-entropy/messages.ts'
 import { ResponseCache, staleResponse } from '../../../repair/anti-entropy/response-cache.ts'
 import { Pair, StillTime } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const mebibyte = 1024 * 1024
 
-/** All rows but one are only at the other side, each of so many bytes. */
+/** Returns replicas of which only the responder holds the large rows. */
 function largeRows(count: number, size: number) {
-  const ours = new MemorySide(1)
-  const theirs = new MemorySide(1)
+  const ours = new MemoryReplica(1)
+  const theirs = new MemoryReplica(1)
   const same = [version('x')]
   for (const side of [ours, theirs]) side.set(keyOf('b', 'same'), same)
   for (let i = 0; i < count; i++) {
@@ -20,13 +20,13 @@ function largeRows(count: number, size: number) {
   return { ours, theirs, pair, answers: slowDown(pair) }
 }
 
-function slowPair(ours: MemorySide, theirs: MemorySide): Pair {
+function slowPair(ours: MemoryReplica, theirs: MemoryReplica): Pair {
   const pair = new Pair(ours, theirs)
   slowDown(pair)
   return pair
 }
 
-/** Answers take a second for each MiB; brings their sizes. */
+/** Delays responses by one second per MiB, and returns their sizes. */
 function slowDown(pair: Pair): number[] {
   const sizes: number[] = []
   const deliver = pair.deliver.bind(pair)
@@ -39,7 +39,7 @@ function slowDown(pair: Pair): number[] {
   return sizes
 }
 
-/** A line that carries one message after the other, in either direction; small ones have one of their own. */
+/** Limits the bandwidth of the bulk channel in each direction. */
 function narrow(pair: Pair, bytesPerSecond: number): { bytes: number } {
   const carried = { bytes: 0 }
   const carrier = () => {
@@ -64,9 +64,9 @@ function narrow(pair: Pair, bytesPerSecond: number): { bytes: number } {
   return carried
 }
 
-describe('a large row on a narrow line', () => {
+describe('a large row on a slow link', () => {
   for (const way of ['there', 'back'] as const) {
-    test(`goes over once, however long it takes (${way})`, async () => {
+    test(`is sent once, however long it takes (${way})`, async () => {
       const { ours, theirs } = largeRows(1, 12 * mebibyte)
       const pair = way === 'back' ? new Pair(ours, theirs) : new Pair(theirs, ours)
       const carried = narrow(pair, mebibyte / 5)
@@ -78,8 +78,8 @@ describe('a large row on a narrow line', () => {
     })
   }
 
-  test('does not end the exchange while more is sent after it', async () => {
-    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+  test('does not time out the requests behind it', async () => {
+    const [ours, theirs] = [new MemoryReplica(16), new MemoryReplica(16)]
     for (let i = 0; i < 60; i++) {
       const value = Buffer.alloc(i === 7 ? 8 * mebibyte : 150_000, i)
       ours.set(keyOf('b', `key ${i}`), [version('n1', [], { value })])
@@ -99,7 +99,7 @@ describe('a large row on a narrow line', () => {
 })
 
 describe('large rows that are fetched', () => {
-  test('are sent again at once where the connection broke that they went by', async () => {
+  test('are resent at once after their connection breaks', async () => {
     const { ours, theirs, pair, answers } = largeRows(1, 12 * mebibyte)
     const session = pair.start({ partitions: [0] })
     await pair.time.pass(6000)
@@ -111,7 +111,7 @@ describe('large rows that are fetched', () => {
     assert.ok(pair.time.monotonic() < brokeMs + 15_000, `${pair.time.monotonic() - brokeMs} ms`)
   })
 
-  test('are sent once where they were asked for again before the peer had read them', async () => {
+  test('are sent once if a retry arrives while the peer reads them', async () => {
     const { ours, theirs, pair, answers } = largeRows(250, 600)
     pair.theirBudget = () => new Promise((resolve) => pair.time.set(resolve, 3900))
     await pair.run({ partitions: [0] })
@@ -120,7 +120,7 @@ describe('large rows that are fetched', () => {
     assert.ok(bytes < 250 * 600 * 1.5, `${bytes} bytes`)
   })
 
-  test('are not waited for for ever where none comes, though the peer is there', async () => {
+  test('time out eventually even if the peer stays reachable', async () => {
     const { pair } = largeRows(1, 100)
     const deliver = pair.deliver.bind(pair)
     pair.deliver = (body, respond) => {
@@ -133,7 +133,7 @@ describe('large rows that are fetched', () => {
     assert.ok(hours < 1.1, `${hours} hours`)
   })
 
-  test('come a few at a time, so that a slow network brings each answer in time', async () => {
+  test('arrive a few at a time, so that no response times out on a slow link', async () => {
     const { ours, theirs, pair, answers } = largeRows(20, mebibyte)
     const { counters } = await pair.run({ partitions: [0] })
     assert.ok(Math.max(...answers) < 2 * mebibyte, `${Math.max(...answers)} bytes`)
@@ -142,7 +142,7 @@ describe('large rows that are fetched', () => {
     assert.equal(counters.restarts, 0)
   })
 
-  test('come also where one of them alone takes longer than an answer may at first', async () => {
+  test('arrive even if one row takes longer than the first timeout', async () => {
     for (const isOurs of [true, false]) {
       const { ours, theirs, pair } = largeRows(1, 12 * mebibyte)
       const asking = isOurs ? pair : slowPair(theirs, ours)
@@ -152,7 +152,7 @@ describe('large rows that are fetched', () => {
     }
   })
 
-  test('come together where they are not that large', async () => {
+  test('share a response if they fit', async () => {
     const { ours, theirs, pair } = largeRows(64, 3000)
     const { counters } = await pair.run({ partitions: [0] })
     assert.deepEqual(ours.roots(), theirs.roots())

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => i)
 
-describe('an exchange with much to ship', () => {
-  test('proves nothing of which rows are left, though only one answer was lost', async () => {
-    const [ours, theirs] = [new MemorySide(256), new MemorySide(256)]
+describe('a session with many rows to ship', () => {
+  test('proves no partition that has rows left after a lost response', async () => {
+    const [ours, theirs] = [new MemoryReplica(256), new MemoryReplica(256)]
     for (const i of numbers(5000)) {
       const row = [version('n1', [], { value: Buffer.alloc(3500, i) })]
       ours.set(keyOf('b', `key ${i}`), row)
@@ -30,8 +30,8 @@ describe('an exchange with much to ship', () => {
     }
   })
 
-  test('ships each row once that is set aside on its way', async () => {
-    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+  test('ships each quarantined row once', async () => {
+    const [ours, theirs] = [new MemoryReplica(16), new MemoryReplica(16)]
     for (const i of numbers(2000)) {
       const row = [version('n1')]
       for (const side of [ours, theirs]) side.set(keyOf('b', `live ${i}`), row)
@@ -46,8 +46,8 @@ describe('an exchange with much to ship', () => {
     assert.equal(theirs.size, 2000)
   })
 
-  test('lists each leaf a few times at the most, however many of its rows are asked for', async () => {
-    const [ours, theirs] = [new MemorySide(1), new MemorySide(1)]
+  test('lists each leaf only a few times, however many of its rows are fetched', async () => {
+    const [ours, theirs] = [new MemoryReplica(1), new MemoryReplica(1)]
     for (const i of numbers(15_000)) {
       const row = [version('n1')]
       theirs.set(keyOf('b', `key ${i}`), row)
@@ -64,8 +64,8 @@ describe('an exchange with much to ship', () => {
     assert.ok(listed <= 4 * 1024, `${listed} leaves`)
   })
 
-  test('has proven what is equal long before its end, and let go of it', async () => {
-    const [ours, theirs] = [new MemorySide(16), new MemorySide(16)]
+  test('proves and releases equal partitions long before it ends', async () => {
+    const [ours, theirs] = [new MemoryReplica(16), new MemoryReplica(16)]
     for (const i of numbers(20_000)) {
       const key = keyOf('b', `key ${i}`)
       const isMissing = ours.trees.leafOf(key).partition === 3
@@ -98,7 +98,7 @@ describe('an exchange with much to ship', () => {
       { rows: 2000, bytes: 10_000, afterMs: 60_000 },
       { rows: 200, bytes: 100_000, afterMs: 130_000 }
     ]) {
-      test(`proves what a new disk has been given, one partition after the other (ours: ${isOurs}, ${rows} rows)`, async () => {
+      test(`proves the partitions of a new disk as they fill (ours: ${isOurs}, ${rows} rows)`, async () => {
         const { pair, empty, full } = newDisk({ isOurs, rows, bytes })
         const session = pair.start({ partitions: numbers(16) })
         await pair.time.pass(afterMs)
@@ -114,7 +114,7 @@ describe('an exchange with much to ship', () => {
       })
     }
 
-    test(`proves it so also where users write meanwhile (ours: ${isOurs})`, async () => {
+    test(`also does so while clients write (ours: ${isOurs})`, async () => {
       const rows = 4000
       const { pair, empty, full } = newDisk({ isOurs, rows, bytes: 10_000 })
       const session = pair.start({ partitions: numbers(16) })
@@ -138,7 +138,8 @@ describe('an exchange with much to ship', () => {
   }
 })
 
-const provenIn = ({ proofs }: MemorySide) => proofs.flatMap(({ partitions }) => partitions).length
+const provenIn = ({ proofs }: MemoryReplica) =>
+  proofs.flatMap(({ partitions }) => partitions).length
 
 /** Each request takes almost four seconds. */
 function newDisk(disk: {
@@ -146,7 +147,7 @@ function newDisk(disk: {
   readonly rows: number
   readonly bytes: number
 }) {
-  const [empty, full] = [new MemorySide(16), new MemorySide(16)]
+  const [empty, full] = [new MemoryReplica(16), new MemoryReplica(16)]
   for (const i of numbers(disk.rows)) {
     full.set(keyOf('b', `key ${i}`), [version('n1', [], { value: Buffer.alloc(disk.bytes, i) })])
   }

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { Pair } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const lost = keyOf('b', 'its value cannot be read')
 
-/** Replicas of which one holds a row alone, by a fetch, or by a stream where the other holds nothing. */
+/** Returns replicas of which only one holds a row. For `stream`, the other is empty. */
 function twoSides(way: 'fetch' | 'stream', heldHere: boolean) {
-  const ours = new MemorySide(1)
-  const theirs = new MemorySide(1)
+  const ours = new MemoryReplica(1)
+  const theirs = new MemoryReplica(1)
   if (way === 'fetch') {
     for (const i of [1, 2, 3]) {
       const same = [version('x')]
@@ -20,8 +20,8 @@ function twoSides(way: 'fetch' | 'stream', heldHere: boolean) {
   return { ours, theirs, holder, other, pair: new Pair(ours, theirs) }
 }
 
-/** The row is told of, and does not come where it is read, for so many times. */
-function keepBack(side: MemorySide, times: number): void {
+/** Makes the first `times` reads of the row fail. */
+function keepBack(side: MemoryReplica, times: number): void {
   let left = times
   const { readRows, slice } = side
   const isKept = () => left-- > 0
@@ -32,8 +32,8 @@ function keepBack(side: MemorySide, times: number): void {
 
 for (const way of ['fetch', 'stream'] as const) {
   for (const heldHere of [true, false]) {
-    describe(`a row that was told of and does not go over (${way}, held ${heldHere ? 'here' : 'there'})`, () => {
-      test('is asked for once more', async () => {
+    describe(`a listed row that is not transferred (${way}, held ${heldHere ? 'here' : 'there'})`, () => {
+      test('is requested again', async () => {
         const { ours, theirs, holder, pair } = twoSides(way, heldHere)
         // A stream of one partition is cut in four.
         keepBack(holder, way === 'fetch' ? 1 : 4)
@@ -43,7 +43,7 @@ for (const way of ['fetch', 'stream'] as const) {
         assert.equal(ours.proofs.length, 1)
       })
 
-      test('keeps its partition from being called equal for as long as it stays away', async () => {
+      test('keeps its partition from counting as equal', async () => {
         const { ours, theirs, holder, other, pair } = twoSides(way, heldHere)
         keepBack(holder, Number.POSITIVE_INFINITY)
         const { end, partitions } = await pair.run({ partitions: [0] })
@@ -60,9 +60,9 @@ for (const way of ['fetch', 'stream'] as const) {
 
 for (const keptHere of [true, false]) {
   const where = keptHere ? 'here' : 'there'
-  test(`a stream of nothing but what counts as absent ends equal (kept ${where})`, async () => {
-    const ours = new MemorySide(1)
-    const theirs = new MemorySide(1)
+  test(`a stream of only collectable rows ends equal (kept ${where})`, async () => {
+    const ours = new MemoryReplica(1)
+    const theirs = new MemoryReplica(1)
     for (const side of [ours, theirs]) {
       side.watermark = 'bb'.repeat(8)
       side.facts.set(`watermark ${side.watermark}`, Buffer.from('w'))

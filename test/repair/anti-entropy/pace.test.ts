@@ -2,27 +2,28 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { TokenBucket } from '../../../repair/pacing/token-bucket.ts'
 import { Pair } from './pair.ts'
-import { keyOf, MemorySide, sideWith, version } from './side.ts'
+import { keyOf, MemoryReplica, replicaWith, version } from './side.ts'
 
 const partitions = Array.from({ length: 16 }, (_, p) => p)
 const rows = 3000
 
-describe('the bytes that an exchange moves', () => {
-  test('are taken from the budget of each side as they are, not as they might have been', async () => {
-    const pair = new Pair(new MemorySide(), sideWith(rows))
+describe('the bytes that a session moves', () => {
+  test('are charged to the budget at their actual size', async () => {
+    const pair = new Pair(new MemoryReplica(), replicaWith(rows))
     const { counters } = await pair.run({ partitions })
     const taken = pair.budgets.reduce((sum, bytes) => sum + bytes, 0)
-    // Messages of a few KiB are free on the side that gets them.
+    // The receiver is not charged for small messages.
     assert.equal(taken, counters.dataBytesReceived)
   })
 
-  test('wait a while where the other side pauses, and then leave its partitions to others', async () => {
-    const sides = [sideWith(rows), withUpdates()]
+  test('wait for a paused peer for a limited time', async () => {
+    const sides = [replicaWith(rows), withUpdates()]
     for (const [theirs, pauseMs] of sides.flatMap((side) => [
       [side, 8000] as const,
       [side, 120_000] as const
     ])) {
-      const ours = theirs.get(keyOf('b', 'key 0')).length === 1 ? new MemorySide() : sideWith(rows)
+      const ours =
+        theirs.get(keyOf('b', 'key 0')).length === 1 ? new MemoryReplica() : replicaWith(rows)
       const pair = new Pair(ours, theirs)
       const { promise, resolve } = Promise.withResolvers<void>()
       pair.theirBudget = () => promise
@@ -46,9 +47,9 @@ describe('the bytes that an exchange moves', () => {
   })
 })
 
-describe('beside busy users', () => {
-  test('only leaves that are written to while the trees are copied are looked into', async () => {
-    const [ours, theirs] = [new MemorySide(256), new MemorySide(256)]
+describe('under client load', () => {
+  test('only the leaves written between the two snapshots are compared', async () => {
+    const [ours, theirs] = [new MemoryReplica(256), new MemoryReplica(256)]
     const pair = new Pair(ours, theirs)
     pair.requestsPerSecond = 1000
     const beganMs = pair.time.now()
@@ -82,15 +83,15 @@ describe('beside busy users', () => {
   })
 })
 
-describe('while repair pauses', () => {
+describe('while repair is paused', () => {
   function paused(pair: Pair): TokenBucket {
     const bucket = new TokenBucket({ clock: pair.time, timers: pair.time }, 1000)
     bucket.setRate(0)
     return bucket
   }
 
-  test('exchanges that are cancelled before their turn take nothing of the rate that comes back', async () => {
-    const pair = new Pair(sideWith(rows), sideWith(rows / 2))
+  test('sessions that are cancelled while they wait consume no budget', async () => {
+    const pair = new Pair(replicaWith(rows), replicaWith(rows / 2))
     const bucket = paused(pair)
     pair.ourBudget = (bytes, _peer, isWanted) => bucket.take(bytes, isWanted)
     for (let i = 0; i < 3; i++) {
@@ -105,10 +106,10 @@ describe('while repair pauses', () => {
     assert.equal(bucket.takenBytes, 1)
   })
 
-  test('what peers have asked for and given up leaves nothing behind', async () => {
+  test('abandoned requests of peers leave no reservation behind', async () => {
     for (const [ours, theirs] of [
-      [new MemorySide(), sideWith(rows)],
-      [sideWith(rows), withUpdates()]
+      [new MemoryReplica(), replicaWith(rows)],
+      [replicaWith(rows), withUpdates()]
     ] as const) {
       const pair = new Pair(ours, theirs)
       const bucket = paused(pair)
@@ -121,18 +122,18 @@ describe('while repair pauses', () => {
   })
 })
 
-/** Rows of which the other side holds only one of two versions. */
-function withUpdates(): MemorySide {
-  const side = sideWith(rows)
+/** Returns a replica in which some rows have a second version. */
+function withUpdates(): MemoryReplica {
+  const side = replicaWith(rows)
   for (let i = 0; i < 50; i++) side.put(keyOf('b', `key ${i}`), [version('n2')])
   return side
 }
 
-describe('rows that are left to be shipped', () => {
-  test('are known from the beginning where one side is empty, and fall to none', async () => {
+describe('the rows left to ship', () => {
+  test('are known from the start if one side is empty, and fall to zero', async () => {
     for (const [ours, theirs] of [
-      [new MemorySide(), sideWith(rows)],
-      [sideWith(rows), new MemorySide()]
+      [new MemoryReplica(), replicaWith(rows)],
+      [replicaWith(rows), new MemoryReplica()]
     ] as const) {
       const pair = new Pair(ours, theirs)
       let most = 0

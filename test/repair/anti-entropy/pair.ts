@@ -7,7 +7,7 @@ import {
   type ResponseFrame
 } from '../../../repair/anti-entropy/messages.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
-import type { RangeSide } from '../../../repair/anti-entropy/range-side.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/range-side.ts'
 import type {
   InitiatorOptions,
   RequestOutcome
@@ -30,7 +30,7 @@ interface Timer {
   readonly callback: () => void
 }
 
-/** Time that passes only when nothing else is left to do, and at once. */
+/** A virtual clock that jumps to the next timer when no other work is left. */
 export class StillTime implements Clock, Timers {
   #nowMs = 1_000_000
   #order = 0
@@ -59,7 +59,7 @@ export class StillTime implements Clock, Timers {
     this.soon(callback)
   }
 
-  /** Something is under way: time stands still until it has happened. */
+  /** Runs the callback before time advances. */
   soon(callback: () => void): void {
     this.#underWay++
     setImmediate(() => {
@@ -72,7 +72,7 @@ export class StillTime implements Clock, Timers {
     return this.#timers.size
   }
 
-  /** Lets time pass until the promise settles. */
+  /** Advances time until the promise settles. */
   async until<T>(promise: Promise<T>): Promise<T> {
     let settled = false
     const done = () => {
@@ -89,7 +89,7 @@ export class StillTime implements Clock, Timers {
     return promise
   }
 
-  /** Something keeps the processor busy for so long. */
+  /** Simulates processor time. */
   work(ms: number): void {
     this.#nowMs += ms
   }
@@ -114,40 +114,37 @@ export class StillTime implements Clock, Timers {
   }
 }
 
-/** What becomes of a message. */
 export type Fate = 'arrives' | 'lost' | 'twice' | 'late'
 
 type Body = RequestFrame | ResponseFrame | FailureFrame
 
 type Budget = InitiatorOptions['budget']['take']
 
-/** Two sides, and between them a network that counts bytes and does what a test wants of it. */
+/** An initiator and a responder, joined by a network that counts bytes and injects faults. */
 export class Pair {
   readonly time = new StillTime()
   readonly ourLocks = new PartitionLocks()
   readonly theirLocks = new PartitionLocks()
   readonly responder: Responder
-  readonly runner: Initiator
+  readonly initiator: Initiator
   readonly reports: ResponderReport[] = []
-  /** Bytes of all messages that were sent and answered, in both directions. */
+  /** The bytes sent in both directions. */
   bytes = 0
   requests = 0
   fate: (direction: 'request' | 'answer', count: number) => Fate = () => 'arrives'
-  /** Whatever is sent passes by here first. */
+  /** Observes every request. */
   onRequest: (body: RequestFrame) => void = () => {}
   answerInstead: ((body: RequestFrame) => RequestOutcome | null) | null = null
   readonly budgets: number[] = []
-  /** How much users ask of both sides. */
+  /** The client load on both sides. */
   requestsPerSecond = 0
-  /** When this side may move bytes. */
   ourBudget: Budget = () => Promise.resolve()
-  /** When the other side may. */
   theirBudget: Budget = () => Promise.resolve()
   #messages = 0
   readonly #inFlight = new Set<(outcome: RequestOutcome) => void>()
   #connection = {}
 
-  constructor(ours: RangeSide, theirs: RangeSide) {
+  constructor(ours: SessionReplica, theirs: SessionReplica) {
     const { time } = this
     const requestsPerSecond = () => this.requestsPerSecond
     const ports = { clock: time, timers: time }
@@ -157,17 +154,17 @@ export class Pair {
         this.budgets.push(bytes)
         return this.theirBudget(bytes, peer, isWanted)
       }),
-      side: theirs,
+      replica: theirs,
       locks: this.theirLocks,
       onEnd: (report) => this.reports.push(report)
     })
-    this.runner = new Initiator({
+    this.initiator = new Initiator({
       ...ports,
       budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
         this.budgets.push(bytes)
         return this.ourBudget(bytes, peer, isWanted)
       }),
-      side: ours,
+      replica: ours,
       locks: this.ourLocks,
       random: new SeededRandom('pair'),
       request: (_, ...request) => this.#request(...request)
@@ -175,7 +172,7 @@ export class Pair {
   }
 
   start(order: Partial<SessionSpec> & { readonly partitions: readonly number[] }): RunningSession {
-    return this.runner.start({
+    return this.initiator.start({
       peer: 'n2',
       table: tableName,
       connectedSinceMs: 0,
@@ -191,13 +188,13 @@ export class Pair {
     return this.time.until(this.start(order).ended)
   }
 
-  /** The connection breaks, and another one is made at once: what was on its way does not arrive. */
+  /** Replaces the connection and loses the messages in transit. */
   breakLink(): void {
     this.#connection = {}
     for (const settle of this.#inFlight) settle({ kind: 'noResponse', reason: 'lost' })
   }
 
-  /** Hands a request to the other side, as often as a faulty network likes. */
+  /** Passes a request to the responder. */
   deliver(
     body: RequestFrame,
     respond: (body: ResponseFrame | FailureFrame) => void,
@@ -233,7 +230,7 @@ export class Pair {
     }
     this.#inFlight.add(settle)
     const timer = this.time.set(() => settle({ kind: 'noResponse', reason: 'timeout' }), timeoutMs)
-    // What merely keeps a session alive has nothing to do with the exchange, and depends on the clock.
+    // Keep-alives depend on the clock and are not index bytes.
     const counted = decodeRequest(body).number > 0
     this.#carry('request', body, counted, (request) => {
       if (request.kind !== 'antiEntropy') return
@@ -246,7 +243,7 @@ export class Pair {
     })
   }
 
-  // Through the real frames, so that what is counted and what arrives is what the wire would have.
+  // Uses the real frame codec, so that the byte count matches the wire.
   #carry(
     direction: 'request' | 'answer',
     body: Body,

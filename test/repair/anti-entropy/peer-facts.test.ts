@@ -9,7 +9,7 @@ import {
 import { encodeOffers, PeerFacts } from '../../../repair/anti-entropy/peer-facts.ts'
 import type { FactOffer } from '../../../repair/anti-entropy/range-side.ts'
 import { Pair } from './pair.ts'
-import { MemorySide } from './side.ts'
+import { MemoryReplica } from './side.ts'
 
 const name = (n: number) => n.toString(16).padStart(16, '0')
 const content = Buffer.from('w')
@@ -18,9 +18,9 @@ const openWith = (offers: readonly FactOffer[]) =>
 const fact = (n: number, kind: FactKind = FactKind.WATERMARK) =>
   create(FactSchema, { kind, name: Buffer.from(name(n), 'hex'), content })
 
-describe('what a peer knows', () => {
+describe('a fact that the peer offers', () => {
   test('is learned once, for all partitions that it was offered for', () => {
-    const side = new MemorySide()
+    const side = new MemoryReplica()
     const facts = new PeerFacts(side, 'n2')
     const offer = (n: number, partitions: readonly number[]): FactOffer => ({
       kind: 'watermark',
@@ -36,8 +36,8 @@ describe('what a peer knows', () => {
     )
   })
 
-  test('stands for the partitions that the peer did not speak of again', () => {
-    const facts = new PeerFacts(new MemorySide(), 'n2')
+  test('remains valid for the partitions that no newer offer names', () => {
+    const facts = new PeerFacts(new MemoryReplica(), 'n2')
     facts.opened(openWith([{ kind: 'watermark', name: name(1), partitions: [0, 1, 2] }]), 0)
     facts.opened(openWith([{ kind: 'watermark', name: name(2), partitions: [1] }]), 0)
     assert.deepEqual(
@@ -48,16 +48,16 @@ describe('what a peer knows', () => {
 
   test('is rejected if the offers name more partitions than any cluster has', () => {
     const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
-    const facts = new PeerFacts(new MemorySide(), 'n2')
+    const facts = new PeerFacts(new MemoryReplica(), 'n2')
     assert.throws(
       () => facts.opened(create(OpenRequestSchema, { offers }), 0),
       /too many partitions/
     )
   })
 
-  test('is learned once by the side that began, too', async () => {
-    const ours = new MemorySide()
-    const theirs = new MemorySide()
+  test('is also learned once by the initiator', async () => {
+    const ours = new MemoryReplica()
+    const theirs = new MemoryReplica()
     theirs.facts.set(`watermark ${name(1)}`, content)
     theirs.offers = (partitions) =>
       partitions.map((partition) => ({

@@ -6,28 +6,28 @@ import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import {
-  NodeRangeSide,
-  type NodeRangeSideOptions
+  AntiEntropyReplica,
+  type AntiEntropyReplicaOptions
 } from '../../../server/replica/node-range-side.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 
 import { type OpenedReplica, openReplica } from '../open-replica.ts'
-import { MemorySide } from './side.ts'
+import { MemoryReplica } from './side.ts'
 
 const notAsked = () => {
   throw new Error('rows are taken in without it')
 }
 
-async function openSide(more: Partial<NodeRangeSideOptions> = {}) {
+async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
   const replica = await openReplica(await memoryDatabase())
   const { store, ingest } = replica
   const modeOf = () => 'siblings' as const
-  const side = new NodeRangeSide({
+  const side = new AntiEntropyReplica({
     clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
     store,
-    trees: new MemorySide(1).trees,
+    trees: new MemoryReplica(1).trees,
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
     local: new LocalReplica({
       store,
@@ -55,7 +55,7 @@ async function rowFrom(name: string) {
   return { row: { key, object: encodeObject(versions, 'whole') }, versions }
 }
 
-/** All replicas are known to have had all that was ever written. */
+/** Raises the watermark above all writes of the incarnation. */
 function prove({ watermarks }: OpenedReplica, incarnation: string): void {
   const table = new Map([[incarnation, { member: 'n9', upTo: ended, lower: new Map() }]])
   watermarks.noteProof([0], 'n2', table)
@@ -63,8 +63,8 @@ function prove({ watermarks }: OpenedReplica, incarnation: string): void {
   watermarks.hearProof({ pair: { a: 'n2', b: 'n3' }, table, partitions: [0] })
 }
 
-describe('rows of an exchange that was ended meanwhile', () => {
-  test('are not taken in after the disk was waited for', async () => {
+describe('rows of a session that ends', () => {
+  test('are not ingested after a wait for the disk', async () => {
     const { replica, side } = await openSide()
     const { row } = await rowFrom('late')
     put(replica.store, keyOf('large'), writeOf('x'.repeat(9 * 1024 * 1024)))
@@ -75,7 +75,7 @@ describe('rows of an exchange that was ended meanwhile', () => {
     assert.equal(replica.store.read(row.key), null)
   })
 
-  test('are neither taken nor set aside after the others were asked about them', async () => {
+  test('are neither merged nor quarantined after a peer check', async () => {
     const { replica, side } = await openSide()
     const { row, versions } = await rowFrom('ghost')
     for (const { dot } of versions) prove(replica, incarnationOf(dot.actor))
@@ -96,7 +96,7 @@ describe('rows of an exchange that was ended meanwhile', () => {
   })
 })
 
-test('a row that cannot be taken leaves no other behind that fails unheard', async () => {
+test('a row that fails leaves no unhandled rejection of another row', async () => {
   const { row } = await rowFrom('broken')
   const broken = new AnnealError('internal', 'a dot stands for two different payloads')
   const asked = Promise.withResolvers<never>()
@@ -113,7 +113,7 @@ test('a row that cannot be taken leaves no other behind that fails unheard', asy
     const received = side.receive([row, row], 'n2', () => true)
     setImmediate(() => asked.reject(broken))
     await assert.rejects(received, broken)
-    // Rejections that nobody has handled are told of once the microtasks of a turn have run.
+    // Node.js reports unhandled rejections after the microtasks of a tick.
     await new Promise((resolve) => setImmediate(resolve))
     await new Promise((resolve) => setImmediate(resolve))
   } finally {

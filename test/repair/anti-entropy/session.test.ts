@@ -2,13 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const all = (count: number) => Array.from({ length: count }, (_, p) => p)
 
 function twoSides(keys: number, partitions = 16) {
-  const ours = new MemorySide(partitions)
-  const theirs = new MemorySide(partitions)
+  const ours = new MemoryReplica(partitions)
+  const theirs = new MemoryReplica(partitions)
   for (let i = 0; i < keys; i++) {
     const key = keyOf('b', `key ${i}`)
     const same = [version('x')]
@@ -18,8 +18,8 @@ function twoSides(keys: number, partitions = 16) {
   return { ours, theirs, pair: new Pair(ours, theirs) }
 }
 
-describe('two replicas that hold the same', () => {
-  test('say so in two round trips, ship nothing, and note the proof on both sides', async () => {
+describe('equal replicas', () => {
+  test('need two round trips, ship nothing, and both record the proof', async () => {
     const { ours, theirs, pair } = twoSides(500)
     const { end, counters, partitions } = await pair.run({ partitions: all(16) })
     assert.equal(end, 'done')
@@ -42,7 +42,7 @@ describe('two replicas that hold the same', () => {
 })
 
 describe('replicas that differ', () => {
-  test('end with the merge of both, and only what was lacking is shipped', async () => {
+  test('end with the merge of both, and ship only missing versions', async () => {
     const { ours, theirs, pair } = twoSides(2000)
     const overwritten = keyOf('b', 'key 1')
     ours.put(overwritten, [version('n1', ours.get(overwritten))])
@@ -65,7 +65,7 @@ describe('replicas that differ', () => {
     assert.ok(pair.bytes <= known, 'the bytes of the index are not understated')
   })
 
-  test('in a bucket that keeps the latest, only the latest goes over', async () => {
+  test('ship only the winner in a last-write-wins bucket', async () => {
     const { ours, theirs, pair } = twoSides(300)
     ours.mode = 'lww'
     theirs.mode = 'lww'
@@ -80,7 +80,7 @@ describe('replicas that differ', () => {
     assert.equal(counters.rowsReceived, 10)
   })
 
-  test('in a bucket that has come to keep the latest, whoever holds more than that lets go of it', async () => {
+  test('drop old siblings in a bucket that has become last-write-wins', async () => {
     const { ours, theirs, pair } = twoSides(300)
     const latest = version('n2', [], { timeMs: 2000 })
     const held: readonly (readonly [Versions, Versions])[] = [
@@ -109,9 +109,9 @@ describe('replicas that differ', () => {
 
   test('an empty replica is filled from either side without comparing anything', async () => {
     for (const emptyHere of [true, false]) {
-      const full = new MemorySide()
+      const full = new MemoryReplica()
       for (let i = 0; i < 3000; i++) full.set(keyOf('b', `key ${i}`), [version('n1')])
-      const empty = new MemorySide()
+      const empty = new MemoryReplica()
       const [ours, theirs] = emptyHere ? [empty, full] : [full, empty]
       const { end, counters } = await new Pair(ours, theirs).run({ partitions: all(16) })
       assert.equal(end, 'done')
@@ -122,8 +122,8 @@ describe('replicas that differ', () => {
     }
   })
 
-  test('what users write while two empty replicas begin is not shipped', async () => {
-    const [ours, theirs] = [new MemorySide(), new MemorySide()]
+  test('do not ship rows that clients write while two empty replicas open a session', async () => {
+    const [ours, theirs] = [new MemoryReplica(), new MemoryReplica()]
     const pair = new Pair(ours, theirs)
     pair.onRequest = () => {
       pair.onRequest = () => {}
@@ -138,7 +138,7 @@ describe('replicas that differ', () => {
     assert.equal(counters.rowsSent + counters.rowsReceived, 0)
   })
 
-  test('a dry run counts what differs, and neither ships nor proves', async () => {
+  test('a dry run counts differences, and neither ships nor proves', async () => {
     const { ours, theirs, pair } = twoSides(300)
     for (let i = 0; i < 25; i++) ours.put(keyOf('b', `new ${i}`), [version('n1')])
     const before = [ours.roots(), theirs.roots()]
@@ -153,7 +153,7 @@ describe('replicas that differ', () => {
 
   test('a dry run counts a few rows of many empty partitions in a few round trips', async () => {
     for (const emptyHere of [true, false]) {
-      const [some, none] = [new MemorySide(256), new MemorySide(256)]
+      const [some, none] = [new MemoryReplica(256), new MemoryReplica(256)]
       for (let i = 0; i < 300; i++) some.set(keyOf('b', `key ${i}`), [version('n1')])
       const pair = emptyHere ? new Pair(none, some) : new Pair(some, none)
       const { counters } = await pair.run({ partitions: all(256), dryRun: true })
@@ -163,8 +163,8 @@ describe('replicas that differ', () => {
   })
 })
 
-describe('a difference that is young', () => {
-  test('is not acted on where it goes away by itself', async () => {
+describe('a young difference', () => {
+  test('is not repaired if it disappears by itself', async () => {
     const { ours, theirs, pair } = twoSides(300)
     const key = keyOf('b', 'key 9')
     const written = version('n1', ours.get(key), { timeMs: pair.time.now() })
@@ -177,7 +177,7 @@ describe('a difference that is young', () => {
     assert.deepEqual(ours.roots(), theirs.roots())
   })
 
-  test('is acted on where it is still there after the time in which writes spread', async () => {
+  test('is repaired if it outlasts the replication time', async () => {
     const { ours, theirs, pair } = twoSides(300)
     const key = keyOf('b', 'key 9')
     theirs.put(key, [version('n2', theirs.get(key), { timeMs: pair.time.now() })])
@@ -217,7 +217,7 @@ describe('tombstones that both sides may have collected', () => {
   for (const keptHere of [true, false]) {
     for (const mode of ['siblings', 'lww'] as const) {
       const where = keptHere ? 'here' : 'there'
-      test(`go over where they bury what the other side shows (kept ${where}, ${mode})`, async () => {
+      test(`are shipped if they supersede a version of the peer (kept ${where}, ${mode})`, async () => {
         const { ours, theirs, pair, key } = collected()
         ours.mode = mode
         theirs.mode = mode
@@ -251,8 +251,8 @@ describe('tombstones that both sides may have collected', () => {
   })
 })
 
-describe('versions that the others knew to be gone', () => {
-  test('are set aside on both sides, whoever held them', async () => {
+describe('resurrected versions', () => {
+  test('are quarantined on both sides, whichever held them', async () => {
     for (const heldHere of [true, false]) {
       const { ours, theirs, pair } = twoSides(100)
       const key = keyOf('b', 'key 5')
@@ -263,7 +263,7 @@ describe('versions that the others knew to be gone', () => {
       const { counters } = await pair.run({ partitions: all(16) })
       assert.equal(counters.quarantined, 1)
       assert.deepEqual(
-        holder.aside.map(({ dots }) => dots),
+        holder.quarantined.map(({ dots }) => dots),
         [[zombie.dot]]
       )
       assert.deepEqual(ours.roots(), theirs.roots())
@@ -272,9 +272,9 @@ describe('versions that the others knew to be gone', () => {
   })
 })
 
-describe('versions that their holder has no room to set aside', () => {
+describe('versions whose holder has a full quarantine', () => {
   for (const heldHere of [true, false]) {
-    test(`are not shipped again and again, held ${heldHere ? 'here' : 'there'}`, async () => {
+    test(`are not shipped repeatedly (held ${heldHere ? 'here' : 'there'})`, async () => {
       const { ours, theirs, pair } = twoSides(100)
       const zombie = version('z')
       const [holder, other] = heldHere ? [ours, theirs] : [theirs, ours]
@@ -290,8 +290,8 @@ describe('versions that their holder has no room to set aside', () => {
   }
 })
 
-describe('an exchange that recomputes trees first', () => {
-  test('leaves alone what is compared with somebody else', async () => {
+describe('a session that recomputes trees first', () => {
+  test('skips partitions that another session has locked', async () => {
     const { ours, theirs, pair } = twoSides(100)
     const other = {}
     pair.ourLocks.take([1, 2], other)
@@ -301,7 +301,7 @@ describe('an exchange that recomputes trees first', () => {
     assert.deepEqual(theirs.verified, [0, 3])
   })
 
-  test('says how far it came where it fails', async () => {
+  test('reports its progress if it fails', async () => {
     const { theirs, pair } = twoSides(100)
     theirs.onCall = () => {
       if (theirs.verified.length === 2) throw new Error('the rows cannot be read')
@@ -311,7 +311,7 @@ describe('an exchange that recomputes trees first', () => {
     assert.deepEqual(recomputed, [0, 1])
   })
 
-  test('does not count what was asked of a peer that forgot the session', async () => {
+  test('does not count a tree if the peer has lost the session', async () => {
     const { theirs, pair } = twoSides(100)
     theirs.onCall = () => pair.responder.close()
     const { recomputed } = await pair.run({ partitions: all(3), recompute: all(3) })
@@ -329,7 +329,7 @@ describe('an exchange that recomputes trees first', () => {
     return { ...sides, verifying }
   }
 
-  test('waits for a peer that takes long, and asks it for nothing twice', async () => {
+  test('waits for a slow peer, which recomputes each tree once', async () => {
     const { pair, verifying } = slowVerify()
     const { end, recomputed } = await pair.run({ partitions: all(3), recompute: all(2) })
     assert.equal(end, 'done')
@@ -337,7 +337,7 @@ describe('an exchange that recomputes trees first', () => {
     assert.equal(verifying.begun, 2)
   })
 
-  test('waits no more once it is cancelled', async () => {
+  test('stops waiting when it is cancelled', async () => {
     const { pair } = slowVerify()
     const session = pair.start({ partitions: all(3), recompute: all(2) })
     await pair.time.pass(60_000)
@@ -349,14 +349,14 @@ describe('an exchange that recomputes trees first', () => {
     assert.equal(pair.requests, requests)
   })
 
-  test('does not wait for ever', async () => {
+  test('times out eventually', async () => {
     const { pair, verifying } = slowVerify()
     verifying.ms = 1e9
     const { end, reason } = await pair.run({ partitions: all(3), recompute: all(2) })
     assert.deepEqual([end, reason], ['failed', 'no response from n2: timeout'])
   })
 
-  test('does not wait for a peer that went away', async () => {
+  test('does not wait for an unreachable peer', async () => {
     const { pair } = slowVerify()
     pair.onRequest = (body) => {
       if (stepOf(body) === 'keepAlive') return

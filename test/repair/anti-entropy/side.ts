@@ -11,9 +11,9 @@ import type {
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
-  RangeSide,
   RowOutcome,
   RowSlice,
+  SessionReplica,
   ShippedRow,
   SliceRequest,
   WantedRow
@@ -44,7 +44,7 @@ export function keyOf(bucket: string, key: string): ObjectKey {
 
 let counter = 0
 
-/** A version that nobody had seen before, `past` being what its writer had. */
+/** Returns a new version that supersedes `overwrites`. */
 export function version(
   node: string,
   overwrites: Versions = [],
@@ -77,36 +77,35 @@ interface HeldRow {
   objectHash: Uint8Array
 }
 
-/** A replica in memory, with the real trees, whose rows a test may change behind any exchange's back. */
-export class MemorySide implements RangeSide {
+/** An in-memory replica with real hash trees. A test may change its rows during a session. */
+export class MemoryReplica implements SessionReplica {
   readonly partitionCount: number
-  readonly leafCount = 1024
   readonly graceMs = 0
   readonly trees: HashTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()
   readonly proofs: ProofNote[] = []
   readonly prepared: PreparedProof[] = []
-  /** Partitions in which rows are found damaged during every exchange. */
+  /** Partitions in which every session finds corrupt rows. */
   readonly damaged = new Set<number>()
-  /** Of those prepared, the ones that would be there after a crash. */
+  /** The prepared proofs that would survive a crash. */
   durablyPrepared: readonly PreparedProof[] = []
   readonly syncedRows: { rows: number } = { rows: -1 }
   readonly learned: FactOffer[] = []
   readonly facts = new Map<string, Uint8Array>([[`table ${tableName}`, tableContent]])
-  readonly aside: { key: ObjectKey; dots: readonly Dot[] }[] = []
-  /** Partitions whose trees were recomputed, one after the other. */
+  readonly quarantined: { key: ObjectKey; dots: readonly Dot[] }[] = []
+  /** Partitions whose trees were recomputed, in order. */
   readonly verified: number[] = []
-  /** Rows taken in, in all. */
+  /** The number of ingested rows. */
   received = 0
   size = 0
   mode: ConflictMode = 'siblings'
-  /** Judges what arrives; null: taken. */
+  /** Overrides the outcome of an incoming row. Null merges it. */
   judge: (row: ShippedRow) => RowOutcome | null = () => null
-  /** What this replica's watermark covers; the peer's has the same in these tests. */
+  /** In these tests, both replicas have the same watermark. */
   watermark: FactName | null = null
   covered: (version: Version) => boolean = () => false
   reported: (dot: Dot) => boolean = () => true
-  /** Called in each call that a script makes, by name: where a test interferes. */
+  /** Lets a test interfere at each call of a session. */
   onCall: (name: string) => void = () => {}
 
   constructor(partitionCount = 16) {
@@ -216,7 +215,7 @@ export class MemorySide implements RangeSide {
     rows: readonly ShippedRow[],
     _peer: string,
     _isWanted: () => boolean
-  ): ReturnType<RangeSide['receive']> {
+  ): ReturnType<SessionReplica['receive']> {
     this.onCall('receive')
     return rows.map((row): RowOutcome => {
       const judged = this.judge(row)
@@ -227,12 +226,12 @@ export class MemorySide implements RangeSide {
     })
   }
 
-  async setAside(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    this.aside.push({ key, dots })
-    const isAside = ({ dot }: Version) => dots.some((d) => compareDots(d, dot) === 0)
+  async quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
+    this.quarantined.push({ key, dots })
+    const isQuarantined = ({ dot }: Version) => dots.some((d) => compareDots(d, dot) === 0)
     this.set(
       key,
-      this.get(key).filter((v) => !isAside(v))
+      this.get(key).filter((v) => !isQuarantined(v))
     )
   }
 
@@ -293,9 +292,9 @@ export class MemorySide implements RangeSide {
   }
 }
 
-/** A side with so many rows: `key 0` and so on, of the bucket `b`. */
-export function sideWith(rows: number): MemorySide {
-  const side = new MemorySide()
+/** Returns a replica with the keys `key 0`, `key 1` and so on in bucket `b`. */
+export function replicaWith(rows: number): MemoryReplica {
+  const side = new MemoryReplica()
   for (let i = 0; i < rows; i++) side.set(keyOf('b', `key ${i}`), [version('n1')])
   return side
 }

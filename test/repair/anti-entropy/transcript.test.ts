@@ -12,13 +12,16 @@ import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 import { describeRequest, describeResponse, describeVersions } from './describe-messages.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const partitions = [0, 1, 2, 3]
 
 /** Two replicas whose requests wait until the transcript delivers them. n1 is the initiator. */
 class Story {
-  readonly #nodes = { n1: new MemorySide(partitions.length), n2: new MemorySide(partitions.length) }
+  readonly #nodes = {
+    n1: new MemoryReplica(partitions.length),
+    n2: new MemoryReplica(partitions.length)
+  }
   readonly #pair = new Pair(this.#nodes.n1, this.#nodes.n2)
   readonly #toResponder = this.#pair.deliver.bind(this.#pair)
   readonly #queue: { frame: RequestFrame; respond: Respond }[] = []

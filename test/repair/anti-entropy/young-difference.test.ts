@@ -5,7 +5,7 @@ import { planTransfers } from '../../../repair/anti-entropy/transfer-plan.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { emptyVector, makeActor } from '../../../storage/versions/version-vector.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemorySide, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './side.ts'
 
 const nowMs = 1_000_000
 const youngMs = 2000
@@ -31,18 +31,18 @@ const youngFor = (...agesMs: number[]) =>
   )
 
 describe('a difference is young', () => {
-  it('for what is left of the time in which a write spreads, after the latest write', () => {
+  it('for the replication time after the latest write', () => {
     assert.equal(youngFor(500), 1500)
     assert.equal(youngFor(60_000, 500), 1500)
     assert.equal(youngFor(2000), 0)
     assert.equal(youngFor(), 0)
   })
 
-  it('no longer where the clock of the writer is a little ahead', () => {
+  it('no longer than that if the clock of the writer is slightly ahead', () => {
     assert.equal(youngFor(-300), 2000)
   })
 
-  it('not at all where clocks disagree by so much that age means nothing', () => {
+  it('not at all if the clock of the writer is far ahead', () => {
     assert.equal(youngFor(-2000), 0)
     assert.equal(youngFor(-120_000), 0)
     assert.equal(youngFor(-120_000, 500), 1500)
@@ -55,30 +55,30 @@ describe('a difference is young', () => {
       youngMs: theirsMs,
       versions: [{ dot, causalContext, timeMs: null }]
     }
-    const side = new MemorySide(1)
-    const rules = { side, session: Buffer.alloc(8), nowMs, connectedSinceMs }
+    const side = new MemoryReplica(1)
+    const rules = { replica: side, session: Buffer.alloc(8), nowMs, connectedSinceMs }
     const [found] = planTransfers({ leaf: 0, ours: [], theirs: [header], collectable: [] }, rules)
     return found?.youngMs
   }
 
-  it('for no longer than this side would wait itself, whatever the other side says', () => {
+  it('no longer than the replication time, whatever the peer claims', () => {
     assert.equal(foundFor(1200), 1200)
     assert.equal(foundFor(Number.MAX_SAFE_INTEGER), youngMs)
   })
 
-  it('only where it was written since the two have been connected', () => {
+  it('only if it was written after the two nodes connected', () => {
     assert.equal(foundFor(1200, nowMs - 900), 1200)
     assert.equal(foundFor(1200, nowMs - 700), 0)
   })
 })
 
-describe('a version that came in after the leaf was listed', () => {
+describe('a version that arrives after its leaf was listed', () => {
   const partitions = [0]
 
-  /** The other side holds a newer version of one key of many; the write comes through while leaves are compared. */
+  /** The responder holds a newer version of one key, which may reach the initiator during the comparison. */
   async function compareWhile(comes: boolean) {
-    const ours = new MemorySide(1)
-    const theirs = new MemorySide(1)
+    const ours = new MemoryReplica(1)
+    const theirs = new MemoryReplica(1)
     for (let i = 0; i < 100; i++) {
       const same = [version('n1')]
       for (const side of [ours, theirs]) side.set(keyOf('b', `key ${i}`), same)
@@ -102,11 +102,11 @@ describe('a version that came in after the leaf was listed', () => {
   })
 })
 
-describe('a difference that is young whenever it is looked at', () => {
-  /** One key is written on this side each time that its leaf is listed. */
+describe('a difference that stays young', () => {
+  /** The initiator writes the key each time it lists the leaf. */
   async function compareWhileWritten(isReported: boolean) {
-    const ours = new MemorySide(1)
-    const theirs = new MemorySide(1)
+    const ours = new MemoryReplica(1)
+    const theirs = new MemoryReplica(1)
     const pair = new Pair(ours, theirs)
     const key = keyOf('b', 'hot')
     const write = () => ours.set(key, [version('n1', ours.get(key), { timeMs: pair.time.now() })])
@@ -126,11 +126,11 @@ describe('a difference that is young whenever it is looked at', () => {
     }
   }
 
-  it('keeps the partition from being proven where it should be everywhere', async () => {
+  it('prevents the proof if the report table covers it', async () => {
     assert.deepEqual(await compareWhileWritten(true), { verdict: 'differs', proofs: [0, 0] })
   })
 
-  it('does no harm where nobody has vouched for it yet', async () => {
+  it('allows the proof if it is above the report table', async () => {
     assert.deepEqual(await compareWhileWritten(false), { verdict: 'equal', proofs: [1, 1] })
   })
 })

@@ -22,13 +22,13 @@ const uint64 = fc.oneof(
 const uint32 = fc.oneof(fc.constantFrom(0, 1, 127, 128, 2 ** 31, 2 ** 32 - 1), fc.nat())
 const bool = fc.boolean()
 
-// Real objects have a prototype, and deep equality asks for it.
+// Deep equality compares prototypes.
 const plain = { noNullPrototype: true } as const
 const kind = <Kind extends string>(name: Kind) => fc.constant(name)
 
 const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
 
-/** What reads and writes send: encoded by hand. */
+/** The bodies of reads and writes. */
 export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     { kind: kind('read'), bucket: bytes, key: bytes, objectHash: bytes, fallback: bool },
@@ -110,7 +110,7 @@ const heartbeat = {
   )
 }
 
-/** What is sent now and then: encoded by the generated code. */
+/** The other bodies. */
 export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('ping'), ...heartbeat }, plain),
   fc.record({ kind: kind('pong'), ...heartbeat, clockMs: fc.double({ min: 0, max: 1e15 }) }, plain),
@@ -141,8 +141,8 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   ),
   fc.record({ kind: kind('gossip'), metadata: fc.option(documents) }, plain),
   fc.record({ kind: kind('gossiped'), metadata: documents }, plain),
-  fc.record({ kind: kind('consult'), bucket: bytes, key: bytes, dots: bytes }, plain),
-  fc.record({ kind: kind('consulted'), votes: bytes, watermark: bytes }, plain),
+  fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
+  fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
   fc.record(
     {
       kind: kind('report'),
@@ -194,7 +194,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>
   fc.record({ id: uint64, epoch: text, body: bodies }, plain)
 
-/** A frame with a body of the hot path as the generated code wants it. */
+/** Converts a frame of `hotBodies` to the input of the generated code. */
 export function toGenerated({ id, epoch, body }: Frame): MessageInitShape<typeof FrameSchema> {
   return { id: BigInt(id), epoch, body: bodyToGenerated(body) }
 }
@@ -238,10 +238,7 @@ function bodyToGenerated(
   }
 }
 
-/**
- * The same value with bytes of any class as hex, and without what the generated code notes on its messages, so that
- * values compare by what they say.
- */
+/** Normalizes a value for comparison: bytes become hex, and the library's `$` fields are dropped. */
 export function comparable(value: unknown): unknown {
   if (value instanceof Uint8Array) return `bytes ${Buffer.from(value).toString('hex')}`
   if (Array.isArray(value)) return value.map(comparable)

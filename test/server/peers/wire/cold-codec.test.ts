@@ -29,14 +29,14 @@ const member = {
   removedAt: 0n
 }
 
-describe('a cluster document from a peer', () => {
-  test('that is valid is taken', () => {
+describe('cluster metadata from a peer', () => {
+  test('is accepted if it is valid', () => {
     const body = decodeColdBody('gossip', gossip({ members: [member] }))
     assert.ok(body.kind === 'gossip' && body.metadata !== null)
     assert.equal(body.metadata.members.get('n1')?.weight, 1)
   })
 
-  test('keeps its digest on the way', () => {
+  test('keeps its digest through a round trip', () => {
     const metadata = {
       members: new Map([['n1', memberOf('n1', { zone: 'größer', weight: 3 })]]),
       buckets: BucketTable.of([
@@ -90,7 +90,7 @@ describe('a cluster document from a peer', () => {
     })
   }
 
-  test('that is missing where it belongs is refused', () => {
+  test('is required in a response and optional in a request', () => {
     assert.throws(
       () => decodeColdBody('gossiped', toBinary(GossipedSchema, create(GossipedSchema))),
       DecodeError
@@ -101,7 +101,7 @@ describe('a cluster document from a peer', () => {
   })
 })
 
-test('a clock that no deadline can go by is refused', () => {
+test('a clock out of range is refused', () => {
   for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
     const pong = toBinary(PongSchema, create(PongSchema, { clockMs }))
     assert.throws(() => decodeColdBody('pong', pong), DecodeError, String(clockMs))

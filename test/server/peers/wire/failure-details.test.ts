@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { decodeDetails, encodeDetails } from '../../../../server/peers/wire/failure-details.ts'
 
-describe('the facts of a failure', () => {
-  test('come back as they were, zeros included', () => {
+describe('failure details', () => {
+  test('survive a round trip, including zeros', () => {
     const details = { needed: 2, answered: 0, asked: 3, down: ['n1', 'n2'] }
     assert.deepEqual(decodeDetails(encodeDetails(details)), details)
     for (const one of [{ parameter: 'w' }, { siblings: 64, siblingsMax: 64 }]) {
@@ -13,7 +13,7 @@ describe('the facts of a failure', () => {
     assert.equal(encodeDetails({ maxValueBytes: 1 }), '', 'nobody else is told of it')
   })
 
-  test('of a peer are let through only where they are known and well-formed', () => {
+  test('from a peer pass only if they are known and well-formed', () => {
     const refused = [
       ...[
         '',

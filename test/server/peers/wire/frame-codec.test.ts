@@ -18,7 +18,7 @@ import { coldBodies, comparable, framesOf, hotBodies, toGenerated } from './bodi
 const hotFrames = framesOf(hotBodies)
 const anyFrames = framesOf(fc.oneof(hotBodies, coldBodies))
 
-/** A message of one frame, which may be any bytes. */
+/** Wraps any bytes as the only frame of a message. */
 function messageOf(frame: Uint8Array): Buffer {
   return new ByteWriter()
     .varint(1 * 8 + 2)
@@ -39,8 +39,8 @@ function decodeOne(frame: Uint8Array): Frame {
   return decoded
 }
 
-describe('a frame written by hand', () => {
-  test('is byte for byte what the generated code writes, alone and among others', () => {
+describe('the hand-written codec', () => {
+  test('writes the same bytes as the generated code', () => {
     fc.assert(
       fc.property(fc.array(hotFrames, { maxLength: 4 }), (frames) => {
         const generated = create(LinkMessageSchema, { frames: frames.map(toGenerated) })
@@ -51,7 +51,7 @@ describe('a frame written by hand', () => {
     )
   })
 
-  test('takes as many bytes as it says, and shares those of its body with frames of the same body', () => {
+  test('reports the length of a frame, and shares the bytes of a repeated body', () => {
     fc.assert(
       fc.property(hotFrames, fc.nat(), (frame, id) => {
         const other = { ...frame, id, epoch: `${frame.epoch}+` }
@@ -65,7 +65,7 @@ describe('a frame written by hand', () => {
     )
   })
 
-  test('is read by the generated code as what was meant', () => {
+  test('writes frames that the generated code reads', () => {
     fc.assert(
       fc.property(hotFrames, (frame) => {
         const read = fromBinary(FrameSchema, bytesOf(frame))
@@ -75,7 +75,7 @@ describe('a frame written by hand', () => {
     )
   })
 
-  test('a frame of the generated code is read by hand as what was meant', () => {
+  test('reads frames that the generated code writes', () => {
     fc.assert(
       fc.property(hotFrames, (frame) => {
         const generated = toBinary(FrameSchema, create(FrameSchema, toGenerated(frame)))
@@ -86,7 +86,7 @@ describe('a frame written by hand', () => {
   })
 })
 
-test('frames of all kinds come back, in their order, however many share a message', () => {
+test('a batch of frames survives a round trip in order', () => {
   fc.assert(
     fc.property(fc.array(anyFrames, { maxLength: 6 }), (frames) => {
       const message = encodeLinkMessage(frames.map(encodeFrame))
@@ -97,8 +97,8 @@ test('frames of all kinds come back, in their order, however many share a messag
   )
 })
 
-describe('fields that are not known here', () => {
-  // One of each wire type, and numbers as large as a schema may ever use.
+describe('unknown fields', () => {
+  // One field of each wire type, with values up to 64 bits.
   const unknown = fc.oneof(
     fc.constantFrom(0n, 1n, 2n ** 53n, 2n ** 63n, 2n ** 64n - 1n).map(varintField),
     fc.uint8Array({ minLength: 8, maxLength: 8 }).map((value) => rawField(1, value)),
@@ -110,7 +110,7 @@ describe('fields that are not known here', () => {
     fc.uint8Array({ minLength: 4, maxLength: 4 }).map((value) => rawField(5, value))
   )
 
-  test('are read over in a frame and in a message', () => {
+  test('are skipped in a frame and in a message', () => {
     fc.assert(
       fc.property(anyFrames, unknown, unknown, fc.boolean(), (frame, inner, outer, first) => {
         const parts = [bytesOf(frame), inner]
@@ -124,7 +124,7 @@ describe('fields that are not known here', () => {
     )
   })
 
-  test('are read over in a body', () => {
+  test('are skipped in a body', () => {
     fc.assert(
       fc.property(hotFrames, unknown, (frame, field) => {
         const { id, epoch } = frame
@@ -158,13 +158,12 @@ describe('fields that are not known here', () => {
     return new ByteWriter().varint(1000 * 8 + type).finish()
   }
 
-  /** The bytes of the frame's body alone. */
   function bodyBytes(frame: Frame): Buffer {
     const empty = new ByteWriter()
     if (frame.id !== 0) empty.varint(8).varint(frame.id)
     if (frame.epoch !== '') empty.varint(18).string(frame.epoch)
     const encoded = bytesOf(frame).subarray(empty.length)
-    // What is left is the tag, the length and the body; the length says how much of it is the body.
+    // The rest is the tag, the length and the body.
     for (let prefix = 2; prefix < 12; prefix++) {
       const length = encoded.length - prefix
       const head = new ByteWriter()
@@ -178,7 +177,7 @@ describe('fields that are not known here', () => {
   }
 })
 
-describe('bytes that are no message', () => {
+describe('malformed messages', () => {
   const decodesOrRefuses = (message: Uint8Array): void => {
     try {
       decodeLinkMessage(message)
@@ -187,7 +186,7 @@ describe('bytes that are no message', () => {
     }
   }
 
-  test('are refused with a DecodeError and nothing else, if spoilt', () => {
+  test('throw only DecodeError if they are mutated', () => {
     fc.assert(
       fc.property(anyFrames, mutations, (frame, spoil) => {
         decodesOrRefuses(mutate(encodeLinkMessage([encodeFrame(frame)]), spoil))
@@ -197,7 +196,7 @@ describe('bytes that are no message', () => {
     )
   })
 
-  test('are refused with a DecodeError and nothing else, if random', () => {
+  test('throw only DecodeError if they are random', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat({ max: 31 }), (random, field) => {
         decodesOrRefuses(random)
@@ -211,7 +210,7 @@ describe('bytes that are no message', () => {
     )
   })
 
-  test('a frame without a body that is known here is refused', () => {
+  test('a frame with an unknown body is refused', () => {
     const empty = toBinary(FrameSchema, create(FrameSchema, { id: 7n }))
     assert.throws(() => decodeOne(empty), DecodeError)
   })
@@ -227,7 +226,7 @@ describe('bytes that are no message', () => {
     assert.throws(() => decodeOne(frame), DecodeError)
   })
 
-  test('a code of failure that is not known here is an internal error', () => {
+  test('an unknown failure code becomes an internal error', () => {
     const value = { code: 'from_the_future', message: 'what' }
     const frame = create(FrameSchema, { body: { case: 'failure', value } })
     const { body } = decodeOne(toBinary(FrameSchema, frame))

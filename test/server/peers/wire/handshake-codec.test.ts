@@ -45,7 +45,7 @@ const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
 )
 
 describe('a handshake', () => {
-  test('step comes back as it was sent', () => {
+  test('step survives a round trip', () => {
     fc.assert(
       fc.property(steps, (step) => {
         const decoded = decodeHandshake(encodeHandshake(step))
@@ -55,14 +55,14 @@ describe('a handshake', () => {
     )
   })
 
-  test('with a clock that no deadline can go by is refused', () => {
+  test('with a clock out of range is refused', () => {
     for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
       const accepted = encodeHandshake({ step: 'accepted', clockMs })
       assert.throws(() => decodeHandshake(accepted), DecodeError, String(clockMs))
     }
   })
 
-  test('leaves nothing in memory of what it came in', () => {
+  test('does not retain the input buffer', () => {
     const ids = { nonce: Buffer.alloc(16, 1), process: Buffer.alloc(16, 2) }
     const greeting = createGreeting({ clusterName: 'c', nodeId: 'n1', release: '1', ...ids })
     const message = encodeHandshake({ step: 'hello', greeting })
@@ -72,12 +72,12 @@ describe('a handshake', () => {
     assert.equal(decoded.greeting.nonce.buffer.byteLength, message.length)
   })
 
-  test('has no room for anything that takes long to read', () => {
+  test('has a size limit', () => {
     const frames = Buffer.alloc(4 * 1024 * 1024, Buffer.of(0x0a, 0))
-    assert.throws(() => decodeHandshake(frames), /which no handshake has/)
+    assert.throws(() => decodeHandshake(frames), /is too large/)
   })
 
-  test('greetings that differ have different bytes, for the proofs to speak of', () => {
+  test('encodes different greetings differently, as the proofs require', () => {
     fc.assert(
       fc.property(greetings, greetings, (a, b) => {
         const same = JSON.stringify(comparable(a)) === JSON.stringify(comparable(b))
@@ -90,7 +90,7 @@ describe('a handshake', () => {
     )
   })
 
-  test('of spoilt or random bytes is refused with a DecodeError and nothing else', () => {
+  test('of mutated or random bytes throws only DecodeError', () => {
     const refuses = (message: Uint8Array): void => {
       try {
         decodeHandshake(message)
@@ -107,7 +107,7 @@ describe('a handshake', () => {
     )
   })
 
-  test('is not what a message of frames is', () => {
+  test('is not confused with a batch of frames', () => {
     const frame = encodeFrame({
       id: 1,
       epoch: 'e',

@@ -205,7 +205,7 @@ describe('reads in a simulated cluster', () => {
         } else send()
         return
       }
-      if (body.kind !== 'consult') return send()
+      if (body.kind !== 'peerCheck') return send()
       // The third replica refuses the read while the peer check is running.
       request(to, channel, body, timeoutMs, (outcome) => {
         refuse()

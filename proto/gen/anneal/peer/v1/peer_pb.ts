@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCL7AQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJItEKCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASQAoTbGVnYWN5X2FudGlfZW50cm9weRgKIAEoCzIhLmFubmVhbC5wZWVyLnYxLkxlZ2FjeUFudGlFbnRyb3B5SAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEioKB2NvbnN1bHQYDCABKAsyFy5hbm5lYWwucGVlci52MS5Db25zdWx0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASKAoGc3VydmV5GA4gASgLMhYuYW5uZWFsLnBlZXIudjEuU3VydmV5SAASNQoNZmV0Y2hfYnVja2V0cxgPIAEoCzIcLmFubmVhbC5wZWVyLnYxLkZldGNoQnVja2V0c0gAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASLgoJY29uc3VsdGVkGBwgASgLMhkuYW5uZWFsLnBlZXIudjEuQ29uc3VsdGVkSAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAQgYKBGJvZHlKBAgbEBwiyAEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLaAQoEUG9uZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiSAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCCJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCL+AgoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoABCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkipQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SEQoJam9pbmVkX2F0GAkgASgEEhIKCnJlbW92ZWRfYXQYCiABKAQibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIjQKB0NvbnN1bHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIi0KCUNvbnN1bHRlZBINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iCAoGU3VydmV5IqQBCghTdXJ2ZXllZBIPCgdyZWxlYXNlGAEgASgJEg0KBXN0YXRlGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgNEg0KBWVwb2NoGAQgASgJEgoKAnVwGAUgAygJEgwKBGRvd24YBiADKAkSDQoFaGludHMYByABKA0SEwoLcXVhcmFudGluZWQYCCABKA0SEwoLcmVwYWlyX2hlbGQYCSABKAkiGQoRTGVnYWN5QW50aUVudHJvcHlKBAgBEAQiOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCL7AQoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIukKCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASQAoTbGVnYWN5X2FudGlfZW50cm9weRgKIAEoCzIhLmFubmVhbC5wZWVyLnYxLkxlZ2FjeUFudGlFbnRyb3B5SAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASKAoGc3VydmV5GA4gASgLMhYuYW5uZWFsLnBlZXIudjEuU3VydmV5SAASNQoNZmV0Y2hfYnVja2V0cxgPIAEoCzIcLmFubmVhbC5wZWVyLnYxLkZldGNoQnVja2V0c0gAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAQgYKBGJvZHlKBAgbEBwiyAEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLaAQoEUG9uZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiSAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCCJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCL+AgoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoABCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkipQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SEQoJam9pbmVkX2F0GAkgASgEEhIKCnJlbW92ZWRfYXQYCiABKAQibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSIICgZTdXJ2ZXkipAEKCFN1cnZleWVkEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSFgoOdXB0aW1lX3NlY29uZHMYAyABKA0SDQoFZXBvY2gYBCABKAkSCgoCdXAYBSADKAkSDAoEZG93bhgGIAMoCRINCgVoaW50cxgHIAEoDRITCgtxdWFyYW50aW5lZBgIIAEoDRITCgtyZXBhaXJfaGVsZBgJIAEoCSIZChFMZWdhY3lBbnRpRW50cm9weUoECAEQBCI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_anti_entropy]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -86,14 +86,14 @@ export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 1);
 
 /**
- * Each side proves that it has read the other's Hello by a digest over its encoding. So fields may be added, with higher
- * numbers, but none may be removed.
+ * Each side proves that it knows the secret by a hash over both encoded Hellos. New fields must therefore have higher
+ * numbers, and no field may be removed.
  *
  * @generated from message anneal.peer.v1.Hello
  */
 export type Hello = Message<"anneal.peer.v1.Hello"> & {
   /**
-   * The oldest version of this protocol that the sender speaks. Release 0.1 compares it with 3, and speaks no other.
+   * The oldest protocol version that the sender speaks. Release 0.1 accepts only 3.
    *
    * @generated from field: uint32 protocol_version = 1;
    */
@@ -115,7 +115,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   nodeId: string;
 
   /**
-   * The release of the software, for people.
+   * The software release, for operators.
    *
    * @generated from field: string release = 5;
    */
@@ -129,14 +129,14 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   nonce: Uint8Array;
 
   /**
-   * 16 random bytes, the same for the life of a process: tells two processes with one id apart.
+   * 16 random bytes that distinguish two processes with the same node id.
    *
    * @generated from field: bytes process = 7;
    */
   process: Uint8Array;
 
   /**
-   * The setting that says how many replicas a key has, as "replication.n 3".
+   * The replication setting, such as "replication.n 3".
    *
    * @generated from field: string replicas = 8;
    */
@@ -162,7 +162,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   sealed: boolean;
 
   /**
-   * Where the other nodes reach the sender, for people.
+   * The sender's advertised address, for operators.
    *
    * @generated from field: string peer_address = 13;
    */
@@ -224,7 +224,7 @@ export const ProofSchema: GenMessage<Proof> = /*@__PURE__*/
  */
 export type Accepted = Message<"anneal.peer.v1.Accepted"> & {
   /**
-   * The monotonic clock of the accepting side, which deadlines for it go by.
+   * The monotonic clock of the accepting side. The dialer expresses deadlines in this clock.
    *
    * @generated from field: double clock_ms = 1;
    */
@@ -272,7 +272,7 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
   id: bigint;
 
   /**
-   * Digest of the member set that the sender goes by.
+   * The sender's ring epoch, a digest of the member set.
    *
    * @generated from field: string epoch = 2;
    */
@@ -337,10 +337,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "storeHint";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.Consult consult = 12;
+     * @generated from field: anneal.peer.v1.PeerCheckRequest peer_check = 12;
      */
-    value: Consult;
-    case: "consult";
+    value: PeerCheckRequest;
+    case: "peerCheck";
   } | {
     /**
      * @generated from field: anneal.peer.v1.Report report = 13;
@@ -409,10 +409,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "gossiped";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.Consulted consulted = 28;
+     * @generated from field: anneal.peer.v1.PeerCheckReply peer_check_reply = 28;
      */
-    value: Consulted;
-    case: "consulted";
+    value: PeerCheckReply;
+    case: "peerCheckReply";
   } | {
     /**
      * @generated from field: anneal.peer.v1.Reported reported = 29;
@@ -458,8 +458,7 @@ export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
  */
 export type Ping = Message<"anneal.peer.v1.Ping"> & {
   /**
-   * Digest of the sender's cluster document; where it differs, documents are exchanged. From version 4 of the protocol on it
-   * does not cover the buckets.
+   * The digest of the sender's cluster metadata. A mismatch triggers Gossip. Since version 4 it excludes the buckets.
    *
    * @generated from field: string metadata_digest = 1;
    */
@@ -471,28 +470,28 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
   acceptsWrites: boolean;
 
   /**
-   * There are ranges of which the sender answers no reads before it has been compared with its peers.
+   * The sender serves no reads of some partitions until anti-entropy has repaired them.
    *
    * @generated from field: bool behind = 3;
    */
   behind: boolean;
 
   /**
-   * Hints that the sender keeps, by the node that they are for.
+   * The sender's hints, by target.
    *
    * @generated from field: repeated anneal.peer.v1.HintCount hints = 4;
    */
   hints: HintCount[];
 
   /**
-   * The sender is about to stop, and coordinates no writes for others any more.
+   * The sender is stopping and no longer coordinates forwarded writes.
    *
    * @generated from field: bool stopping = 5;
    */
   stopping: boolean;
 
   /**
-   * Digest of the records of all buckets; where it differs, the receiver fetches what it lacks.
+   * The digest of all bucket records. A mismatch triggers FetchBuckets.
    *
    * @generated from field: bytes buckets_digest = 6;
    */
@@ -523,14 +522,14 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
   freeBytes: bigint;
 
   /**
-   * With less than this values are refused.
+   * The node refuses values below this limit.
    *
    * @generated from field: uint64 min_free_bytes = 2;
    */
   minFreeBytes: bigint;
 
   /**
-   * Deletes are still taken: they make room.
+   * The node still accepts deletes, because they free space.
    *
    * @generated from field: bool accepts_deletes = 3;
    */
@@ -559,7 +558,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
   count: number;
 
   /**
-   * The partitions of these hints: bit n stands for the partitions that leave n when divided by 256. Empty: any.
+   * A bitmap of the partitions of these hints, modulo 256. Empty means unknown.
    *
    * @generated from field: bytes places = 3;
    */
@@ -644,14 +643,14 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
   key: Uint8Array;
 
   /**
-   * Hash of the object that the asking side holds; empty where it holds none.
+   * The hash of the sender's object, or empty if it has none.
    *
    * @generated from field: bytes object_hash = 3;
    */
   objectHash: Uint8Array;
 
   /**
-   * Not a replica but a stand-in is asked: for what it keeps of the key for others.
+   * Reads the receiver's hints for the key instead of its row.
    *
    * @generated from field: bool fallback = 4;
    */
@@ -670,35 +669,35 @@ export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
  */
 export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
   /**
-   * The replica holds what the asking side holds.
+   * The replica's object has the hash that the request names.
    *
    * @generated from field: bool same = 1;
    */
   same: boolean;
 
   /**
-   * Canonical bytes of the object with all its values; empty where the replica holds nothing.
+   * The canonical object, or empty if the replica has none.
    *
    * @generated from field: bytes object = 2;
    */
   object: Uint8Array;
 
   /**
-   * The object is too large for the channel of small messages: ask again over the bulk channel.
+   * The object is too large for the small channel. The reader repeats the request on the bulk channel.
    *
    * @generated from field: bool use_bulk = 3;
    */
   useBulk: boolean;
 
   /**
-   * The replica holds something that it cannot read any more, and needs a copy.
+   * The replica's row is corrupt and needs repair.
    *
    * @generated from field: bool damaged = 4;
    */
   damaged: boolean;
 
   /**
-   * Name (8 bytes) of the replica's watermark of the partition; empty where it has none, and where `same`.
+   * The name of the replica's watermark of the partition. Empty if it has none, or if `same` is set.
    *
    * @generated from field: bytes watermark = 5;
    */
@@ -727,14 +726,14 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
   key: Uint8Array;
 
   /**
-   * Canonical bytes of the merged object with all its values.
+   * The canonical merged object.
    *
    * @generated from field: bytes object = 3;
    */
   object: Uint8Array;
 
   /**
-   * Acknowledge only what outlives a power failure, since the sender is about to forget it.
+   * The receiver must sync before it acknowledges, because the sender will delete its copy.
    *
    * @generated from field: bool synced = 4;
    */
@@ -749,7 +748,7 @@ export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
- * To be kept for a replica that cannot be reached, and handed to it later.
+ * Stores a hint for an unreachable replica.
  *
  * @generated from message anneal.peer.v1.StoreHint
  */
@@ -765,7 +764,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
   key: Uint8Array;
 
   /**
-   * Canonical bytes of the merged object with all its values.
+   * The canonical merged object.
    *
    * @generated from field: bytes object = 3;
    */
@@ -787,14 +786,13 @@ export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
- * The object is durable here.
+ * The receiver has stored the object.
  *
  * @generated from message anneal.peer.v1.Acknowledged
  */
 export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
   /**
-   * Dots of versions that were put into quarantine instead, one after the other: 14 bytes of actor, then the counter as a
-   * varint. The sender does the same with its own copies.
+   * The concatenated dots of the versions that the receiver quarantined. The sender then quarantines its copies.
    *
    * @generated from field: bytes quarantined = 1;
    */
@@ -809,7 +807,7 @@ export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
- * A write that the asking node could not coordinate itself. Never passed on again.
+ * Forwards a write to its coordinator, which never forwards it again.
  *
  * @generated from message anneal.peer.v1.Coordinate
  */
@@ -850,7 +848,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
   ttlMs: bigint;
 
   /**
-   * Canonical bytes of the version vector that the writer had seen.
+   * The client's causal context, as a canonical vector.
    *
    * @generated from field: bytes context = 8;
    */
@@ -882,35 +880,35 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
   returnObject: boolean;
 
   /**
-   * Only replicas count, nobody stands in for them.
+   * Only replicas count towards the quorum, not fallbacks.
    *
    * @generated from field: bool strict = 14;
    */
   strict: boolean;
 
   /**
-   * No replica can be reached: the receiver is to coordinate in place of one.
+   * No replica is reachable, so the receiver coordinates as a fallback.
    *
    * @generated from field: bool as_fallback = 15;
    */
   asFallback: boolean;
 
   /**
-   * The region that `local_quorum` speaks of: that of the sender. Empty where it does not matter.
+   * The sender's region, for `local_quorum`.
    *
    * @generated from field: string local_region = 16;
    */
   localRegion: string;
 
   /**
-   * By the monotonic clock of the receiver: found in its socket later than that, the write was given up long ago.
+   * The deadline for starting the write, by the receiver's monotonic clock.
    *
    * @generated from field: uint64 not_after_ms = 17;
    */
   notAfterMs: bigint;
 
   /**
-   * `context` has the latest writes alone that the writer had seen, and not what these had seen.
+   * `context` names only the latest versions that the client saw, without their causal contexts.
    *
    * @generated from field: bool heads_only = 18;
    */
@@ -976,14 +974,14 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
   asked: number;
 
   /**
-   * Where it was asked for: canonical bytes of the merged object.
+   * The canonical merged object, if `return_object` was set.
    *
    * @generated from field: bytes object = 6;
    */
   object: Uint8Array;
 
   /**
-   * How many of those that answered stood in for a replica.
+   * The number of fallbacks among `answered`.
    *
    * @generated from field: uint32 hinted = 7;
    */
@@ -1043,7 +1041,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
   state: string;
 
   /**
-   * Canonical bytes of the object without large values; empty where the replica holds nothing.
+   * The canonical object without its large values, or empty if the replica has none.
    *
    * @generated from field: bytes object = 2;
    */
@@ -1077,7 +1075,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
   partition: number;
 
   /**
-   * Row key to begin at; empty for the partition's first.
+   * The row key at which to start, or empty for the first.
    *
    * @generated from field: bytes from = 4;
    */
@@ -1089,14 +1087,14 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
   limit: number;
 
   /**
-   * By the clock of the node that asks, which decides what has expired.
+   * The sender's wall clock, which decides what has expired.
    *
    * @generated from field: double now_ms = 6;
    */
   nowMs: number;
 
   /**
-   * Not the rows of the receiver are wanted, but the keys for which it keeps hints for this replica.
+   * If set, lists the receiver's hints for this replica instead of its rows.
    *
    * @generated from field: string hints_for = 7;
    */
@@ -1120,7 +1118,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
   keys: ListedKey[];
 
   /**
-   * Row key to go on at; empty at the partition's end.
+   * The row key at which to continue, or empty at the end of the partition.
    *
    * @generated from field: bytes next = 2;
    */
@@ -1154,7 +1152,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
   live: boolean;
 
   /**
-   * Row key, which gives the order of the walk.
+   * The row key, which orders the scan.
    *
    * @generated from field: bytes row = 4;
    */
@@ -1169,14 +1167,14 @@ export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
- * The cluster document of the sender; the answer is the receiver's after merging. From version 4 of the protocol on a
- * document has only the buckets that its sender has changed, and the answer has the receiver's records of these.
+ * Sends cluster metadata. The response is the receiver's metadata after merging. Since version 4, both carry only the
+ * buckets that the sender has changed.
  *
  * @generated from message anneal.peer.v1.Gossip
  */
 export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
   /**
-   * Empty: only asks.
+   * Absent if the sender only wants the receiver's metadata.
    *
    * @generated from field: anneal.peer.v1.ClusterMetadata metadata = 1;
    */
@@ -1229,7 +1227,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
   sealed: boolean;
 
   /**
-   * One drawn by each founder, in order: documents that share one are of one cluster. Release 0.1 has none.
+   * One random id from each founder, sorted. Nodes that share an id belong to one cluster. Release 0.1 has none.
    *
    * @generated from field: repeated string ids = 4;
    */
@@ -1378,14 +1376,14 @@ export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*
  */
 export type FetchBuckets = Message<"anneal.peer.v1.FetchBuckets"> & {
   /**
-   * The sender's digests of the groups, one after the other, 16 bytes each.
+   * The sender's 16-byte group digests, concatenated.
    *
    * @generated from field: bytes group_digests = 1;
    */
   groupDigests: Uint8Array;
 
   /**
-   * The first group that is asked about.
+   * The first group to compare.
    *
    * @generated from field: uint32 from = 2;
    */
@@ -1404,14 +1402,14 @@ export const FetchBucketsSchema: GenMessage<FetchBuckets> = /*@__PURE__*/
  */
 export type BucketsFetched = Message<"anneal.peer.v1.BucketsFetched"> & {
   /**
-   * Whole groups, those that differ. More of them may follow than a message should have.
+   * The complete groups that differ.
    *
    * @generated from field: repeated anneal.peer.v1.Bucket buckets = 1;
    */
   buckets: Bucket[];
 
   /**
-   * The group to go on at; 0 where that was all.
+   * The group at which to continue, or 0 at the end.
    *
    * @generated from field: uint32 next = 2;
    */
@@ -1426,11 +1424,11 @@ export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
- * Asks a replica about versions that it ought to have, or to have had.
+ * Asks a replica to vote on versions that may be resurrected.
  *
- * @generated from message anneal.peer.v1.Consult
+ * @generated from message anneal.peer.v1.PeerCheckRequest
  */
-export type Consult = Message<"anneal.peer.v1.Consult"> & {
+export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
   /**
    * @generated from field: bytes bucket = 1;
    */
@@ -1450,16 +1448,16 @@ export type Consult = Message<"anneal.peer.v1.Consult"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.Consult.
- * Use `create(ConsultSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.PeerCheckRequest.
+ * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
-export const ConsultSchema: GenMessage<Consult> = /*@__PURE__*/
+export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
- * @generated from message anneal.peer.v1.Consulted
+ * @generated from message anneal.peer.v1.PeerCheckReply
  */
-export type Consulted = Message<"anneal.peer.v1.Consulted"> & {
+export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
   /**
    * One byte for each dot: 0 not known, 1 the replica has it, 2 it lacks it and its watermark covers it.
    *
@@ -1468,7 +1466,7 @@ export type Consulted = Message<"anneal.peer.v1.Consulted"> & {
   votes: Uint8Array;
 
   /**
-   * What the replica can answer for in the partition: canonical bytes of a watermark.
+   * The watermark up to which the votes are reliable, encoded as in Reported.content.
    *
    * @generated from field: bytes watermark = 2;
    */
@@ -1476,10 +1474,10 @@ export type Consulted = Message<"anneal.peer.v1.Consulted"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.Consulted.
- * Use `create(ConsultedSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.PeerCheckReply.
+ * Use `create(PeerCheckReplySchema)` to create a new message.
  */
-export const ConsultedSchema: GenMessage<Consulted> = /*@__PURE__*/
+export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
@@ -1674,7 +1672,7 @@ export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__P
   messageDesc(file_anneal_peer_v1_peer, 37, 0);
 
 /**
- * Asks a member how it is and whom it sees, for people who look at the cluster.
+ * Asks a member for its state and its view of the cluster, for the dashboard.
  *
  * @generated from message anneal.peer.v1.Survey
  */
@@ -1710,14 +1708,14 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
   uptimeSeconds: number;
 
   /**
-   * Digest of the member set that the answering side goes by.
+   * The member's ring epoch.
    *
    * @generated from field: string epoch = 4;
    */
   epoch: string;
 
   /**
-   * The members that it knows, itself not among them.
+   * The other members.
    *
    * @generated from field: repeated string up = 5;
    */
@@ -1729,21 +1727,21 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
   down: string[];
 
   /**
-   * What waits there for others.
+   * The number of hints that the member holds.
    *
    * @generated from field: uint32 hints = 7;
    */
   hints: number;
 
   /**
-   * Versions that are set aside there.
+   * The number of versions in its quarantine.
    *
    * @generated from field: uint32 quarantined = 8;
    */
   quarantined: number;
 
   /**
-   * Why background repair begins nothing there; empty where nothing is in the way.
+   * Why its background repair is paused, or empty.
    *
    * @generated from field: string repair_held = 9;
    */
@@ -1777,7 +1775,7 @@ export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE_
  */
 export type Failure = Message<"anneal.peer.v1.Failure"> & {
   /**
-   * A code of core/errors, or `epoch` where the two sides go by different member sets.
+   * A code from core/errors.ts, or `epoch` for a ring epoch mismatch.
    *
    * @generated from field: string code = 1;
    */
@@ -1789,7 +1787,8 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
   message: string;
 
   /**
-   * Facts about a failed write that help its caller, as a JSON object: see server/peers/wire/failure-details.ts. Empty: none.
+   * Empty, or a JSON object with members for the client's error response: needed, answered, asked, down, full,
+   * freeBytes, minFreeBytes, parameter, siblings, siblingsMax, stored.
    *
    * @generated from field: string details = 3;
    */
@@ -1804,9 +1803,8 @@ export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
- * What nodes say to each other. One stream of LinkMessages in each direction; after the handshake, requests and
- * responses are frames, multiplexed by id, and everything that is produced in one turn of the event loop travels as
- * one message.
+ * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one
+ * event-loop tick travel in one LinkMessage.
  *
  * @generated from service anneal.peer.v1.PeerLink
  */
