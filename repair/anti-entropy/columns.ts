@@ -13,7 +13,7 @@ import {
   makeActor
 } from '../../storage/versions/version-vector.ts'
 import { check } from './messages.ts'
-import type { ShippedRow } from './range-side.ts'
+import type { ShippedRow } from './session-replica.ts'
 
 export function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0)

@@ -3,7 +3,7 @@ import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
-import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './range-side.ts'
+import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './session-replica.ts'
 
 export const keyDigestBytes = 5
 export const keyPrefixBytes = 3

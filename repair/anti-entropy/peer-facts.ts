@@ -8,7 +8,7 @@ import {
 import { partitionsMax } from '../../ring/token.ts'
 import { decodeRanges, encodeRanges } from './columns.ts'
 import { check } from './messages.ts'
-import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './range-side.ts'
+import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session-replica.ts'
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
 

@@ -11,7 +11,7 @@ import type {
   ShippedRow,
   SliceRequest,
   WantedRow
-} from './range-side.ts'
+} from './session-replica.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
 
 /** The parts of a node that all its sessions share. */

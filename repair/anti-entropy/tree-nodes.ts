@@ -1,6 +1,6 @@
 import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
 import { check } from './messages.ts'
-import type { PartitionSnapshot } from './range-side.ts'
+import type { PartitionSnapshot } from './session-replica.ts'
 
 /** Tree snapshots by partition. */
 export type Trees = ReadonlyMap<number, PartitionSnapshot>

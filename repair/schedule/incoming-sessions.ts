@@ -1,4 +1,4 @@
-import type { Responder, ResponderReport } from '../anti-entropy/responder.ts'
+import type { Responder, ResponderReport } from '../anti-entropy/responder/responder.ts'
 import type { Ledger } from './ledger.ts'
 
 type Sessions = Pick<Responder, 'handle' | 'close' | 'inProgress' | 'isOpenWith' | 'sessions'>

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { RunningSession } from '../anti-entropy/initiator.ts'
+import type { RunningSession } from '../anti-entropy/initiator/initiator.ts'
 import { noCounters, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
 

@@ -1,4 +1,4 @@
-import type { ResponderReport } from '../anti-entropy/responder.ts'
+import type { ResponderReport } from '../anti-entropy/responder/responder.ts'
 import {
   addCounters,
   noCounters,

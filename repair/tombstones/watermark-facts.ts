@@ -11,7 +11,7 @@ import type {
   FactOffer,
   PreparedProof,
   ProofNote
-} from '../anti-entropy/range-side.ts'
+} from '../anti-entropy/session-replica.ts'
 import { makePair } from './pair-proofs.ts'
 import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'

@@ -29,7 +29,7 @@ export const operatorMutants: readonly Mutant[] = [
     rule: 'A dry run ships nothing.',
     edits: [
       {
-        file: 'repair/anti-entropy/leaf-repair.ts',
+        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
         find: '  if (!context.spec.dryRun) await transferRows(context, transfers.flat())\n',
         replace: '  await transferRows(context, transfers.flat())\n'
       }

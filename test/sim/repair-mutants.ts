@@ -14,7 +14,7 @@ const arrival = 'repair/ingest/ingest-rule.ts'
 const collection = 'repair/tombstones/collection.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'
-const responder = 'repair/anti-entropy/responder-session.ts'
+const responder = 'repair/anti-entropy/responder/responder-session.ts'
 
 /** Rules of hints, hash trees, exchanges and watermarks, each broken. */
 export const repairMutants: readonly Mutant[] = [
@@ -169,12 +169,12 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/anti-entropy/partition-progress.ts',
+        file: 'repair/anti-entropy/initiator/partition-progress.ts',
         find: "this.needsRecheck ? 'again' : 'equal'",
         replace: "this.passes < 0 ? 'again' : 'equal'"
       },
       {
-        file: 'repair/anti-entropy/leaf-repair.ts',
+        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
         find: "    progress.obstacle = 'rows that differ are still being written'\n",
         replace: ''
       }
@@ -185,7 +185,7 @@ export const repairMutants: readonly Mutant[] = [
     rule: 'A proof is made of rows that are on disk on both sides.',
     edits: [
       {
-        file: 'repair/anti-entropy/session-close.ts',
+        file: 'repair/anti-entropy/initiator/close-partitions.ts',
         find: '  await worker.run(() => replica.sync())\n',
         replace: ''
       },
@@ -202,7 +202,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyComparisons,
     edits: [
       {
-        file: 'repair/anti-entropy/leaf-repair.ts',
+        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
         find: "    progress.obstacle = 'rows that differ are still being written'\n",
         replace: ''
       }

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { partitionsMax } from '../../../ring/token.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
-import { keyOf } from './side.ts'
+import { keyOf } from './memory-replica.ts'
 
 const list = <T>(values: fc.Arbitrary<T>) => fc.array(values, { maxLength: 4 })
 const plain = { noNullPrototype: true } as const

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { BulkReplica, Population } from './bulk-side.ts'
+import { BulkReplica, Population } from './bulk-replica.ts'
 import { Pair } from './pair.ts'
 
 const partitionCount = 256

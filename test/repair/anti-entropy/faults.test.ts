@@ -8,7 +8,7 @@ import {
 } from '../../../repair/anti-entropy/messages.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { type Fate, Pair, stepOf } from './pair.ts'
-import { keyOf, MemoryReplica, tableName, version } from './side.ts'
+import { keyOf, MemoryReplica, tableName, version } from './memory-replica.ts'
 
 const partitionCount = 16
 const partitions = Array.from({ length: partitionCount }, (_, p) => p)

@@ -11,7 +11,7 @@ import {
 import { mutateFields } from '../../fuzz/field-mutations.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { Pair } from './pair.ts'
-import { MemoryReplica, replicaWith } from './side.ts'
+import { MemoryReplica, replicaWith } from './memory-replica.ts'
 
 /** Opens partition 0 at a responder and returns its reply to `step`. */
 async function replyTo(step: RequestStep) {

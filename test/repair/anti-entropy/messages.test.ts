@@ -21,7 +21,7 @@ import { encodeOffers } from '../../../repair/anti-entropy/peer-facts.ts'
 import { decodeHeaders, encodeHeaders } from '../../../repair/anti-entropy/row-headers.ts'
 import { partitionsMax } from '../../../ring/token.ts'
 import { dotLists, leafHeaders, partitionSets, rowLists } from './arbitraries.ts'
-import { keyOf, version } from './side.ts'
+import { keyOf, version } from './memory-replica.ts'
 
 const session = Buffer.alloc(8)
 const viaRequest = (fields: RequestFields) => decodeRequest(encodeRequest({ session, ...fields }))

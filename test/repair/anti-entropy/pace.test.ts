@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { TokenBucket } from '../../../repair/pacing/token-bucket.ts'
 import { Pair } from './pair.ts'
-import { keyOf, MemoryReplica, replicaWith, version } from './side.ts'
+import { keyOf, MemoryReplica, replicaWith, version } from './memory-replica.ts'
 
 const partitions = Array.from({ length: 16 }, (_, p) => p)
 const rows = 3000

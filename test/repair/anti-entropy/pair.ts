@@ -1,5 +1,5 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
-import { Initiator, type RunningSession } from '../../../repair/anti-entropy/initiator.ts'
+import { Initiator, type RunningSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
 import {
   decodeRequest,
   type FailureFrame,
@@ -7,13 +7,13 @@ import {
   type ResponseFrame
 } from '../../../repair/anti-entropy/messages.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
-import type { SessionReplica } from '../../../repair/anti-entropy/range-side.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
 import type {
   InitiatorOptions,
   RequestOutcome
-} from '../../../repair/anti-entropy/request-retry.ts'
-import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder.ts'
-import type { SessionSpec } from '../../../repair/anti-entropy/session-context.ts'
+} from '../../../repair/anti-entropy/initiator/request-retry.ts'
+import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder/responder.ts'
+import type { SessionSpec } from '../../../repair/anti-entropy/initiator/session-context.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
   decodeLinkMessage,
@@ -22,7 +22,7 @@ import {
 } from '../../../server/peers/wire/frame-codec.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
-import { tableName } from './side.ts'
+import { tableName } from './memory-replica.ts'
 
 interface Timer {
   readonly atMs: number

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemoryReplica, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './memory-replica.ts'
 
 const all = (count: number) => Array.from({ length: count }, (_, p) => p)
 

@@ -12,7 +12,7 @@ import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 import { describeRequest, describeResponse, describeVersions } from './describe-messages.ts'
 import { Pair, stepOf } from './pair.ts'
-import { keyOf, MemoryReplica, version } from './side.ts'
+import { keyOf, MemoryReplica, version } from './memory-replica.ts'
 
 const partitions = [0, 1, 2, 3]
 

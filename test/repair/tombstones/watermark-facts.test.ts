@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { DecodeError } from '../../../core/errors.ts'
-import type { PreparedProof } from '../../../repair/anti-entropy/range-side.ts'
+import type { PreparedProof } from '../../../repair/anti-entropy/session-replica.ts'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
 import type { ReportTable } from '../../../repair/tombstones/report-table.ts'
 import { nameOfTable, packTable } from '../../../repair/tombstones/report-table-codec.ts'

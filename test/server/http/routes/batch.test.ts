@@ -8,7 +8,7 @@ import { registerBatchRoute } from '../../../../server/http/routes/batch.ts'
 import { validateRequests } from '../../../../server/http/schemas/validator.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
-import { version } from '../../../repair/anti-entropy/side.ts'
+import { version } from '../../../repair/anti-entropy/memory-replica.ts'
 
 const ops = Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))
 /** All reads of one tick may start before the first one returns. */

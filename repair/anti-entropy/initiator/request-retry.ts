@@ -1,15 +1,15 @@
-import { equalBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
-import { peerBytesPerMsMin } from '../../core/limits.ts'
-import type { Channel, RandomSource } from '../../core/ports.ts'
-import type { Frame } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { equalBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import type { Channel, RandomSource } from '../../../core/ports.ts'
+import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type FailureFrame,
   inTransitResponse,
   type RequestFrame,
   type ResponseFrame
-} from './messages.ts'
-import type { SessionPorts, SessionWorker } from './session-worker.ts'
+} from '../messages.ts'
+import type { SessionPorts, SessionWorker } from '../session-worker.ts'
 
 export type RequestOutcome =
   | ResponseFrame

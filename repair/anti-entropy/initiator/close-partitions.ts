@@ -1,5 +1,5 @@
-import { noBytes } from '../../core/bytes.ts'
-import { decodeRanges, encodeDotLists, encodeRanges } from './columns.ts'
+import { noBytes } from '../../../core/bytes.ts'
+import { decodeRanges, encodeDotLists, encodeRanges } from '../columns.ts'
 import type { SessionContext } from './session-context.ts'
 
 const quarantinedPerRequest = 1000

@@ -1,10 +1,10 @@
-import { assert } from '../../core/assert.ts'
-import { AnnealError } from '../../core/errors.ts'
-import type { Clock } from '../../core/ports.ts'
-import { partitionOf } from '../../ring/token.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Dot } from '../../storage/versions/version-vector.ts'
-import { encodeRows, rowBytes, sum } from './columns.ts'
+import { assert } from '../../../core/assert.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Clock } from '../../../core/ports.ts'
+import { partitionOf } from '../../../ring/token.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { Dot } from '../../../storage/versions/version-vector.ts'
+import { encodeRows, rowBytes, sum } from '../columns.ts'
 import {
   check,
   dataBytesOf,
@@ -15,13 +15,13 @@ import {
   type RequestStep,
   type Response,
   sessionIdBytes
-} from './messages.ts'
+} from '../messages.ts'
 import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
-import { PeerFacts } from './peer-facts.ts'
-import type { FactName, SessionReplica, ShippedRow } from './range-side.ts'
+import { PeerFacts } from '../peer-facts.ts'
+import type { FactName, SessionReplica, ShippedRow } from '../session-replica.ts'
 import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
-import { noCounters, type PartitionOutcome } from './session-outcome.ts'
-import { SessionWorker } from './session-worker.ts'
+import { noCounters, type PartitionOutcome } from '../session-outcome.ts'
+import { SessionWorker } from '../session-worker.ts'
 
 export interface SessionSpec {
   readonly peer: string

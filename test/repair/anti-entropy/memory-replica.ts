@@ -17,7 +17,7 @@ import type {
   ShippedRow,
   SliceRequest,
   WantedRow
-} from '../../../repair/anti-entropy/range-side.ts'
+} from '../../../repair/anti-entropy/session-replica.ts'
 import { tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'

@@ -1,5 +1,5 @@
-import { asBuffer, equalBytes, noBytes, toHex } from '../../core/bytes.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { asBuffer, equalBytes, noBytes, toHex } from '../../../core/bytes.ts'
+import { leavesPerPartition } from '../../../core/limits.ts'
 import {
   type CloseRequest,
   type OpenRequest,
@@ -8,8 +8,8 @@ import {
   type Rows,
   type TransferRequest,
   type TreeNodes
-} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionOf } from '../../ring/token.ts'
+} from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { partitionOf } from '../../../ring/token.ts'
 import {
   decodeDeltas,
   decodeDotLists,
@@ -21,7 +21,7 @@ import {
   encodeRows,
   rowBytes,
   sum
-} from './columns.ts'
+} from '../columns.ts'
 import {
   check,
   encodeResponse,
@@ -30,12 +30,12 @@ import {
   type ResponseFrame,
   rootBytes,
   rowsBytesMax
-} from './messages.ts'
-import { encodeOffers, filterOffers, PeerFacts } from './peer-facts.ts'
-import type { PartitionSnapshot, ShippedRow } from './range-side.ts'
+} from '../messages.ts'
+import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
+import type { PartitionSnapshot, ShippedRow } from '../session-replica.ts'
 import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
-import { type SessionPorts, SessionWorker } from './session-worker.ts'
-import { childDigests, differingChildren, type Trees } from './tree-nodes.ts'
+import { type SessionPorts, SessionWorker } from '../session-worker.ts'
+import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
 
 /** While repair is paused, a request for rows gets an empty response after this time. */
 const budgetTimeoutMs = 4000

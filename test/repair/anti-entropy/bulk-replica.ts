@@ -10,7 +10,7 @@ import type {
   ShippedRow,
   SliceRequest,
   WantedRow
-} from '../../../repair/anti-entropy/range-side.ts'
+} from '../../../repair/anti-entropy/session-replica.ts'
 import { leafOf, partitionOf, tokenOf } from '../../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'

@@ -1,5 +1,5 @@
-import { toHex } from '../../core/bytes.ts'
-import type { TimerHandle } from '../../core/ports.ts'
+import { toHex } from '../../../core/bytes.ts'
+import type { TimerHandle } from '../../../core/ports.ts'
 import {
   decodeRequest,
   encodeResponse,
@@ -7,10 +7,10 @@ import {
   type Request,
   type RequestFrame,
   type Respond
-} from './messages.ts'
+} from '../messages.ts'
 import { ResponderSession } from './responder-session.ts'
 import { ResponseCache, staleResponse } from './response-cache.ts'
-import type { SessionPorts } from './session-worker.ts'
+import type { SessionPorts } from '../session-worker.ts'
 
 export type ResponderReport = Readonly<ResponderSession['report']>
 

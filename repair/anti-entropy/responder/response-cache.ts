@@ -1,13 +1,13 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { peerBytesPerMsMin } from '../../core/limits.ts'
-import type { Clock } from '../../core/ports.ts'
+import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import type { Clock } from '../../../core/ports.ts'
 import {
   encodeResponse,
   inTransitResponse,
   laneCount,
   type Respond,
   type ResponseFrame
-} from './messages.ts'
+} from '../messages.ts'
 
 /** One delivery of a request: the first, or a retry. */
 interface Attempt {

@@ -1,14 +1,14 @@
-import { asBuffer } from '../../core/bytes.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { asBuffer } from '../../../core/bytes.ts'
+import { leavesPerPartition } from '../../../core/limits.ts'
 import type {
   CompareRequest,
   TransferRequest
-} from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
-import type { Version } from '../../storage/versions/version.ts'
-import type { Dot } from '../../storage/versions/version-vector.ts'
-import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas, sum } from './columns.ts'
+} from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import type { Version } from '../../../storage/versions/version.ts'
+import type { Dot } from '../../../storage/versions/version-vector.ts'
+import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas, sum } from '../columns.ts'
 import {
   contentOf,
   entryBytes,
@@ -17,14 +17,14 @@ import {
   keyPrefixBytes,
   prefixOf,
   youngMsOf
-} from './leaf-content.ts'
-import { check } from './messages.ts'
-import type { PeerFacts } from './peer-facts.ts'
-import type { LeafListing, ListedRow, ShippedRow, WantedRow } from './range-side.ts'
-import { includesDot, superseding } from './row-difference.ts'
-import { encodeHeaders, type RowHeader } from './row-headers.ts'
-import type { SessionPorts, SessionWorker } from './session-worker.ts'
-import { partitionOfLeaf, type Trees } from './tree-nodes.ts'
+} from '../leaf-content.ts'
+import { check } from '../messages.ts'
+import type { PeerFacts } from '../peer-facts.ts'
+import type { LeafListing, ListedRow, ShippedRow, WantedRow } from '../session-replica.ts'
+import { includesDot, superseding } from '../row-difference.ts'
+import { encodeHeaders, type RowHeader } from '../row-headers.ts'
+import type { SessionPorts, SessionWorker } from '../session-worker.ts'
+import { partitionOfLeaf, type Trees } from '../tree-nodes.ts'
 
 interface Session extends SessionPorts {
   readonly id: Uint8Array

@@ -1,5 +1,5 @@
-import { equalBytes } from '../../core/bytes.ts'
-import type { Rows, TransferResponse } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { equalBytes } from '../../../core/bytes.ts'
+import type { Rows, TransferResponse } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeDotLists,
   decodeRows,
@@ -7,14 +7,14 @@ import {
   encodeDigests,
   encodeDotLists,
   rowBytes
-} from './columns.ts'
-import { keyDigestOf, keyPrefixBytes, prefixOf } from './leaf-content.ts'
-import { check, rowsBytesMax } from './messages.ts'
+} from '../columns.ts'
+import { keyDigestOf, keyPrefixBytes, prefixOf } from '../leaf-content.ts'
+import { check, rowsBytesMax } from '../messages.ts'
 import type { PartitionProgress } from './partition-progress.ts'
-import type { ShippedRow } from './range-side.ts'
+import type { ShippedRow } from '../session-replica.ts'
 import type { SessionContext } from './session-context.ts'
 import type { RowTransfer } from './transfer-plan.ts'
-import { partitionOfLeaf } from './tree-nodes.ts'
+import { partitionOfLeaf } from '../tree-nodes.ts'
 
 const fetchesPerRequest = 1024
 /** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */

@@ -17,7 +17,7 @@ import type {
   ShippedRow,
   SliceRequest,
   WantedRow
-} from '../../repair/anti-entropy/range-side.ts'
+} from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'

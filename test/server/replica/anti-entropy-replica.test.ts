@@ -8,13 +8,13 @@ import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import {
   AntiEntropyReplica,
   type AntiEntropyReplicaOptions
-} from '../../../server/replica/node-range-side.ts'
+} from '../../../server/replica/anti-entropy-replica.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 
-import { type OpenedReplica, openReplica } from '../open-replica.ts'
-import { MemoryReplica } from './side.ts'
+import { type OpenedReplica, openReplica } from '../../repair/open-replica.ts'
+import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
 
 const notAsked = () => {
   throw new Error('rows are taken in without it')

@@ -1,4 +1,4 @@
-import { nothingShipped, type PartitionOutcome, type SessionCounters } from './session-outcome.ts'
+import { nothingShipped, type PartitionOutcome, type SessionCounters } from '../session-outcome.ts'
 
 export type Counters = Record<keyof SessionCounters, number>
 
