@@ -61,7 +61,7 @@ const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)
 
 const clock = { now: () => 0, monotonic: () => 0 }
-const knowsNobody = { clock, isTaken: () => false }
+const withoutPeers = { clock, isTaken: () => false }
 
 /** The accepting node of all targets. */
 export const acceptorOptions: AcceptorHandshakeOptions = {
@@ -114,7 +114,7 @@ export function dialedBy(peer: number): readonly Uint8Array[] {
 /** Returns the messages that a legitimate acceptor sends to the dialer. */
 export function answeredBy(peer: number): readonly Uint8Array[] {
   const options = optionsOf(peers[peer] ?? self)
-  return converse(dialerOptions, { ...options, ...knowsNobody }).accepted
+  return converse(dialerOptions, { ...options, ...withoutPeers }).accepted
 }
 
 const detailCharactersMax = 1000
@@ -138,7 +138,7 @@ function play(
     const outcome = handshake.receive(message)
     checkOutcome(outcome)
     if (outcome.kind === 'ready') {
-      mustHold(outcome.peer !== null, 'nobody gets through without a greeting')
+      mustHold(outcome.peer !== null, 'no peer passes without a greeting')
       return outcome.peer
     }
     if (outcome.kind === 'refused') return null
@@ -157,7 +157,7 @@ const greetingsOfPeers = new Set(
  */
 function verdictOn(peer: Greeting | null): Verdict {
   if (peer === null) return 'refused'
-  mustHold(greetingsOfPeers.has(idOf(peer)), 'nobody gets through with a greeting that was altered')
+  mustHold(greetingsOfPeers.has(idOf(peer)), 'no peer passes with a greeting that was altered')
   return 'accepted'
 }
 
@@ -176,7 +176,7 @@ export function acceptorHandshakeTarget(): FuzzTarget {
 export function dialerHandshakeTarget(): FuzzTarget {
   const corpus = peers.map((_, index) => packMessages(answeredBy(index)))
   const others = strangers.map((who) => {
-    const acceptor = { ...optionsOf(who), ...knowsNobody }
+    const acceptor = { ...optionsOf(who), ...withoutPeers }
     return packMessages(converse(dialerOptions, acceptor).accepted)
   })
   const echoes = peers.map((_, index) => packMessages(dialedBy(index)))

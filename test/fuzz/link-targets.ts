@@ -210,7 +210,7 @@ function dial() {
   const connection = new RecordedConnection()
   const dialed: ConnectionEvents[] = []
   const transport: Transport = {
-    listen: () => Promise.reject(new Error('nobody listens here')),
+    listen: () => Promise.reject(new Error('this transport only dials')),
     dial: (_address, _channel, events) => {
       dialed.push(events)
       return connection

@@ -152,7 +152,7 @@ export function identityTarget(seed: string): FuzzTarget {
     mustHold(equalBytes(encodeIdentity(identity.value), input), 'an identity has one encoding')
     const dotGenerator = new DotGenerator(random, identity.value, new RecentDots(1))
     const { dot } = dotGenerator.generateDot(objectKey, newRow)
-    mustHold(valueRowKey(objectKey, dot).length > 0, 'whoever reads an identity can mint')
+    mustHold(valueRowKey(objectKey, dot).length > 0, 'a decoded identity can generate dots')
     return 'accepted'
   }
   return { name: 'identity', corpus, donors: corpus, mutate: mutateBytes, run }

@@ -2,7 +2,7 @@ import { antiEntropyRequestTarget, antiEntropyResponseTarget } from './anti-entr
 import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
 import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
-import { coldBodyTarget, metadataTarget, framesTarget, handshakeTarget } from './proto-targets.ts'
+import { coldBodyTarget, framesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
 import {
   identityTarget,
   objectKeyTarget,

@@ -1,15 +1,15 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Channel } from '../../../core/ports.ts'
 import { encodeRequest } from '../messages.ts'
-import { runPasses } from './passes.ts'
-import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
-import { SessionContext, type SessionSpec } from './session-context.ts'
 import {
   nothingShipped,
   type PartitionOutcome,
   type SessionCounters,
   type SessionOutcome
 } from '../session-outcome.ts'
+import { runPasses } from './passes.ts'
+import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
+import { SessionContext, type SessionSpec } from './session-context.ts'
 
 /** Well below the responder's idle timeout. */
 const keepAliveMs = 3000

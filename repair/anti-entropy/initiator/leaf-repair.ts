@@ -3,10 +3,10 @@ import { decodeDeltas, encodeDeltas } from '../columns.ts'
 import { contentOf, entryBytes } from '../leaf-content.ts'
 import { check } from '../messages.ts'
 import { decodeHeaders } from '../row-headers.ts'
+import { partitionOfLeaf } from '../tree-nodes.ts'
 import { transferRows } from './row-transfer.ts'
 import { inLanes, passMs, type SessionContext } from './session-context.ts'
 import { type LeafDifference, planTransfers, type RowTransfer } from './transfer-plan.ts'
-import { partitionOfLeaf } from '../tree-nodes.ts'
 
 const rowsPerRequest = 1024
 const leavesPerRequest = 256

@@ -2,12 +2,12 @@ import { noBytes } from '../../../core/bytes.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { encodeRanges } from '../columns.ts'
 import { check, rootBytes } from '../messages.ts'
-import type { PartitionProgress } from './partition-progress.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
+import type { Trees } from '../tree-nodes.ts'
+import type { PartitionProgress } from './partition-progress.ts'
 import type { SessionContext } from './session-context.ts'
 import { descend } from './tree-descent.ts'
-import type { Trees } from '../tree-nodes.ts'
 
 /** The work of one pass. */
 interface Differences {

@@ -1,11 +1,11 @@
 import { sum } from '../columns.ts'
+import { partitionOfLeaf } from '../tree-nodes.ts'
+import { closePartitions } from './close-partitions.ts'
 import { LeafRepair } from './leaf-repair.ts'
+import { openPartitions } from './open-partitions.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import { streamRows } from './row-stream.ts'
-import { closePartitions } from './close-partitions.ts'
 import type { SessionContext } from './session-context.ts'
-import { openPartitions } from './open-partitions.ts'
-import { partitionOfLeaf } from '../tree-nodes.ts'
 
 /** The number of leaves or rows that take about a second. */
 const shortPassMax = 1000

@@ -10,11 +10,11 @@ import {
 } from '../columns.ts'
 import { keyDigestOf, keyPrefixBytes, prefixOf } from '../leaf-content.ts'
 import { check, rowsBytesMax } from '../messages.ts'
-import type { PartitionProgress } from './partition-progress.ts'
 import type { ShippedRow } from '../session-replica.ts'
+import { partitionOfLeaf } from '../tree-nodes.ts'
+import type { PartitionProgress } from './partition-progress.ts'
 import type { SessionContext } from './session-context.ts'
 import type { RowTransfer } from './transfer-plan.ts'
-import { partitionOfLeaf } from '../tree-nodes.ts'
 
 const fetchesPerRequest = 1024
 /** A transfer of up to this many rows asks for the new roots, which usually saves the next pass. */

@@ -16,12 +16,12 @@ import {
   type Response,
   sessionIdBytes
 } from '../messages.ts'
-import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
 import { PeerFacts } from '../peer-facts.ts'
-import type { FactName, SessionReplica, ShippedRow } from '../session-replica.ts'
-import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
 import { noCounters, type PartitionOutcome } from '../session-outcome.ts'
+import type { FactName, SessionReplica, ShippedRow } from '../session-replica.ts'
 import { SessionWorker } from '../session-worker.ts'
+import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
+import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
 
 export interface SessionSpec {
   readonly peer: string

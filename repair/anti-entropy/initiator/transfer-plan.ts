@@ -1,8 +1,8 @@
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from '../leaf-content.ts'
-import type { ListedRow, SessionReplica, WantedRow } from '../session-replica.ts'
 import { differenceOf, includesDot, superseding } from '../row-difference.ts'
 import type { RowHeader } from '../row-headers.ts'
+import type { ListedRow, SessionReplica, WantedRow } from '../session-replica.ts'
 
 /** The rows of one leaf that have no identical row on the other side. */
 export interface LeafDifference {

@@ -1,9 +1,9 @@
 import { treeFanOut } from '../../../core/limits.ts'
 import { decodeDeltas, encodeDeltas } from '../columns.ts'
 import { check } from '../messages.ts'
-import { inLanes, type SessionContext } from './session-context.ts'
 import { batches } from '../session-worker.ts'
 import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
+import { inLanes, type SessionContext } from './session-context.ts'
 
 /** 64 KiB of digests. */
 const nodesPerRequest = 682

@@ -20,9 +20,9 @@ import {
 } from '../leaf-content.ts'
 import { check } from '../messages.ts'
 import type { PeerFacts } from '../peer-facts.ts'
-import type { LeafListing, ListedRow, ShippedRow, WantedRow } from '../session-replica.ts'
 import { includesDot, superseding } from '../row-difference.ts'
 import { encodeHeaders, type RowHeader } from '../row-headers.ts'
+import type { LeafListing, ListedRow, ShippedRow, WantedRow } from '../session-replica.ts'
 import type { SessionPorts, SessionWorker } from '../session-worker.ts'
 import { partitionOfLeaf, type Trees } from '../tree-nodes.ts'
 

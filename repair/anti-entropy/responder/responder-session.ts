@@ -33,9 +33,9 @@ import {
 } from '../messages.ts'
 import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
 import type { PartitionSnapshot, ShippedRow } from '../session-replica.ts'
-import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
 import { type SessionPorts, SessionWorker } from '../session-worker.ts'
 import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
+import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
 
 /** While repair is paused, a request for rows gets an empty response after this time. */
 const budgetTimeoutMs = 4000

@@ -8,9 +8,9 @@ import {
   type RequestFrame,
   type Respond
 } from '../messages.ts'
+import type { SessionPorts } from '../session-worker.ts'
 import { ResponderSession } from './responder-session.ts'
 import { ResponseCache, staleResponse } from './response-cache.ts'
-import type { SessionPorts } from '../session-worker.ts'
 
 export type ResponderReport = Readonly<ResponderSession['report']>
 

@@ -6,7 +6,7 @@ import { Pair } from './pair.ts'
 const partitionCount = 256
 const million = new Population(1_000_000, partitionCount)
 
-async function exchange(population: Population, stale: number, staleIsOurs: boolean) {
+async function repair(population: Population, stale: number, staleIsOurs: boolean) {
   const ours = new BulkReplica(population, 1)
   const theirs = new BulkReplica(population, 1)
   const behind = staleIsOurs ? ours : theirs
@@ -30,7 +30,7 @@ async function exchange(population: Population, stale: number, staleIsOurs: bool
 
 describe('of 1,000,000 keys in 256 partitions', () => {
   test('none differ: at most 8 KB', async () => {
-    const { indexBytes, roundTrips } = await exchange(million, 0, true)
+    const { indexBytes, roundTrips } = await repair(million, 0, true)
     assert.ok(indexBytes <= 8 * 1024, `${indexBytes} bytes`)
     assert.equal(roundTrips, 2)
   })
@@ -38,13 +38,13 @@ describe('of 1,000,000 keys in 256 partitions', () => {
   for (const staleIsOurs of [true, false]) {
     const side = staleIsOurs ? 'on the initiator' : 'on the responder'
     test(`3 are stale ${side}: at most 16 KB of index and 5 round trips`, async () => {
-      const { indexBytes, roundTrips } = await exchange(million, 3, staleIsOurs)
+      const { indexBytes, roundTrips } = await repair(million, 3, staleIsOurs)
       assert.ok(indexBytes <= 16 * 1024, `${indexBytes} bytes`)
       assert.ok(roundTrips <= 5, `${roundTrips} round trips`)
     })
 
     test(`1,000 are stale ${side}: at most 1 KB of index for each`, async () => {
-      const { indexBytes } = await exchange(million, 1000, staleIsOurs)
+      const { indexBytes } = await repair(million, 1000, staleIsOurs)
       assert.ok(indexBytes <= 1000 * 1024, `${indexBytes} bytes`)
     })
   }
@@ -53,6 +53,6 @@ describe('of 1,000,000 keys in 256 partitions', () => {
 // Fetching a row costs more index bytes than shipping it.
 test('a tenth of 125,000 keys is stale on the initiator: the index is at most a fifth of the rows', async () => {
   const population = new Population(125_000, partitionCount / 8)
-  const { indexBytes, dataBytes } = await exchange(population, 12_500, true)
+  const { indexBytes, dataBytes } = await repair(population, 12_500, true)
   assert.ok(indexBytes <= dataBytes / 5, `${indexBytes} of ${dataBytes} bytes`)
 })

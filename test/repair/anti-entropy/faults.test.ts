@@ -7,8 +7,8 @@ import {
   type RequestFrame
 } from '../../../repair/anti-entropy/messages.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
-import { type Fate, Pair, stepOf } from './pair.ts'
 import { keyOf, MemoryReplica, tableName, version } from './memory-replica.ts'
+import { type Fate, Pair, stepOf } from './pair.ts'
 
 const partitionCount = 16
 const partitions = Array.from({ length: partitionCount }, (_, p) => p)

@@ -10,8 +10,8 @@ import {
 } from '../../../repair/anti-entropy/messages.ts'
 import { mutateFields } from '../../fuzz/field-mutations.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
-import { Pair } from './pair.ts'
 import { MemoryReplica, replicaWith } from './memory-replica.ts'
+import { Pair } from './pair.ts'
 
 /** Opens partition 0 at a responder and returns its reply to `step`. */
 async function replyTo(step: RequestStep) {

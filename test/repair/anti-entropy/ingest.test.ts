@@ -3,8 +3,8 @@ import { describe, test } from 'node:test'
 import { compareBytes } from '../../../core/bytes.ts'
 import type { SessionReplica, ShippedRow } from '../../../repair/anti-entropy/session-replica.ts'
 import { partitionOf } from '../../../ring/token.ts'
-import { Pair } from './pair.ts'
 import { keyOf, MemoryReplica, replicaWith, version } from './memory-replica.ts'
+import { Pair } from './pair.ts'
 
 const partitions = Array.from({ length: 16 }, (_, p) => p)
 const rows = 2000

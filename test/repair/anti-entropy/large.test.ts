@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { decodeRequest, fetchesRows } from '../../../repair/anti-entropy/messages.ts'
-import { ResponseCache, staleResponse } from '../../../repair/anti-entropy/responder/response-cache.ts'
-import { Pair, StillTime } from './pair.ts'
+import {
+  ResponseCache,
+  staleResponse
+} from '../../../repair/anti-entropy/responder/response-cache.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair, StillTime } from './pair.ts'
 
 const mebibyte = 1024 * 1024
 

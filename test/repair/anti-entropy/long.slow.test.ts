@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
-import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair, stepOf } from './pair.ts'
 
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => i)
 

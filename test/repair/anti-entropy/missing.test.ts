@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { Pair } from './pair.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair } from './pair.ts'
 
 const lost = keyOf('b', 'its value cannot be read')
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { TokenBucket } from '../../../repair/pacing/token-bucket.ts'
-import { Pair } from './pair.ts'
 import { keyOf, MemoryReplica, replicaWith, version } from './memory-replica.ts'
+import { Pair } from './pair.ts'
 
 const partitions = Array.from({ length: 16 }, (_, p) => p)
 const rows = 3000

@@ -1,5 +1,10 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
 import { Initiator, type RunningSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
+import type {
+  InitiatorOptions,
+  RequestOutcome
+} from '../../../repair/anti-entropy/initiator/request-retry.ts'
+import type { SessionSpec } from '../../../repair/anti-entropy/initiator/session-context.ts'
 import {
   decodeRequest,
   type FailureFrame,
@@ -7,14 +12,12 @@ import {
   type ResponseFrame
 } from '../../../repair/anti-entropy/messages.ts'
 import { PartitionLocks } from '../../../repair/anti-entropy/partition-locks.ts'
-import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
-import type {
-  InitiatorOptions,
-  RequestOutcome
-} from '../../../repair/anti-entropy/initiator/request-retry.ts'
-import { Responder, type ResponderReport } from '../../../repair/anti-entropy/responder/responder.ts'
-import type { SessionSpec } from '../../../repair/anti-entropy/initiator/session-context.ts'
+import {
+  Responder,
+  type ResponderReport
+} from '../../../repair/anti-entropy/responder/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
 import {
   decodeLinkMessage,
   encodeFrame,

@@ -8,8 +8,8 @@ import {
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { encodeOffers, PeerFacts } from '../../../repair/anti-entropy/peer-facts.ts'
 import type { FactOffer } from '../../../repair/anti-entropy/session-replica.ts'
-import { Pair } from './pair.ts'
 import { MemoryReplica } from './memory-replica.ts'
+import { Pair } from './pair.ts'
 
 const name = (n: number) => n.toString(16).padStart(16, '0')
 const content = Buffer.from('w')

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Versions } from '../../../storage/versions/version.ts'
-import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair, stepOf } from './pair.ts'
 
 const all = (count: number) => Array.from({ length: count }, (_, p) => p)
 
@@ -221,12 +221,12 @@ describe('tombstones that both sides may have collected', () => {
         const { ours, theirs, pair, key } = collected()
         ours.mode = mode
         theirs.mode = mode
-        const buried = version('n2')
-        const overwrites = mode === 'siblings' ? [buried] : []
+        const superseded = version('n2')
+        const overwrites = mode === 'siblings' ? [superseded] : []
         const later = { tombstone: true, timeMs: 1001 }
         const [holder, other] = keptHere ? [ours, theirs] : [theirs, ours]
         holder.put(key, [version('n1', overwrites, later)])
-        other.put(key, [buried])
+        other.put(key, [superseded])
         const { partitions } = await pair.run({ partitions: all(16) })
         assert.deepEqual(
           other.get(key).map(({ tombstone }) => tombstone),
@@ -279,7 +279,7 @@ describe('versions whose holder has a full quarantine', () => {
       const zombie = version('z')
       const [holder, other] = heldHere ? [ours, theirs] : [theirs, ours]
       holder.put(keyOf('b', 'key 5'), [zombie])
-      holder.setAside = async () => {}
+      holder.quarantine = async () => {}
       other.judge = () => ({ kind: 'quarantined', dots: [zombie.dot] })
       const { counters, partitions } = await pair.run({ partitions: all(16) })
       assert.equal(counters.rowsSent + counters.rowsReceived, 2)

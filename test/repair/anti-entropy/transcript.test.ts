@@ -11,8 +11,8 @@ import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcom
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 import { describeRequest, describeResponse, describeVersions } from './describe-messages.ts'
-import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair, stepOf } from './pair.ts'
 
 const partitions = [0, 1, 2, 3]
 

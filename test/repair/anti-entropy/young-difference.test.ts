@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
 import { planTransfers } from '../../../repair/anti-entropy/initiator/transfer-plan.ts'
+import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { emptyVector, makeActor } from '../../../storage/versions/version-vector.ts'
-import { Pair, stepOf } from './pair.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
+import { Pair, stepOf } from './pair.ts'
 
 const nowMs = 1_000_000
 const youngMs = 2000

@@ -4,17 +4,17 @@ import { AnnealError } from '../../../core/errors.ts'
 import { PeerClocks } from '../../../repair/tombstones/peer-clocks.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
-import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import {
   AntiEntropyReplica,
   type AntiEntropyReplicaOptions
 } from '../../../server/replica/anti-entropy-replica.ts'
+import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
+import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
 
 import { type OpenedReplica, openReplica } from '../../repair/open-replica.ts'
-import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
+import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 
 const notAsked = () => {
   throw new Error('rows are taken in without it')

@@ -10,7 +10,7 @@ describe('failure details', () => {
       assert.deepEqual(decodeDetails(encodeDetails(one)), one)
     }
     assert.equal(encodeDetails({}), '')
-    assert.equal(encodeDetails({ maxValueBytes: 1 }), '', 'nobody else is told of it')
+    assert.equal(encodeDetails({ maxValueBytes: 1 }), '', 'peers do not receive it')
   })
 
   test('from a peer pass only if they are known and well-formed', () => {
