@@ -14,7 +14,7 @@ import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 
 /** Holds everything but the buckets. */
-export const documentKey = metaRowKey('cluster-document')
+export const metadataKey = metaRowKey('cluster-document')
 /** A second copy of the ids: after a rollback, release 0.1 rewrites the metadata without them. */
 const idsRow = 'cluster-ids'
 const rowsPerSlice = 256
@@ -34,7 +34,7 @@ export function writeCluster(store: Store, { metadata, buckets }: ClusterChange)
     if (record === null) return { type: 'del', key }
     return { type: 'put', key, content: toBinary(BucketSchema, encodeBucket([name, record])) }
   })
-  if (metadata !== null) changes.push(documentRow(documentKey, metadata))
+  if (metadata !== null) changes.push(metadataRow(metadataKey, metadata))
   if (metadata?.sealed && metadata.ids.length > 0) {
     changes.push({
       type: 'put',
@@ -46,12 +46,12 @@ export function writeCluster(store: Store, { metadata, buckets }: ClusterChange)
 }
 
 /** Writes a document down without its buckets. */
-export function documentRow(key: Buffer, metadata: ClusterMetadata): SystemRowChange {
+export function metadataRow(key: Buffer, metadata: ClusterMetadata): SystemRowChange {
   const rest = encodeMetadata({ ...metadata, buckets: BucketTable.empty })
   return { type: 'put', key, content: toBinary(ClusterMetadataSchema, rest) }
 }
 
-export function readDocumentRow(store: Store, key: Buffer): ClusterMetadata | null {
+export function readMetadataRow(store: Store, key: Buffer): ClusterMetadata | null {
   const content = store.readSystemRow(key)
   return content === null ? null : decodeMetadata(fromBinary(ClusterMetadataSchema, content))
 }
@@ -61,7 +61,7 @@ export function readDocumentRow(store: Store, key: Buffer): ClusterMetadata | nu
  * get rows of their own first.
  */
 export async function readCluster(store: Store): Promise<ClusterMetadata> {
-  const metadata = readDocumentRow(store, documentKey) ?? emptyMetadata
+  const metadata = readMetadataRow(store, metadataKey) ?? emptyMetadata
   const inRows = await readBuckets(store)
   const buckets = inRows.merge(metadata.buckets)
   const lostIds = metadata.sealed && metadata.ids.length === 0 ? store.readMeta(idsRow) : null

@@ -3,68 +3,134 @@ import { copiedClusterIds } from '../../ring/cluster-identity.ts'
 import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import { documentKey, documentRow, readDocumentRow } from './cluster-rows.ts'
+import { metadataKey, metadataRow, readMetadataRow } from './cluster-rows.ts'
 
-/** Where a data directory lies now, and what the operator says of it. */
-export interface DataPlace {
+/** Where a node runs. Empty strings stand for unknown or unset. */
+interface Placement {
   readonly nodeId: string
-  /** Tells this directory from a copy of it, wherever its disk is mounted; empty where it cannot be told. */
-  readonly mark: string
-  /** What the other nodes are told to connect to. */
   readonly peerAddress: string
-  readonly movedFrom: string | null
-  readonly copiedFrom: string | null
+  /** Stays the same when a directory is moved or mounted elsewhere, and changes in a copy. */
+  readonly directoryMark: string
+  readonly movedFrom: string
 }
 
 const markRow = 'directory-mark'
+const peerMarksRow = 'peer-directory-marks'
 const originalKey = metaRowKey('cluster-document-of-original')
+const marksPerPeer = 16
 
 /**
- * Answers the cluster document that the node is to go by. A directory that is neither where it was nor reached as it was is a copy.
- * It must not speak for the original, which may only be restarting: the other nodes would take the copy for the node that
- * moved, and refuse the original when it comes back. So it gets a cluster id of its own, the same as all copies of that cluster.
+ * Keeps a copy of a data directory from replacing its node. Otherwise, while the original
+ * restarts, the peers would take the copy for the moved node and then refuse the original. See
+ * docs/decisions/0021-copies.md.
  */
-export async function recognizeCopy(
-  store: Store,
-  metadata: ClusterMetadata,
-  place: DataPlace,
-  log: Log
-): Promise<ClusterMetadata> {
-  const { nodeId, mark, peerAddress, movedFrom, copiedFrom } = place
-  const knownMark = store.readMeta(markRow)?.toString()
-  const addressIn = ({ members }: ClusterMetadata) => members.get(nodeId)?.peer
-  const before = addressIn(metadata)
-  const original = readDocumentRow(store, originalKey)
-  if (original !== null && movedFrom !== null && addressIn(original) === movedFrom) {
-    await write(store, mark, original, null)
-    return { ...original, buckets: metadata.buckets }
+export class DataDirectory {
+  readonly placement: Placement
+  /**
+   * The directory is a copy with the node's old address: a restore, or a copy elsewhere with the
+   * same `node.advertisePeer`. The node uses no peer until one reaches it at that address.
+   */
+  isUnconfirmed = false
+  readonly #store: Store
+  /** In a copy, the metadata of the cluster that it was copied from. */
+  #original: ClusterMetadata | null
+  /** By node id, the directories that the peer has run on, the current one first. */
+  readonly #peerMarks: Map<string, string[]>
+
+  constructor(store: Store, placement: Placement) {
+    this.#store = store
+    this.placement = placement
+    this.#original = readMetadataRow(store, originalKey)
+    this.#peerMarks = new Map(JSON.parse(store.readMeta(peerMarksRow)?.toString() ?? '[]'))
   }
-  const hasMoved = before !== undefined && before !== peerAddress && before !== movedFrom
-  const isOtherDirectory = knownMark !== undefined && mark !== '' && knownMark !== mark
-  const isCopy = hasMoved && (isOtherDirectory || before === copiedFrom)
-  if (!isCopy || metadata.ids.length === 0) {
-    if (knownMark !== mark) await store.writeMeta(markRow, Buffer.from(mark))
+
+  /** Returns the metadata to start with. A copy at a new address gets cluster ids of its own. */
+  async recognize(
+    stored: ClusterMetadata,
+    copiedFrom: string | null,
+    log: Log
+  ): Promise<ClusterMetadata> {
+    const { directoryMark, peerAddress, movedFrom } = this.placement
+    const original = this.#original
+    if (original !== null && this.#addressIn(original) === movedFrom) {
+      return this.#switchTo({ ...original, buckets: stored.buckets }, null)
+    }
+    const knownMark = this.#store.readMeta(markRow)?.toString()
+    const before = this.#addressIn(stored)
+    const hasMoved = before !== undefined && before !== peerAddress && before !== movedFrom
+    const isOtherDirectory = knownMark !== undefined && ![knownMark, ''].includes(directoryMark)
+    const isCopy = hasMoved && (isOtherDirectory || before === copiedFrom)
+    if (isCopy && stored.ids.length > 0) {
+      const copy = { ...stored, sealed: true, ids: copiedClusterIds(stored.ids) }
+      // A copy that returns to the address of its original can still become that original.
+      await this.#switchTo(copy, this.#addressIn(original) === peerAddress ? original : stored)
+      log.warn({ original: before, cluster: copy.ids[0] }, this.copyNotice ?? '')
+      return copy
+    }
+    this.isUnconfirmed = isOtherDirectory && before === peerAddress && stored.members.size > 1
+    if (knownMark !== directoryMark && !this.isUnconfirmed) await this.confirm()
+    return stored
+  }
+
+  /** Records this directory as the node's own. */
+  confirm(): Promise<void> {
+    this.isUnconfirmed = false
+    return this.#write(markRow, this.placement.directoryMark)
+  }
+
+  /** Advice for the operator of a copy; null if this directory is not one. */
+  get copyNotice(): string | null {
+    const address = this.#addressIn(this.#original)
+    if (address === undefined) return null
+    return `the data directory is a copy of node ${this.placement.nodeId} at ${address}, so the original cluster refuses this node. If the node was moved or restored here, make sure that the original stays down, and start this one once with node.movedFrom=${address}`
+  }
+
+  /** Whether this directory is a copy, and the peer has an id and address of the original cluster. */
+  isOriginalMember(peer: Placement): boolean {
+    return this.#original?.members.get(peer.nodeId)?.peer === peer.peerAddress
+  }
+
+  rememberPeer({ nodeId, directoryMark }: Placement): void {
+    const marks = this.#peerMarks.get(nodeId) ?? []
+    if (directoryMark === '' || directoryMark === marks[0]) return
+    this.#peerMarks.set(nodeId, [directoryMark, ...marks].slice(0, marksPerPeer))
+    void this.#write(peerMarksRow, JSON.stringify([...this.#peerMarks]))
+  }
+
+  /**
+   * Returns why a member may not move away from `address` with this directory, or null. A directory
+   * cannot know that a restore or a move has superseded it, but the peers do.
+   */
+  outdatedReason(peer: Placement, address = peer.peerAddress): string | null {
+    const { nodeId, peerAddress, directoryMark, movedFrom } = peer
+    const [current = directoryMark, ...former] = this.#peerMarks.get(nodeId) ?? []
+    if (address === peerAddress || address === movedFrom || directoryMark === current) return null
+    if (!former.includes(directoryMark) && movedFrom === '') return null
+    return `node ${nodeId} at ${peerAddress} has an outdated data directory: the node has since run on another one at ${address}. To replace that node, start this one once with node.movedFrom=${address}`
+  }
+
+  #addressIn(metadata: ClusterMetadata | null): string | undefined {
+    return metadata?.members.get(this.placement.nodeId)?.peer
+  }
+
+  async #write(row: string, text: string): Promise<void> {
+    try {
+      await this.#store.writeMeta(row, Buffer.from(text))
+    } catch {
+      // The store reports its own failure, which stops the node.
+    }
+  }
+
+  /** Writes one batch: a half-recorded copy would be taken for a copy of itself. */
+  async #switchTo(metadata: ClusterMetadata, original: ClusterMetadata | null) {
+    this.#original = original
+    this.#peerMarks.clear()
+    await this.#store.changeSystemRows([
+      { type: 'put', key: metaRowKey(markRow), content: Buffer.from(this.placement.directoryMark) },
+      { type: 'del', key: metaRowKey(peerMarksRow) },
+      metadataRow(metadataKey, metadata),
+      original === null ? { type: 'del', key: originalKey } : metadataRow(originalKey, original)
+    ])
     return metadata
   }
-  const copy = { ...metadata, sealed: true, ids: copiedClusterIds(metadata.ids) }
-  await write(store, mark, copy, metadata)
-  log.warn(
-    { original: before, cluster: copy.ids[0] },
-    `the data directory is a copy of that of node ${nodeId} at ${before}: this node is in a cluster of its own, which the original cluster refuses. If the node was moved here, make sure that the original does not start again, and start this one with node.movedFrom=${before}`
-  )
-  return copy
-}
-
-/** In one batch: a copy that was recognized in part would be taken for a copy of itself. */
-function write(
-  store: Store,
-  mark: string,
-  metadata: ClusterMetadata,
-  original: ClusterMetadata | null
-): Promise<void> {
-  return store.changeSystemRows([
-    { type: 'put', key: metaRowKey(markRow), content: Buffer.from(mark) },
-    documentRow(documentKey, metadata),
-    original === null ? { type: 'del', key: originalKey } : documentRow(originalKey, original)
-  ])
 }

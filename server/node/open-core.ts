@@ -3,7 +3,7 @@ import type { Member } from '../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
-import { type DataPlace, recognizeCopy } from '../cluster/copied-directory.ts'
+import { DataDirectory } from '../cluster/copied-directory.ts'
 import { replicasSetting, replicationOf } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
@@ -24,6 +24,12 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { partitions, heartbeatMs } = config.cluster
   const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(config)
+  const directory = new DataDirectory(store, {
+    nodeId: self.id,
+    peerAddress: self.peer,
+    directoryMark: ports.directoryMark,
+    movedFrom: config.node.movedFrom ?? ''
+  })
   const cluster = new ClusterState(
     {
       self,
@@ -33,7 +39,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       // Async, so that a failed store rejects instead of throwing into a peer's request.
       persist: async (change) => writeCluster(store, change)
     },
-    await recognizeCopy(store, await readCluster(store), placeOf(ports), log)
+    await directory.recognize(await readCluster(store), config.node.copiedFrom, log)
   )
   const peers = new Peers(
     {
@@ -50,6 +56,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       },
       listenAddress: config.node.peer,
       seeds: config.seeds,
+      directory,
       heartbeatMs
     },
     cluster
@@ -82,10 +89,4 @@ function describeSelf({
     region: node.region ?? (replication.regions === null ? '' : 'default'),
     weight: node.weight
   }
-}
-
-function placeOf({ config, directoryMark: mark }: NodePorts): DataPlace {
-  const { movedFrom, copiedFrom } = config.node
-  const { id: nodeId, peer: peerAddress } = describeSelf(config)
-  return { nodeId, mark, peerAddress, movedFrom, copiedFrom }
 }

@@ -1,6 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { Channel, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { DataDirectory } from '../cluster/copied-directory.ts'
 import { identityOf, isNowForeign } from './foreign-cluster.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
@@ -10,6 +11,7 @@ import type { Greeting } from './wire/handshake-codec.ts'
 
 interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' | 'events'> {
   readonly cluster: ClusterState
+  readonly directory: DataDirectory
   readonly seeds: readonly string[]
   readonly silenceMs: number
   readonly log: Log
@@ -74,6 +76,9 @@ export class Discovery {
     }
     const address = this.#options.cluster.member(nodeId)?.peer
     if (address !== undefined) this.dialed.get(address)?.[channel].skipBackoff()
+    if (!this.#options.directory.isUnconfirmed) return
+    void this.#options.directory.confirm()
+    for (const remote of this.dialed.values()) this.#link(remote)
   }
 
   get links(): readonly PeerLink[] {
@@ -117,7 +122,7 @@ export class Discovery {
         if (peer !== undefined) log.warn({ peer, address, reason }, 'peer is down')
       },
       onRefused: (code, detail) => {
-        if (code !== 'itself') return refusals.refused(address, code, detail)
+        if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')
         if (remote.small.isReady) return this.#dropSplit(remote)
         found(handshake.self.nodeId)
         this.refresh()
@@ -131,13 +136,14 @@ export class Discovery {
   }
 
   #link(remote: RemoteNode): void {
-    const { cluster, clock, log, onLinked } = this.#options
+    const { cluster, directory, clock, log, onLinked } = this.#options
     const { address, peer } = remote.small
-    if (peer === null || !remote.isReady) return
+    if (peer === null || !remote.isReady || directory.isUnconfirmed) return
     if (remote.isSplit) return this.#dropSplit(remote)
     // Of two addresses of one node, the advertised one wins over a seed.
     if (this.linked.has(peer.nodeId) && address !== cluster.member(peer.nodeId)?.peer) return
     this.linked.set(peer.nodeId, remote)
+    directory.rememberPeer(peer)
     remote.connected(clock.monotonic())
     log.info({ peer: peer.nodeId, address }, 'peer is up')
     onLinked(peer.nodeId, remote)

@@ -1,19 +1,20 @@
 import { areStrangers, type ClusterIdentity, shareClusterId } from '../../ring/cluster-identity.ts'
+import type { DataDirectory } from '../cluster/copied-directory.ts'
 import type { Greeting } from './wire/handshake-codec.ts'
 
-/** What a handshake asks of the cluster that this node is of. */
+/** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {
   readonly identity: ClusterIdentity
-  /** Undefined where the node is no member. */
+  readonly directory: Pick<DataDirectory, 'placement' | 'outdatedReason' | 'isOriginalMember'>
   member(id: string): { readonly peer: string } | undefined
-  /** All other members are up, or there are none. */
   seesAllMembers(): boolean
+  /** The seeds that do not lead to this node. */
+  seeds(): readonly string[]
+  /** Whether the address is a seed or the address of a member. */
+  knowsAddress(address: string): boolean
 }
 
-/**
- * Why the peer is not accepted, although it has the name and the secret of this cluster: it holds the data of another one.
- * Null where it does not. Data of release 0.1 has no id; it is known by the members, which the node then has to be one of.
- */
+/** Returns why a peer with the right cluster name belongs to another cluster, or null. */
 export function foreignClusterReason(
   cluster: OwnCluster,
   self: Greeting,
@@ -21,58 +22,61 @@ export function foreignClusterReason(
 ): string | null {
   const own = cluster.identity
   const other = identityOf(peer)
+  const both = `${describe(peer, other)}, ${describe(self, own)}`
+  const fixSeeds = 'Remove the addresses of one cluster from the seeds of the other'
   if (areStrangers(own, other)) {
-    return `${describe(peer, other)}, ${describe(self, own)}: both hold data, so they stay two clusters. Take the addresses of one out of the seeds of the other; to move a node, start it with an empty data directory`
+    return `${both}: both hold data, so they stay two clusters. ${fixSeeds}; to move a node, start it with an empty data directory`
   }
-  const haveIds = own.ids.length > 0 && other.ids.length > 0
-  if (haveIds && wouldLeave(cluster, peer)) {
-    return `${describe(peer, other)}, ${describe(self, own)}, of which some members are down: it takes over another cluster only where all of them are known to have no data. Take the addresses of one cluster out of the seeds of the other`
+  if (!other.sealed) {
+    if (!cluster.directory.isOriginalMember(peer)) return null
+    return `${both}, which was started from a copy: an empty node at an address of the original cluster does not join the copy. To add it to the copy, give it another address`
   }
-  if (haveIds || !own.sealed || !other.sealed || cluster.member(peer.nodeId) !== undefined) {
-    return null
+  const member = cluster.member(peer.nodeId)
+  if (own.ids.length === 0 || other.ids.length === 0) {
+    // Data of release 0.1 has no id, so only membership can tell.
+    if (!own.sealed || member !== undefined) return null
+    return `${both}, and node ${peer.nodeId} is not a member of the latter: check the seeds; a new node must run the same release`
   }
-  return `${describe(peer, other)} and is no member of that of node ${self.nodeId}, ${named(self.clusterName, own)}: check the seeds; a new node has to run the same release`
+  // This node may have been down when its own cluster took the first write. Another cluster with
+  // the same node ids would accept it as a member.
+  const isFellow = shareClusterId(own.ids, other.ids) || member?.peer === peer.peerAddress
+  if (isFellow || cluster.seesAllMembers()) return null
+  return `${both}: node ${self.nodeId} does not change clusters while members that may hold data are down. ${fixSeeds}`
 }
 
 /**
- * A node without data takes over the cluster that it finds. If it was a member when its cluster got the first data, and was down,
- * it has to find that one: another one with a member of its id would take it for that member. It goes along with a fellow member
- * that has taken over a cluster.
+ * Returns why a cluster with data must not adopt an empty node that it has dialed, or null. The
+ * address of a former member may now belong to a node whose seeds lead to another cluster.
  */
-function wouldLeave(
+export function foreignSeedReason(
   cluster: OwnCluster,
-  { nodeId, peerAddress, clusterIds, sealed }: Greeting
-): boolean {
-  if (cluster.identity.sealed || !sealed) return false
-  const isFellow = cluster.member(nodeId)?.peer === peerAddress
-  return !isFellow && !shareClusterId(cluster.identity.ids, clusterIds) && !cluster.seesAllMembers()
+  self: Greeting,
+  peer: Greeting
+): string | null {
+  const own = cluster.identity
+  const seed = peer.seeds.find((address) => !cluster.knowsAddress(address))
+  if (seed === undefined || !own.sealed || shareClusterId(own.ids, peer.clusterIds)) return null
+  return `${describe(self, own)}, which does not know the seed ${seed} of the empty node ${peer.nodeId} at ${peer.peerAddress}. If that node should join this cluster, add ${self.peerAddress} to its seeds`
 }
 
 /**
- * Whether a connection that was agreed on before this node had data leads to another cluster now. The peer may have data by
- * now, too, whatever it said then: two clusters whose nodes have the same ids would take each other's writes.
+ * Whether an open connection may lead to another cluster now that this node has data. The peer
+ * may have taken writes too since its greeting.
  */
 export function isNowForeign(own: ClusterIdentity, peer: Greeting | null): boolean {
   return peer !== null && areStrangers(own, { ids: peer.clusterIds, sealed: true })
 }
 
-/** Release 0.1 does not say whether it has data. */
-export function identityOf({
-  clusterIds,
-  sealed,
-  latestProtocolVersion
-}: Greeting): ClusterIdentity {
-  return { ids: clusterIds, sealed: sealed || latestProtocolVersion === 0 }
+/** Release 0.1 does not say whether it has data, so it is assumed to. */
+export function identityOf(peer: Greeting): ClusterIdentity {
+  return { ids: peer.clusterIds, sealed: peer.sealed || peer.latestProtocolVersion === 0 }
 }
 
 function describe(
   { nodeId, peerAddress, clusterName }: Greeting,
-  cluster: ClusterIdentity
+  { ids }: ClusterIdentity
 ): string {
   const place = peerAddress === '' ? '' : ` at ${peerAddress}`
-  return `node ${nodeId}${place} belongs to cluster ${named(clusterName, cluster)}`
-}
-
-function named(name: string, { ids: [id] }: ClusterIdentity): string {
-  return `"${name}" (${id === undefined ? 'without an id yet' : `id ${id}`})`
+  const id = ids.length === 0 ? 'without an id yet' : `id ${ids[0]}`
+  return `node ${nodeId}${place} belongs to cluster "${clusterName}" (${id})`
 }

@@ -2,7 +2,7 @@ import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import { foreignClusterReason, type OwnCluster } from './foreign-cluster.ts'
+import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
 import { agreedVersion, describeGap, type VersionRange } from './protocol-versions.ts'
 import {
   createGreeting,
@@ -16,6 +16,7 @@ import {
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
+const seedsMax = 16
 const detailCharsMax = 500
 
 /** The fields of a greeting that are constant for a process. */
@@ -96,6 +97,8 @@ export class DialerHandshake {
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
     if (!equalBytes(theirProof, prove(keys, 'acceptor', self, peer))) return wrongSecret(self, peer)
+    const foreign = foreignSeedReason(cluster, self, peer)
+    if (foreign !== null) return refuse('cluster_id', foreign)
     this.#agreed = agreed
     const proof = prove(keys, 'dialer', self, peer)
     return { kind: 'continue', send: encodeHandshake({ step: 'proof', proof }) }
@@ -144,7 +147,10 @@ export class AcceptorHandshake {
 
 function greet({ self, cluster, random }: HandshakeOptions): Greeting {
   const { ids, sealed } = cluster.identity
-  return createGreeting({ ...self, clusterIds: [...ids], sealed, nonce: random.bytes(nonceBytes) })
+  const seeds = sealed ? [] : cluster.seeds().slice(0, seedsMax)
+  const nonce = random.bytes(nonceBytes)
+  const { placement } = cluster.directory
+  return createGreeting({ ...placement, ...self, clusterIds: [...ids], sealed, seeds, nonce })
 }
 
 /** Returns a refusal unless the two nodes can be members of one cluster. */
@@ -166,6 +172,8 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
   }
   const foreign = foreignClusterReason(cluster, self, peer)
   if (foreign !== null) return refuse('cluster_id', foreign)
+  const outdated = cluster.directory.outdatedReason(peer, cluster.member(peer.nodeId)?.peer)
+  if (outdated !== null) return refuse('same_id', outdated)
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : { peer, version }
 }
 

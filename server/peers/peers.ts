@@ -4,6 +4,7 @@ import type * as ports from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { DataDirectory } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
 import { identityOf, isNowForeign } from './foreign-cluster.ts'
 import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
@@ -18,6 +19,7 @@ import type { FullDisk, NodeCondition, Request } from './wire/frames.ts'
 
 interface PeersOptions {
   readonly self: SelfDescription
+  readonly directory: DataDirectory
   readonly listenAddress: string
   readonly seeds: readonly string[]
   readonly heartbeatMs: number
@@ -98,7 +100,7 @@ export class Peers {
         this.#discovery.dialBack(peer, acceptor.connection.channel)
       },
       onGone: (acceptor) => this.#accepted.delete(acceptor),
-      onRefused: (remote, code, detail) => this.#refusals.refused(remote, code, detail)
+      onRefused: (remote, code, detail) => this.#refusals.refused(remote, code, detail, 'incoming')
     }
     const accept: ports.Acceptor = (connection) => new PeerAcceptor(connection, options)
     this.#listener = await transport.listen(listenAddress, accept)
@@ -280,13 +282,15 @@ export class Peers {
 
   /** The recent refusals between this node and nodes of other clusters. */
   get strangers(): readonly string[] {
-    return this.#refusals.recent('cluster_id')
+    return this.#refusals.foreign().map(({ detail }) => detail)
   }
 
   /** The refusal that leaves this member without any peer, or null. */
   get shutOut(): string | null {
     if (this.#linked.size > 0 || this.#cluster.others.length === 0) return null
-    return this.refusals[0]?.detail ?? null
+    // A lone copy that another cluster dials sits at a member's address, and gets its clients.
+    const isDialed = this.#refusals.foreign().some(({ direction }) => direction === 'incoming')
+    return this.refusals[0]?.detail ?? (isDialed ? this.#options.directory.copyNotice : null)
   }
 
   /** The number of requests that wait for a response. */
@@ -319,12 +323,17 @@ export class Peers {
 
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
+    const { directory, seeds, self } = this.#options
     return {
       ...this.#options,
       cluster: {
         get identity() {
           return cluster.identity
         },
+        directory,
+        seeds: () => seeds.filter((seed) => !this.#discovery.isOwnAddress(seed)),
+        knowsAddress: (address) =>
+          [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
         member: (id) => cluster.member(id),
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },

@@ -6,9 +6,10 @@ const quietMs = 60_000
 const lastsMs = 10_000
 const rememberedMax = 256
 
-interface Remembered {
+interface Refusal {
   readonly code: RefusalCode
   readonly detail: string
+  readonly direction: 'incoming' | 'outgoing'
   readonly loggedMs: number
   readonly lastMs: number
 }
@@ -17,14 +18,19 @@ interface Remembered {
 export class RefusalLog {
   readonly #log: Log
   readonly #clock: Clock
-  readonly #remembered = new Map<string, Remembered>()
+  readonly #remembered = new Map<string, Refusal>()
 
   constructor(log: Log, clock: Clock) {
     this.#log = log
     this.#clock = clock
   }
 
-  refused(remote: string, code: RefusalCode, detail: string): void {
+  refused(
+    remote: string,
+    code: RefusalCode,
+    detail: string,
+    direction: Refusal['direction']
+  ): void {
     if (code === 'itself') return
     const key = `${code} ${detail}`
     const nowMs = this.#clock.monotonic()
@@ -32,14 +38,14 @@ export class RefusalLog {
     const isQuiet = known !== undefined && nowMs - known.loggedMs < quietMs
     if (known === undefined && this.#remembered.size >= rememberedMax) this.#remembered.clear()
     const loggedMs = isQuiet ? known.loggedMs : nowMs
-    this.#remembered.set(key, { code, detail, loggedMs, lastMs: nowMs })
+    this.#remembered.set(key, { code, detail, direction, loggedMs, lastMs: nowMs })
     if (!isQuiet) this.#log.error({ remote, code, detail }, 'peer refused')
   }
 
-  /** What was said to nodes that were refused for this reason and go on trying. */
-  recent(code: RefusalCode): readonly string[] {
+  /** The refusals between this node and other clusters that still recur. */
+  foreign(): readonly Refusal[] {
     const sinceMs = this.#clock.monotonic() - lastsMs
-    const recent = [...this.#remembered.values()].filter((one) => one.lastMs >= sinceMs)
-    return recent.filter((one) => one.code === code).map(({ detail }) => detail)
+    const recent = [...this.#remembered.values()].filter(({ lastMs }) => lastMs >= sinceMs)
+    return recent.filter(({ code }) => code === 'cluster_id')
   }
 }

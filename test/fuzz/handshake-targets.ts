@@ -1,7 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../core/secrets.ts'
-import type { OwnCluster } from '../../server/peers/foreign-cluster.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
@@ -15,6 +14,7 @@ import {
   encodeGreeting,
   type Greeting
 } from '../../server/peers/wire/handshake-codec.ts'
+import { ownCluster } from '../server/peers/own-cluster.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
 
@@ -51,11 +51,7 @@ function optionsOf({ nodeId, nonce, ...rest }: Who): HandshakeOptions {
 }
 
 /** The cluster of a node without data. */
-export const withoutData: OwnCluster = {
-  identity: { ids: ['0123456789abcdef0123456789abcdef'], sealed: false },
-  member: () => undefined,
-  seesAllMembers: () => true
-}
+export const withoutData = ownCluster({ ids: ['0123456789abcdef0123456789abcdef'], sealed: false })
 
 const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)

@@ -1,5 +1,5 @@
 import type { Mutant } from './mutant.ts'
-import { twoClusters } from './situations.ts'
+import { copiedDirectories, twoClusters } from './situations.ts'
 
 const clusterIdentity = 'ring/cluster-identity.ts'
 const twoClustersTest = 'test/server/cluster/cluster-identity.test.ts'
@@ -49,20 +49,82 @@ export const identityMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/foreign-cluster.ts',
-        find: '!cluster.seesAllMembers()',
-        replace: 'nodeId === ""'
+        find: 'cluster.seesAllMembers()',
+        replace: 'true'
       }
     ]
   },
   {
     name: 'copy-speaks-for-its-original',
     rule: 'A copy of a data directory at another address is of another cluster.',
-    test: 'test/server/cluster/copies.test.ts',
+    situation: copiedDirectories,
     edits: [
       {
         file: 'server/cluster/copied-directory.ts',
         find: 'const isCopy = hasMoved &&',
-        replace: 'const isCopy = hasMoved && mark === "" &&'
+        replace: 'const isCopy = false &&'
+      }
+    ]
+  },
+  {
+    name: 'empty-node-captured',
+    rule: 'A cluster adopts no empty node whose seeds name other nodes.',
+    test: 'test/server/cluster/cluster-identity.test.ts',
+    edits: [
+      {
+        file: 'server/peers/foreign-cluster.ts',
+        find: '!cluster.knowsAddress(address)',
+        replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'copy-captures-replacement',
+    rule: 'A copy adopts no empty node at an address of the original cluster.',
+    test: 'test/server/cluster/copies.test.ts',
+    edits: [
+      {
+        file: 'server/peers/foreign-cluster.ts',
+        find: 'cluster.directory.isOriginalMember(peer)',
+        replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'replaced-directory-moves',
+    rule: 'A directory that a restore has replaced cannot move its node.',
+    test: 'test/server/cluster/copies.test.ts',
+    edits: [
+      {
+        file: 'server/cluster/copied-directory.ts',
+        find: 'former.includes(directoryMark)',
+        replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'unconfirmed-copy-links',
+    rule: 'A copied directory uses no peer until one has reached it at its address.',
+    test: 'test/server/cluster/copies.test.ts',
+    edits: [{ file: 'server/peers/discovery.ts', find: '|| directory.isUnconfirmed', replace: '' }]
+  },
+  {
+    name: 'ids-kept-beside-old-release',
+    rule: 'Founders that meet through release 0.1 drop their cluster ids.',
+    test: 'test/server/cluster/cluster-state.test.ts',
+    edits: [
+      { file: 'ring/learn-from-peer.ts', find: 'lackIds && !merged.sealed', replace: 'false' }
+    ]
+  },
+  {
+    name: 'bucket-changed-before-ready',
+    rule: 'A node that is not ready confirms no change of a bucket.',
+    test: 'test/server/cluster/buckets.test.ts',
+    edits: [
+      {
+        file: 'server/requests/change-bucket.ts',
+        find: 'if (!node.servesData)',
+        replace: 'if (false)'
       }
     ]
   }

@@ -116,6 +116,8 @@ export interface LifeParameters {
   readonly scarcePerMinute: number
   /** How often the cluster meets another one that has data, too, in a virtual minute; 0: there is none. */
   readonly meetingsPerMinute: number
+  /** Whether the other cluster has data of its own, or runs on copied directories. */
+  readonly meets: 'cluster' | 'copies'
   readonly lossyFault: LossyFault
   readonly faults: FaultRates
   readonly healing: HealingParameters
@@ -174,6 +176,7 @@ export function drawParameters(seed: number): LifeParameters {
     returning: new SeededRandom(seed).fork('returning').pick([0, 0, 0.1, 0.5]),
     hasty: new SeededRandom(seed).fork('hasty').pick([0, 0, 0, 0.2]),
     scarcePerMinute: new SeededRandom(seed).fork('scarce').pick([0, 0, 0, 0, 1, 4]),
+    meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,
     lossyFault,
     faults: {
@@ -225,7 +228,7 @@ function drawPauses(random: SeededRandom): number {
 }
 
 function drawMeetings(random: SeededRandom): number {
-  return random.chance(0.05) ? random.between(1, 6) : 0
+  return random.chance(0.08) ? random.between(1, 6) : 0
 }
 
 function drawModeChanges(random: SeededRandom): number {

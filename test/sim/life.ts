@@ -5,6 +5,7 @@ import type { Version } from '../../storage/versions/version.ts'
 import { BucketChanges } from './bucket-changes.ts'
 import { falseClaims, lostWithHint } from './claim-check.ts'
 import { CollectedTombstones } from './collected-tombstones.ts'
+import { DirectoryCopies } from './directory-copies.ts'
 import { keyNamed, writesOnDisk } from './disk-inspection.ts'
 import { dotsWithTwoPayloads, valuesOfNothing } from './disk-judgement.ts'
 import { FaultInjector } from './fault-injector.ts'
@@ -90,7 +91,7 @@ class Life {
   readonly #workload: Workload
   readonly #healing: HealingCheck
   readonly #collected: CollectedTombstones
-  readonly #other: OtherCluster | null
+  readonly #other: OtherCluster | DirectoryCopies | null
   readonly #violations: Violation[] = []
 
   constructor(parameters: LifeParameters) {
@@ -135,10 +136,11 @@ class Life {
       perMinute: parameters.bucketChangesPerMinute,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
+    const Other = parameters.meets === 'copies' ? DirectoryCopies : OtherCluster
     this.#other =
       parameters.meetingsPerMinute === 0
         ? null
-        : new OtherCluster({
+        : new Other({
             cluster: this.#cluster,
             options: { ...options, seed: `${parameters.seed}/other` },
             perMinute: parameters.meetingsPerMinute,

@@ -38,6 +38,8 @@ export class SimNode {
   readonly host: string
   readonly region: string | null
   readonly disk: SimDisk
+  /** Changes when the disk is replaced, as the inode of a real directory does. */
+  directoryMark: string
   readonly #options: SimNodeOptions
   #config: Config
   #node: Node | null = null
@@ -57,6 +59,7 @@ export class SimNode {
     this.host = options.host ?? this.id
     this.region = options.config.node.region
     this.disk = options.disk
+    this.directoryMark = this.host
     this.#offsetMs = options.offsetMs
   }
 
@@ -105,7 +108,7 @@ export class SimNode {
         isSalvaged,
         log,
         config: this.#config,
-        directoryMark: this.host,
+        directoryMark: this.directoryMark,
         release: 'simulated',
         contextEntriesMax,
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
@@ -186,6 +189,7 @@ export class SimNode {
   replaceDisk(image: DiskImage): void {
     if (this.#state !== 'down') throw new Error('a disk is replaced while the node is down')
     this.disk.replace(image)
+    this.directoryMark = `${this.host}@${this.#lives}`
   }
 
   salvageDisk(older: DiskImage): void {

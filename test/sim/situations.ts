@@ -201,6 +201,7 @@ export const busyComparisons: Situation = ({ faults, healing }) => ({
 /** Nodes are upgraded, and go back to the release before, all the time. */
 export const mixedReleases: Situation = ({ faults }) => ({
   previousReleases: 0.5,
+  meetingsPerMinute: 0,
   faults: { ...faults, crash: 3, restart: 6 }
 })
 
@@ -247,8 +248,17 @@ export const crashLoops: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 3000, graceMs: 0 }
 })
 
+/** Copies of data directories start elsewhere all the time. */
+export const copiedDirectories: Situation = () => ({
+  meets: 'copies',
+  meetingsPerMinute: 12,
+  previousReleases: 0,
+  durationMs: 60_000
+})
+
 /** Two clusters meet all the time. */
 export const twoClusters: Situation = ({ faults }) => ({
+  meets: 'cluster',
   meetingsPerMinute: 12,
   previousReleases: 0,
   durationMs: 60_000,
@@ -259,6 +269,7 @@ export const twoClusters: Situation = ({ faults }) => ({
 
 /** By the name that the runner knows them by. */
 export const situations: Readonly<Record<string, Situation>> = {
+  copiedDirectories,
   manyHints,
   powerCuts,
   hintsThatChange,

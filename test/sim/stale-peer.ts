@@ -10,6 +10,7 @@ import { replicasSetting } from '../../server/config/replicas-setting.ts'
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
 import type { Request } from '../../server/peers/wire/frames.ts'
+import { ownCluster } from '../server/peers/own-cluster.ts'
 import { NodeTime } from './node-time.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { simulatedKeys } from './sim-node.ts'
@@ -118,7 +119,6 @@ async function converse(
     peerAddress: ''
   }
   const { identity } = cluster.nodeAt(index).cluster
-  const ownCluster = { identity, member: () => undefined, seesAllMembers: () => true }
   const keys = simulatedKeys
   const random = cluster.random.fork(`stale/${index}`)
   return new Promise((resolve, reject) => {
@@ -129,7 +129,7 @@ async function converse(
       clock,
       timers,
       random,
-      handshake: { self, cluster: ownCluster, keys, random },
+      handshake: { self, cluster: ownCluster(identity), keys, random },
       epoch,
       events: {
         onHeard: () => {},

@@ -89,7 +89,8 @@ const greetingBytesMax = 64
 
 function greetingFrom(hello: Hello): Greeting {
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
-  for (const text of [clusterName, replicas, nodeId, peerAddress, release]) {
+  const place = [peerAddress, hello.directoryMark, hello.movedFrom, ...hello.seeds]
+  for (const text of [clusterName, replicas, nodeId, release, ...place]) {
     if (text.length > greetingTextMax)
       throw new DecodeError('a text field of the greeting is too long')
   }

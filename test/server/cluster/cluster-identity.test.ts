@@ -141,3 +141,28 @@ describe('two clusters with data, the same node ids and one secret', () => {
     for (const cluster of [first, second]) await assertWhole(cluster)
   })
 })
+
+describe('an empty node that a cluster dials', () => {
+  test('does not join if its seeds name other nodes', async () => {
+    const old = await clusterWithData({ seed: 1, nodes: 3 })
+    const fresh = new SimCluster({ seed: 2, nodes: 3, beside: old })
+    const [gone, empty] = [old.nodes[2], fresh.nodes[2]]
+    assert.ok(gone && empty)
+    await old.settle(gone.stop())
+    old.network.alias(gone.address, empty.address)
+    void empty.start()
+    await later(old, 10_000)
+    assert.equal(empty.node?.cluster.identity.sealed, false)
+    assert.ok(await fresh.start())
+  })
+
+  test('joins if its seeds are members, even if they are empty too', async () => {
+    const settings = ['seeds=10.0.0.1:9801,10.0.0.2:9801']
+    const cluster = await clusterWithData({ seed: 1, nodes: 3, settings })
+    for (const node of cluster.nodes.slice(0, 2)) {
+      await cluster.settle(node.stop())
+      node.replaceDisk(new Map())
+    }
+    assert.ok(await cluster.start())
+  })
+})

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimCluster } from '../../sim/sim-cluster.ts'
+import type { SimNode } from '../../sim/sim-node.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const later = (cluster: SimCluster, ms: number) => cluster.time.run(cluster.time.nowMs + ms)
@@ -74,4 +75,85 @@ test('a node whose directory was copied to its new place comes back once it is t
   await later(cluster, 20_000)
   assert.equal(cluster.nodeAt(0).peers.isUp('n3'), true)
   assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
+})
+
+const third = ({ nodes }: SimCluster) => nodes[2] ?? assert.fail()
+
+async function run(cluster: SimCluster, node: SimNode): Promise<void> {
+  void node.start()
+  await later(cluster, 8000)
+}
+
+test('the directory that a restore has replaced cannot take the place of the node', async () => {
+  const cluster = await clusterWithData()
+  const [original, old] = [third(cluster), third(copyOf(cluster))]
+  old.directoryMark = original.directoryMark
+  await cluster.settle(original.stop())
+  original.replaceDisk(original.disk.copy())
+  await run(cluster, original)
+  for (const node of cluster.nodes) await cluster.settle(node.stop())
+  for (const node of cluster.nodes.slice(0, 2)) void node.start()
+  await run(cluster, old)
+  assert.match(old.node?.unreadiness ?? '', /outdated data directory/)
+  await run(cluster, original)
+  assertMembers(cluster)
+})
+
+test('node.movedFrom does not let a backup from before the move take the place of the node', async () => {
+  const cluster = await clusterWithData()
+  await cluster.settle(third(cluster).stop())
+  const settings = [`node.movedFrom=${third(cluster).address}`]
+  const beside = copyOf(cluster, settings)
+  const [moved, backup] = [
+    third(beside),
+    third(new SimCluster({ seed: 3, nodes: 3, beside, settings }))
+  ]
+  backup.replaceDisk(moved.disk.copy())
+  await run(cluster, moved)
+  moved.crash()
+  await run(cluster, backup)
+  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
+})
+
+test('a copy that advertises the address of its original cannot write to the cluster', async () => {
+  const cluster = await clusterWithData()
+  const original = third(cluster)
+  const copy = third(copyOf(cluster, [`node.advertisePeer=${original.address}`]))
+  original.crash()
+  await run(cluster, copy)
+  await later(cluster, 30_000)
+  const put = (copy.node ?? assert.fail()).data.put('b', 'k', { ...write, w: 2 })
+  await assert.rejects(cluster.settle(put), { code: 'quorum_unavailable' })
+})
+
+test('a cluster whose directories are all restored in place comes back', async () => {
+  const cluster = await clusterWithData()
+  for (const node of cluster.nodes) {
+    await cluster.settle(node.stop())
+    node.replaceDisk(node.disk.copy())
+  }
+  assert.ok(await cluster.start(10_000))
+})
+
+test('a copy does not capture the empty replacement of a member of the original cluster', async () => {
+  const cluster = await clusterWithData()
+  await run(cluster, copyOf(cluster).nodes[0] ?? assert.fail())
+  for (const node of cluster.nodes) await cluster.settle(node.stop())
+  third(cluster).replaceDisk(new Map())
+  await run(cluster, third(cluster))
+  assert.ok(await cluster.start())
+  assertMembers(cluster)
+})
+
+test('a backup that was inspected and then restored is not ready, and its advice works', async () => {
+  const cluster = await clusterWithData()
+  const [original, copy] = [third(cluster), third(copyOf(cluster))]
+  await run(cluster, copy)
+  for (const node of [copy, original]) await cluster.settle(node.stop())
+  original.replaceDisk(copy.disk.copy())
+  await run(cluster, original)
+  const [advice] = /node.movedFrom=[\d.:]+/.exec(original.node?.unreadiness ?? '') ?? assert.fail()
+  await cluster.settle(original.stop())
+  original.changeSettings([advice])
+  assert.ok(await cluster.start())
 })

@@ -13,6 +13,7 @@ import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
 import { decodeHandshake, encodeHandshake } from '../../../server/peers/wire/handshake-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
+import { ownCluster } from './own-cluster.ts'
 
 const keys = await deriveKeys('anneal', 'secret')
 
@@ -120,7 +121,7 @@ describe('nodes that are of one name and have one secret', () => {
   const [x = '', y = '', z = ''] = ['1', '2', '3'].map((digit) => digit.repeat(32))
   const members = ['a', 'b']
   const cluster = (ids: readonly string[], sealed: boolean, seesAll = true): OwnCluster => ({
-    identity: { ids, sealed },
+    ...ownCluster({ ids, sealed }),
     member: (id) => (members.includes(id) ? { peer: 'elsewhere:9801' } : undefined),
     seesAllMembers: () => seesAll
   })

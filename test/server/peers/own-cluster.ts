@@ -1,0 +1,15 @@
+import type { ClusterIdentity } from '../../../ring/cluster-identity.ts'
+import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
+
+/** A cluster without seeds or other members, on a directory that is not a copy. */
+export function ownCluster(identity: ClusterIdentity): OwnCluster {
+  const placement = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
+  return {
+    identity,
+    directory: { placement, outdatedReason: () => null, isOriginalMember: () => false },
+    member: () => undefined,
+    seesAllMembers: () => true,
+    seeds: () => [],
+    knowsAddress: () => false
+  }
+}
