@@ -58,8 +58,8 @@ export const bucketRecordsMax = 4 * bucketsMax
  * Limits for decoding cluster metadata. Partitioned nodes may each fill it, and the merged result must still be
  * readable.
  */
-export const documentMembersMax = 16 * membersMax
-export const documentBucketsMax = 4 * bucketRecordsMax
+export const metadataMembersMax = 16 * membersMax
+export const metadataBucketsMax = 4 * bucketRecordsMax
 
 /** The status line and headers of a response. Common proxies answer 502 above this size. */
 export const answerHeadBytesMax = 4 * kibi

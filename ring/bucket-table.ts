@@ -1,6 +1,6 @@
 import { ByteWriter, compareBytes } from '../core/bytes.ts'
 import { digestBytes, hash128 } from '../core/hash.ts'
-import { documentBucketsMax } from '../core/limits.ts'
+import { metadataBucketsMax } from '../core/limits.ts'
 import { type BucketRecord, compareBucketRecords, writeBucketRecord } from './bucket-record.ts'
 import { mergeRecords } from './merge-records.ts'
 
@@ -69,7 +69,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
    * read such a table.
    */
   merge(other: BucketTable): BucketTable {
-    let room = documentBucketsMax - this.size
+    let room = metadataBucketsMax - this.size
     return this.#change((ours, index) => {
       const theirs = other.groups[index] ?? emptyGroup
       if (theirs === ours || theirs.size === 0) return ours

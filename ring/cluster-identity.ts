@@ -36,7 +36,7 @@ export function copiedClusterIds(ids: readonly string[]): readonly string[] {
 }
 
 /** Whether both have data, and of different clusters. Where one has no id yet, only its members can tell. */
-export function areStrangers(a: ClusterIdentity, b: ClusterIdentity): boolean {
+export function areDifferentClusters(a: ClusterIdentity, b: ClusterIdentity): boolean {
   const haveIds = a.ids.length > 0 && b.ids.length > 0
   return a.sealed && b.sealed && haveIds && !shareClusterId(a.ids, b.ids)
 }

@@ -1,7 +1,7 @@
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import { hash128 } from '../core/hash.ts'
-import { documentBucketsMax, documentMembersMax } from '../core/limits.ts'
+import { metadataBucketsMax, metadataMembersMax } from '../core/limits.ts'
 import { validateBucketRecord, writeBucketRecord } from './bucket-record.ts'
 import { BucketTable } from './bucket-table.ts'
 import { mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
@@ -39,7 +39,7 @@ export const emptyMetadata: ClusterMetadata = {
  * beyond even that are left out: nobody could read the document any more, its own node at the next start included.
  */
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
-  let room = documentMembersMax - a.members.size
+  let room = metadataMembersMax - a.members.size
   const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
   const buckets = a.buckets.merge(b.buckets)
   const sealed = a.sealed || b.sealed
@@ -77,8 +77,8 @@ export function validateMetadata(metadata: ClusterMetadata): void {
   const { members, buckets, sealed, ids } = metadata
   validateClusterIds(ids)
   if (typeof sealed !== 'boolean') throw new DecodeError('the metadata lacks its seal flag')
-  checkSize('members', members.size, documentMembersMax)
-  checkSize('buckets', buckets.size, documentBucketsMax)
+  checkSize('members', members.size, metadataMembersMax)
+  checkSize('buckets', buckets.size, metadataBucketsMax)
   for (const [id, member] of members) {
     validateMember(member)
     if (member.id !== id) throw new DecodeError(`member ${member.id} is filed under another id`)

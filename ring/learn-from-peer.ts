@@ -1,4 +1,4 @@
-import { areStrangers, shareClusterId } from './cluster-identity.ts'
+import { areDifferentClusters, shareClusterId } from './cluster-identity.ts'
 import { type ClusterMetadata, mergeMetadata } from './cluster-metadata.ts'
 
 /**
@@ -14,7 +14,7 @@ export function learnFromPeer(
   ours: ClusterMetadata,
   theirs: ClusterMetadata
 ): ClusterMetadata | null {
-  if (areStrangers(ours, theirs)) return null
+  if (areDifferentClusters(ours, theirs)) return null
   const lackIds = ours.ids.length === 0 || theirs.ids.length === 0
   if (ours.sealed === theirs.sealed) {
     const merged = mergeMetadata(ours, theirs)

@@ -12,12 +12,12 @@ import {
   metadataDigest
 } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
-import { nextVersion } from '../../ring/member.ts'
+import { compareMembers, nextVersion } from '../../ring/member.ts'
 import { buildRing, type Ring, type RingOptions } from '../../ring/ring.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import type { ClusterChange } from './cluster-rows.ts'
 
-export interface ClusterStateOptions {
+interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'>
   readonly ring: RingOptions
   /** What a new node calls the cluster that it may found: see `ClusterIdentity`. */
@@ -141,9 +141,9 @@ export class ClusterState {
     const learned = learnFromPeer(this.#metadata, other)
     if (learned === null) return false
     const hadAnnounced = this.self !== undefined
-    const isTakenOver = learned.sealed && !this.#metadata.sealed
+    const hasJoined = learned.sealed && !this.#metadata.sealed
     this.#replace(learned)
-    if (hadAnnounced && isTakenOver) this.announceSelf()
+    if (hadAnnounced && hasJoined) this.announceSelf()
     return true
   }
 
@@ -154,40 +154,24 @@ export class ClusterState {
    */
   announceSelf(): void {
     const { self, log } = this.#options
+    const { members, sealed } = this.#metadata
     const known = this.self
+    const fields = { member: self.id, members: members.size }
     if (known?.state === 'removed') {
-      log.error(
-        { member: self.id },
-        'this node was removed from the cluster and cannot come back under the same id'
-      )
-      return
+      return log.error(fields, 'this node was removed from the cluster: start it with a new id')
     }
-    if (known !== undefined && sameDescription(known, this.#selfAsAllowed(known))) return
-    const members = this.#metadata.members
-    if (known === undefined && members.size >= membersMax) {
-      log.error(
-        { member: self.id, members: members.size },
-        'the cluster has as many members as it may, the removed ones included: this node cannot join'
-      )
-      return
+    if (known !== undefined) return this.#updateSelf(known)
+    if (members.size >= membersMax) {
+      return log.error(fields, 'cannot join: too many members, counting removed ones')
     }
-    const { sealed } = this.#metadata
-    const state = known?.state ?? (sealed ? 'joining' : 'normal')
-    if (known === undefined && sealed && !this.#hasRoomFor(self)) {
+    if (sealed && !this.#hasRoomFor(self)) {
       log.warn(
-        { member: self.id },
+        fields,
         'the cluster has data and as many members as replicas: this node waits outside the ring and holds nothing. Members cannot be added yet, only replaced: stop it'
       )
     }
-    const version = nextVersion(known?.version ?? 0)
-    const record: Member = {
-      ...(known === undefined ? self : this.#selfAsAllowed(known)),
-      version,
-      state,
-      joinedAt: known?.joinedAt ?? 0,
-      removedAt: known?.removedAt ?? 0
-    }
-    this.#replace({ ...this.#metadata, members: new Map(members).set(self.id, record) })
+    const state = sealed ? 'joining' : 'normal'
+    this.#putMember({ ...self, state, version: 0, joinedAt: 0, removedAt: 0 })
   }
 
   /**
@@ -196,15 +180,13 @@ export class ClusterState {
    * went in by themselves they could be more than there is room for, and keys would be left to those that hold nothing yet.
    */
   admitNextMember(isUp: (id: string) => boolean): void {
-    const { members } = this.#metadata
-    const [lowest] = this.#ring.memberIds.toSorted()
-    if (lowest !== this.#options.self.id) return
-    const waiting = [...members.values()].filter(({ state }) => state === 'joining')
+    if (this.#ring.memberIds[0] !== this.#options.self.id) return
+    const waiting = this.others.filter(({ state }) => state === 'joining')
     const next = waiting.find((member) => isUp(member.id) && this.#hasRoomFor(member))
     if (next === undefined) return
-    const record: Member = { ...next, state: 'normal', version: nextVersion(next.version) }
-    this.#options.log.info({ member: next.id }, 'a node that waited is a member now')
-    this.#replace({ ...this.#metadata, members: new Map(members).set(next.id, record) })
+
+    this.#options.log.info({ member: next.id }, 'admitted a joining node to the ring')
+    this.#putMember({ ...next, state: 'normal' })
   }
 
   /** Whether every member holds every key, or each of the region those of the region, with one more of them as well. */
@@ -229,11 +211,11 @@ export class ClusterState {
    * Gives an id to a cluster whose data was written by release 0.1. Only the member with the lowest id does so, and only when
    * every other one knows of ids and holds the same document: so there is no other id, and there will be none.
    */
-  assignId(isEqual: (id: string) => boolean): void {
+  assignId(isInSync: (id: string) => boolean): void {
     const { sealed, ids } = this.#metadata
-    const [lowest, ...others] = this.#ring.memberIds.toSorted()
+    const [lowest, ...others] = this.#ring.memberIds
     if (!sealed || ids.length > 0 || lowest !== this.#options.self.id) return
-    if (others.every(isEqual)) this.#replace({ ...this.#metadata, ids: [this.#options.newId] })
+    if (others.every(isInSync)) this.#replace({ ...this.#metadata, ids: [this.#options.newId] })
   }
 
   /** Notes that the cluster has taken writes. Durable before any write staged after this call is. */
@@ -260,59 +242,50 @@ export class ClusterState {
   #checkRoom(known: BucketRecord | undefined): void {
     const { configured, size } = this.#metadata.buckets
     if (configured >= bucketsMax) {
-      const problem = `${configured} buckets have properties of their own, and no more may: take some back to the defaults first`
+      const problem = `${configured} buckets have properties of their own, which is the limit: reset some to the defaults first`
       throw new AnnealError('bad_parameter', problem)
     }
     if (known === undefined && size >= bucketRecordsMax) {
-      const problem = `${size} buckets have had properties of their own, and no more may`
+      const problem = `${size} buckets have had properties of their own, which is the limit: reuse the name of one`
       throw new AnnealError('bad_parameter', problem)
     }
   }
 
-  // Zone, region and weight decide what a node holds: with data in the cluster they only change as a topology change.
-  #selfAsAllowed(known: Member): ClusterStateOptions['self'] {
-    const { self, log } = this.#options
-    if (!this.#metadata.sealed) return self
+  #updateSelf(known: Member): void {
     const { zone, region, weight } = known
-    const kept = { ...self, zone, region, weight }
-    if (!this.#warned && !sameDescription({ ...known, http: self.http, peer: self.peer }, self)) {
+    const wanted = { ...known, ...this.#options.self }
+    const allowed = this.#metadata.sealed ? { ...wanted, zone, region, weight } : wanted
+    if (!this.#warned && compareMembers(wanted, allowed) !== 0) {
       this.#warned = true
-      log.warn(
-        { zone, region, weight },
-        'zone, region and weight stay what they were, since another ring would move data'
-      )
+      const message = 'zone, region and weight stay unchanged, because a new ring would move data'
+      this.#options.log.warn({ zone, region, weight }, message)
     }
-    return kept
+    if (compareMembers(known, allowed) !== 0) this.#putMember(allowed)
   }
 
-  #replace(metadata: ClusterMetadata): boolean {
+  /** Stores the next version of a member's record. */
+  #putMember(member: Member): void {
+    const members = new Map(this.#metadata.members)
+    members.set(member.id, { ...member, version: nextVersion(member.version) })
+    this.#replace({ ...this.#metadata, members })
+  }
+
+  #replace(metadata: ClusterMetadata): void {
     const digest = digestWithoutBuckets(metadata)
-    const isOtherwiseNew = digest !== this.#digest
+    const onlyBuckets = digest === this.#digest
     const buckets = metadata.buckets.changesSince(this.#metadata.buckets)
-    if (!isOtherwiseNew && buckets.size === 0) return false
+    if (onlyBuckets && buckets.size === 0) return
     this.#metadata = metadata
     this.#lastMode = null
     this.#release01Digest = null
     this.#digest = digest
-    const change = { metadata: isOtherwiseNew ? metadata : null, buckets }
-    this.#persisted = this.#options.persist(change)
-    // A failed write stops the node; whoever waits for this promise learns of it too.
+    this.#persisted = this.#options.persist({ metadata: onlyBuckets ? null : metadata, buckets })
+    // The store reports its own failure, which stops the node.
     this.#persisted.catch(() => {})
-    if (!isOtherwiseNew) return true
+    if (onlyBuckets) return
     this.#ring = buildRing(metadata.members.values(), this.#options.ring, this.#ring)
     for (const listener of this.#listeners) listener()
-    return true
   }
-}
-
-function sameDescription(member: Member, self: ClusterStateOptions['self']): boolean {
-  return (
-    member.http === self.http &&
-    member.peer === self.peer &&
-    member.zone === self.zone &&
-    member.region === self.region &&
-    member.weight === self.weight
-  )
 }
 
 function digestWithoutBuckets(metadata: ClusterMetadata): string {

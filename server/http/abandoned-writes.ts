@@ -19,7 +19,7 @@ export async function checkStillWanted(
   isInBatch = false
 ): Promise<number> {
   let wantedMs = node.clock.monotonic()
-  if (node.peers.hasStalled) {
+  if (node.peers.wasPaused) {
     await setTimeout(catchUpMs)
     wantedMs = node.clock.monotonic()
     // The event loop polls the sockets between a timer and an immediate.

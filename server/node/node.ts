@@ -165,7 +165,7 @@ export class NodeLifecycle {
   }
 
   get #peerProblem(): string | null {
-    const { awaited, shutOut } = this.#parts.peers
-    return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : shutOut
+    const { awaited, isolationReason } = this.#parts.peers
+    return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : isolationReason
   }
 }

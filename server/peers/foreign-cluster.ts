@@ -1,4 +1,8 @@
-import { areStrangers, type ClusterIdentity, shareClusterId } from '../../ring/cluster-identity.ts'
+import {
+  areDifferentClusters,
+  type ClusterIdentity,
+  shareClusterId
+} from '../../ring/cluster-identity.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
 import type { Greeting } from './wire/handshake-codec.ts'
 
@@ -24,7 +28,7 @@ export function foreignClusterReason(
   const other = identityOf(peer)
   const both = `${describe(peer, other)}, ${describe(self, own)}`
   const fixSeeds = 'Remove the addresses of one cluster from the seeds of the other'
-  if (areStrangers(own, other)) {
+  if (areDifferentClusters(own, other)) {
     return `${both}: both hold data, so they stay two clusters. ${fixSeeds}; to move a node, start it with an empty data directory`
   }
   if (!other.sealed) {
@@ -64,7 +68,7 @@ export function foreignSeedReason(
  * may have taken writes too since its greeting.
  */
 export function isNowForeign(own: ClusterIdentity, peer: Greeting | null): boolean {
-  return peer !== null && areStrangers(own, { ids: peer.clusterIds, sealed: true })
+  return peer !== null && areDifferentClusters(own, { ids: peer.clusterIds, sealed: true })
 }
 
 /** Release 0.1 does not say whether it has data, so it is assumed to. */

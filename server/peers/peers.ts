@@ -221,11 +221,11 @@ export class Peers {
   }
 
   /** Whether this process has just been paused. See `PauseDetector`. */
-  get hasStalled(): boolean {
+  get wasPaused(): boolean {
     return this.#heartbeats.pauses.wasPaused(this.#nowMs)
   }
 
-  hasStalledSince(sinceMs: number): boolean {
+  wasPausedSince(sinceMs: number): boolean {
     return this.#heartbeats.pauses.wasPaused(this.#nowMs, sinceMs)
   }
 
@@ -281,12 +281,12 @@ export class Peers {
   }
 
   /** The recent refusals between this node and nodes of other clusters. */
-  get strangers(): readonly string[] {
+  get foreignRefusals(): readonly string[] {
     return this.#refusals.foreign().map(({ detail }) => detail)
   }
 
   /** The refusal that leaves this member without any peer, or null. */
-  get shutOut(): string | null {
+  get isolationReason(): string | null {
     if (this.#linked.size > 0 || this.#cluster.others.length === 0) return null
     // A lone copy that another cluster dials sits at a member's address, and gets its clients.
     const isDialed = this.#refusals.foreign().some(({ direction }) => direction === 'incoming')

@@ -38,8 +38,8 @@ export class ReportedHints {
    * nothing any more.
    */
   mayBeFor(target: string, partition: number, sinceMs: number): boolean {
-    const isSaid = (hints: Hints) =>
+    const includes = (hints: Hints) =>
       hints.some((one) => one.target === target && includesPlace(one.places, partition))
-    return this.#askedMs < sinceMs || isSaid(this.#answered) || isSaid(this.#announced)
+    return this.#askedMs < sinceMs || includes(this.#answered) || includes(this.#announced)
   }
 }

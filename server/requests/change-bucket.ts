@@ -46,7 +46,7 @@ export async function changeBucket(
   const record = await write()
   if (cluster.metadata.buckets.get(bucket) === record) return record
   // During a pause the client may have given up and made the other change itself.
-  if (!peers.hasStalledSince(startedMs)) return write()
+  if (!peers.wasPausedSince(startedMs)) return write()
   throw new AnnealError(
     'overloaded',
     'the node was paused and another change of the bucket took precedence; retry'
@@ -77,7 +77,7 @@ function replicate(
         if (answered >= needed) return resolve()
         if (--outstanding > 0) return
         const code =
-          answered + slow >= needed || peers.hasStalled ? 'overloaded' : 'quorum_unavailable'
+          answered + slow >= needed || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
         const message = `the bucket properties reached ${answered} of ${asked} nodes and need ${needed}; they may still spread, retry to be sure`
         reject(new AnnealError(code, message, { needed, answered, asked }))
       })

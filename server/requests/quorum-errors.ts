@@ -45,7 +45,7 @@ export function quorumUnavailable(
 
 /** Right after a process pause, a peer that seems down may only have gone unheard. */
 function unavailableCode({ peers }: CoordinatorContext): 'overloaded' | 'quorum_unavailable' {
-  return peers.hasStalled ? 'overloaded' : 'quorum_unavailable'
+  return peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
 }
 
 interface FailedWrite {

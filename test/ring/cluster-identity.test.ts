@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { DecodeError } from '../../core/errors.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import {
-  areStrangers,
+  areDifferentClusters,
   clusterIdsMax,
   mergeClusterIds,
   validateClusterIds
@@ -53,8 +53,8 @@ describe('what a node learns from a peer', () => {
   it('is nothing where both have data and are of different clusters', () => {
     fc.assert(
       fc.property(documents, documents, (ours, theirs) => {
-        assert.equal(learnFromPeer(ours, theirs) === null, areStrangers(ours, theirs))
-        assert.equal(areStrangers(ours, theirs), areStrangers(theirs, ours))
+        assert.equal(learnFromPeer(ours, theirs) === null, areDifferentClusters(ours, theirs))
+        assert.equal(areDifferentClusters(ours, theirs), areDifferentClusters(theirs, ours))
       })
     )
   })

@@ -5,9 +5,9 @@ import { DecodeError } from '../../core/errors.ts'
 import {
   bucketRecordsMax,
   bucketsMax,
-  documentBucketsMax,
-  documentMembersMax,
-  membersMax
+  membersMax,
+  metadataBucketsMax,
+  metadataMembersMax
 } from '../../core/limits.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import {
@@ -242,9 +242,9 @@ describe('validating a cluster document', () => {
   }
 
   it('refuses more members or buckets than any nodes can have come to', () => {
-    const members = membersNamed('n', documentMembersMax + 1)
+    const members = membersNamed('n', metadataMembersMax + 1)
     assert.throws(() => validateMetadata({ ...empty, members }), /16385 members, more than 16384/)
-    const buckets = bucketsNamed('b', documentBucketsMax + 1)
+    const buckets = bucketsNamed('b', metadataBucketsMax + 1)
     assert.throws(() => validateMetadata({ ...empty, buckets }), /262145 buckets, more than 262144/)
   })
 
@@ -261,7 +261,7 @@ describe('validating a cluster document', () => {
   })
 
   it('leaves out new records that nobody could read any more, and takes in news of those it has', () => {
-    const known = { ...empty, buckets: bucketsNamed('a', documentBucketsMax) }
+    const known = { ...empty, buckets: bucketsNamed('a', metadataBucketsMax) }
     const news = BucketTable.of([
       ...bucketsNamed('b', 2),
       ['a0', { version: 2, writer: 'a', properties: null }]
@@ -270,7 +270,7 @@ describe('validating a cluster document', () => {
     validateMetadata(merged)
     assert.equal(merged.buckets.get('a0')?.version, 2)
     const members = mergeMetadata(
-      { ...empty, members: membersNamed('a', documentMembersMax) },
+      { ...empty, members: membersNamed('a', metadataMembersMax) },
       { ...empty, members: membersNamed('b', 1) }
     )
     validateMetadata(members)

@@ -76,7 +76,7 @@ function describeStatus(node: Node) {
       partitions: cluster.ring.partitions,
       members,
       refused: peers.refusals,
-      strangers: peers.strangers,
+      strangers: peers.foreignRefusals,
       shortage: node.shortage
     },
     hints: summarizeHints(repair.hints),

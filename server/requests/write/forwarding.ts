@@ -58,7 +58,7 @@ export async function forwardWrite(
   const leftMs = () => {
     const left = Math.ceil(options.timeoutMs - (clock.monotonic() - startedMs))
     if (left <= 0) throw timedOutBeforeStart(options.timeoutMs)
-    if (peers.hasStalledSince(options.wantedMs)) throw startedTooLate(selfId)
+    if (peers.wasPausedSince(options.wantedMs)) throw startedTooLate(selfId)
     return left
   }
   const tried = new Set<string>()
@@ -153,7 +153,7 @@ export function acceptForwarded(
   const { timeoutMs, writeQuorum } = request
   const nowMs = clock.monotonic()
   // A sender that lost its link to a paused node gave up then, before its timeout.
-  const marginMs = peers.hasStalled ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
+  const marginMs = peers.wasPaused ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
   if (nowMs > request.notAfterMs - marginMs) throw startedTooLate(selfId)
   checkForeignContent(request)
   const value = request.tombstone ? null : request.value

@@ -132,7 +132,7 @@ export class WriteCoordinator {
       expiryMs: () => expiryMsOf(key)
     }
     // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
-    if (peers.hasStalledSince(options.wantedMs)) throw startedTooLate(selfId)
+    if (peers.wasPausedSince(options.wantedMs)) throw startedTooLate(selfId)
     if (hints === null || handoff === null) return local.applyWrite(key, write, rules)
     const { own, kept } = handoff
     if (asFallback) return hints.applyWrite(key, write, rules, own === null ? kept : [own, ...kept])

@@ -57,7 +57,7 @@ describe('founders that are written to as soon as they are ready', () => {
       const identities = cluster.nodes.map(({ node }) => node?.cluster.identity.ids.join())
       assert.equal(new Set(identities).size, 1, `seed ${seed}`)
       for (const { node } of cluster.nodes)
-        assert.deepEqual(node?.peers.strangers, [], `seed ${seed}`)
+        assert.deepEqual(node?.peers.foreignRefusals, [], `seed ${seed}`)
     }
   })
 })
@@ -81,7 +81,7 @@ describe('an empty node whose seeds name two clusters with data', () => {
         ({ nodes }) => nodes[0]?.node?.cluster.identity.ids.join() === cluster.identity.ids.join()
       )
       assert.equal(home.length, 1)
-      assert.ok(peers.strangers.length > 0, 'it says that there is another cluster')
+      assert.ok(peers.foreignRefusals.length > 0, 'it says that there is another cluster')
       await first.settle(lost.stop())
       for (const one of clusters.filter((other) => other !== home[0])) await assertWhole(one)
     }

@@ -42,7 +42,7 @@ test('a copy of one node does not take its place while it is down, and serves wh
   assert.ok(copy.node?.isReady, copy.node?.unreadiness)
   assert.equal((await cluster.settle(copy.node.data.get('b', 'k', { r: 1 }))).state, 'found')
   assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, original.address)
-  assert.ok(cluster.nodeAt(0).peers.strangers.length > 0)
+  assert.ok(cluster.nodeAt(0).peers.foreignRefusals.length > 0)
   void original.start()
   await later(cluster, 20_000)
   assertMembers(cluster)

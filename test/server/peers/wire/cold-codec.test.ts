@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../../../core/errors.ts'
-import { documentMembersMax } from '../../../../core/limits.ts'
+import { metadataMembersMax } from '../../../../core/limits.ts'
 import {
   type ClusterMetadataSchema,
   GossipedSchema,
@@ -65,7 +65,7 @@ describe('cluster metadata from a peer', () => {
     [
       'more members than a cluster may have',
       {
-        members: Array.from({ length: documentMembersMax + 1 }, (_, i) => ({
+        members: Array.from({ length: metadataMembersMax + 1 }, (_, i) => ({
           ...member,
           id: `n${i}`
         }))
