@@ -3,42 +3,40 @@ import { DecodeError } from '../core/errors.ts'
 import { keyBytesCeiling, membersMax } from '../core/limits.ts'
 import { isMemberId } from './member.ts'
 
-/** The names that a quorum may have instead of a number; `quorum` is a majority of the replicas. */
 export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
 
-/** How many replicas must answer: a number, or a name for one that depends on how many there are and where. */
+/** How many replicas must respond. `quorum` is a majority. */
 export type QuorumSpec = number | (typeof quorumNames)[number]
 
 const conflictModes = ['siblings', 'lww'] as const
 
 export interface BucketProperties {
-  /** What becomes of writes that had not seen each other: all are kept, or the last one wins. */
+  /** Whether concurrent writes are all kept, or the last one wins. */
   readonly conflict: (typeof conflictModes)[number]
-  /** Age at which values expire; null: never. */
+  /** Null if values never expire. */
   readonly ttlSeconds: number | null
-  /** Null: what the cluster is configured with. */
+  /** Null for the cluster's default. */
   readonly r: QuorumSpec | null
   readonly w: QuorumSpec | null
 }
 
 export interface BucketRecord {
-  /** Rises with every change of the record. */
   readonly version: number
-  /** Id of the member that made this version. */
+  /** The member that wrote this version. */
   readonly writer: string
-  /** Null: taken back to the defaults. The record stays, so that an older one cannot return. */
+  /** Null after a reset. The record stays, so that an older one cannot return. */
   readonly properties: BucketProperties | null
 }
 
-/** A hundred years, which also keeps every point in time in milliseconds an exact number. */
+/** 100 years, which keeps every expiry time in milliseconds a safe integer. */
 export const ttlSecondsMax = 100 * 366 * 86_400
 
-/** The order that decides which of two records of one bucket stands; only equal records are level. */
+/** A total order on the records of one bucket. The greater record wins a merge. */
 export function compareBucketRecords(a: BucketRecord, b: BucketRecord): number {
   return a.version - b.version || compareBytes(recordBytes(a), recordBytes(b))
 }
 
-/** Appends the canonical bytes of a valid record: equal records, and only those, give equal bytes. */
+/** Appends the canonical encoding of a record. */
 export function writeBucketRecord(
   bytes: ByteWriter,
   { version, writer, properties }: BucketRecord
@@ -59,7 +57,7 @@ function recordBytes(record: BucketRecord): Uint8Array {
   return bytes.finish()
 }
 
-/** Errors: DecodeError that names the bucket and what is wrong with its record. */
+/** Errors: DecodeError. */
 export function validateBucketRecord(name: string, record: BucketRecord): void {
   const nameBytes = Buffer.byteLength(name)
   if (nameBytes === 0 || nameBytes > keyBytesCeiling || !name.isWellFormed()) {
@@ -85,12 +83,11 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   if (w !== null && !isQuorumSpec(w)) refuse(`its w, ${JSON.stringify(w)}, is not a quorum`)
 }
 
-/** What `quorum` means: any two majorities have a member in common. */
 export function majority(count: number): number {
   return Math.floor(count / 2) + 1
 }
 
-/** Whether this is a quorum that can be asked for at all; whether there are as many replicas is another question. */
+/** Checks the form of a quorum, not whether that many replicas exist. */
 export function isQuorumSpec(value: unknown): value is QuorumSpec {
   return isWithin(value, membersMax) || quorumNames.some((name) => name === value)
 }

@@ -4,10 +4,10 @@ import { metadataBucketsMax } from '../core/limits.ts'
 import { type BucketRecord, compareBucketRecords, writeBucketRecord } from './bucket-record.ts'
 import { mergeRecords } from './merge-records.ts'
 
-/** Part of the peer protocol, as `groupOf` is: two nodes compare the digests of their groups one by one. */
+/** Part of the peer protocol, like `groupOf`. */
 const groupCount = 256
 
-/** Of a record in a message, without the name. */
+/** The approximate encoded size of a record, without its name. */
 const recordBytes = 50
 
 type Group = ReadonlyMap<string, BucketRecord>
@@ -15,17 +15,15 @@ type Group = ReadonlyMap<string, BucketRecord>
 const emptyGroup: Group = new Map()
 
 /**
- * The records of all buckets, by name. A table never changes: a change makes another one, which shares all groups of
- * records with the table before but the one that changed. So a change costs the same with ten buckets and with ten
- * thousand. What differs between two tables is found by comparing groups: by reference within a node, by digest between
- * nodes.
+ * An immutable map of all bucket records. A change copies one group of records and shares the others. Tables are
+ * compared group by group: by reference within a node, by digest between nodes.
  */
 export class BucketTable implements Iterable<[string, BucketRecord]> {
   static readonly empty = new BucketTable(new Array(groupCount).fill(emptyGroup), 0, 0)
 
   readonly groups: readonly Group[]
   readonly size: number
-  /** Records with properties; the others were taken back to the defaults. */
+  /** The number of records that have properties. */
   readonly configured: number
   #digest: Uint8Array | null = null
 
@@ -49,7 +47,6 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
     return this.groups[groupOf(name)]?.get(name)
   }
 
-  /** The records with these names. */
   pick(names: Iterable<string>): BucketTable {
     const records: [string, BucketRecord][] = []
     for (const name of names) {
@@ -64,9 +61,8 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
   }
 
   /**
-   * The union, in which the greater of two records under one name stands: commutative, associative, idempotent. Answers
-   * this table itself where `other` adds nothing. New records for which there is no room are left out, since no node could
-   * read such a table.
+   * Keeps the greater record of each bucket; returns `this` if `other` adds nothing. Drops new records beyond the size
+   * that nodes can decode.
    */
   merge(other: BucketTable): BucketTable {
     let room = metadataBucketsMax - this.size
@@ -77,7 +73,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
     })
   }
 
-  /** The records that `before` does not have like this, and null for each that only `before` has. */
+  /** Returns the records that differ from `before`, with null for deleted ones. */
   changesSince(before: BucketTable): ReadonlyMap<string, BucketRecord | null> {
     const changes = new Map<string, BucketRecord | null>()
     for (const [index, group] of this.groups.entries()) {
@@ -89,20 +85,18 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
     return changes
   }
 
-  /** Of each group in order, `digestBytes` long. */
   get groupDigests(): Uint8Array {
     return Buffer.concat(this.groups.map(digestOf))
   }
 
-  /** Equal for equal tables and only for those. */
   get digest(): Uint8Array {
     this.#digest ??= hash128(this.groupDigests)
     return this.#digest
   }
 
   /**
-   * For a node with these `groupDigests`: the groups that differ, from the one at `from` on, until they come to
-   * about `bytesMax` or more. `next` is where the others begin, 0 where there are none.
+   * Returns about `bytesMax` of the groups whose digests differ from `theirs`, starting at group `from`. `next` is the
+   * start of the next page, or 0.
    */
   differing(
     theirs: Uint8Array,
@@ -147,7 +141,7 @@ function configuredIn(group: Group): number {
   return count
 }
 
-/** FNV-1a over the UTF-16 code units, its upper half folded in: properties are looked up by every request. */
+/** FNV-1a over UTF-16 code units, XOR-folded. It must be cheap: every request calls it. */
 function groupOf(name: string): number {
   let hash = 0x811c9dc5
   for (let i = 0; i < name.length; i++) hash = Math.imul(hash ^ name.charCodeAt(i), 0x01000193)

@@ -3,15 +3,16 @@ import { DecodeError } from '../core/errors.ts'
 import { hash128 } from '../core/hash.ts'
 
 /**
- * Names a cluster. Each founder draws an id, and founders that meet before there is data put their ids together. So two
- * nodes are of one cluster if they have an id in common, even where the first writes came to both of them at once, before
- * either knew all founders. One agreed id would need a consensus there: A takes the id of C, then A and B each take a write,
- * A under the id of C and B under that of A, and two linked nodes would refuse each other for ever.
+ * Identifies a cluster. Each founder draws an id, and founders pool their ids until there is data. Two nodes belong to
+ * one cluster if they share an id.
+ *
+ * A single id would need consensus: A and B use the id of A; A adopts the id of C; A and B each take a write; now two
+ * linked nodes refuse each other for ever.
  */
 export interface ClusterIdentity {
-  /** In order; people are shown the first. None where the data was written by release 0.1, which knew no ids. */
+  /** Sorted; operators see the first. Empty until a cluster of release 0.1 is fully upgraded. */
   readonly ids: readonly string[]
-  /** The cluster has data. A node without data takes over the identity of a cluster that has some. */
+  /** The cluster has taken a write, so changing the ring would move data. Never reverts. */
   readonly sealed: boolean
 }
 
@@ -19,7 +20,7 @@ export interface ClusterIdentity {
 export const clusterIdsMax = 64
 const idPattern = /^[0-9a-f]{32}$/
 
-/** Associative, commutative, idempotent. Answers `a` itself where `b` adds nothing to it. */
+/** Returns the union, or `a` itself if `b` adds nothing. */
 export function mergeClusterIds(a: readonly string[], b: readonly string[]): readonly string[] {
   if (b.every((id) => a.includes(id))) return a
   const merged = [...new Set([...a, ...b])].sort().slice(0, clusterIdsMax)
@@ -30,12 +31,12 @@ export function shareClusterId(a: readonly string[], b: readonly string[]): bool
   return a.some((id) => b.includes(id))
 }
 
-/** The ids of the cluster that copies of data directories make up: the same for all copies of one cluster. */
+/** Derives the ids that all copies of one cluster's directories share. */
 export function copiedClusterIds(ids: readonly string[]): readonly string[] {
   return ids.map((id) => toHex(hash128(Buffer.from(`copy of ${id}`)))).sort()
 }
 
-/** Whether both have data, and of different clusters. Where one has no id yet, only its members can tell. */
+/** Whether both hold data and have ids, but none in common. */
 export function areDifferentClusters(a: ClusterIdentity, b: ClusterIdentity): boolean {
   const haveIds = a.ids.length > 0 && b.ids.length > 0
   return a.sealed && b.sealed && haveIds && !shareClusterId(a.ids, b.ids)
@@ -44,7 +45,7 @@ export function areDifferentClusters(a: ClusterIdentity, b: ClusterIdentity): bo
 /** Errors: DecodeError. */
 export function validateClusterIds(ids: readonly string[]): void {
   if (!Array.isArray(ids) || ids.length > clusterIdsMax) {
-    throw new DecodeError(`no list of at most ${clusterIdsMax} cluster ids`)
+    throw new DecodeError(`expected a list of at most ${clusterIdsMax} cluster ids`)
   }
   for (const [index, id] of ids.entries()) {
     if (typeof id !== 'string' || !idPattern.test(id)) {

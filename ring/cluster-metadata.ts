@@ -4,7 +4,7 @@ import { hash128 } from '../core/hash.ts'
 import { metadataBucketsMax, metadataMembersMax } from '../core/limits.ts'
 import { validateBucketRecord, writeBucketRecord } from './bucket-record.ts'
 import { BucketTable } from './bucket-table.ts'
-import { mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
+import { type ClusterIdentity, mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
 import { compareMembers, type Member, validateMember, writeMember } from './member.ts'
 import { mergeRecords } from './merge-records.ts'
 
@@ -12,18 +12,14 @@ export type { BucketProperties, BucketRecord, QuorumSpec } from './bucket-record
 export type { Member, MemberState } from './member.ts'
 
 /**
- * What every node holds, persists and gossips about the cluster: a state-based CRDT (Shapiro et al. 2011), in which
- * every record is a maximum over what was ever said, so that nodes that heard the same things in any order agree.
+ * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged
+ * the same updates agree, whatever the order.
  */
-export interface ClusterMetadata {
-  /** By member id. Removed members stay: the ring is worked out from them too, and their ids must not return. */
+export interface ClusterMetadata extends ClusterIdentity {
+  /** By id. Removed members stay: the ring depends on them, and their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
-  /** Buckets with the default properties have no record unless they had others before. In a message there may be some of the records only. */
+  /** A gossip message may carry only some of the records. */
   readonly buckets: BucketTable
-  /** The cluster has taken writes: from now on a change of the ring moves data. Never taken back. */
-  readonly sealed: boolean
-  /** See `ClusterIdentity`. */
-  readonly ids: readonly string[]
 }
 
 export const emptyMetadata: ClusterMetadata = {
@@ -34,9 +30,8 @@ export const emptyMetadata: ClusterMetadata = {
 }
 
 /**
- * Joins two valid documents: commutative, associative, idempotent. Answers `a` itself where `b` adds nothing to it.
- * The union can exceed the limits that whoever adds a record keeps to; what is read may be larger by far. New records
- * beyond even that are left out: nobody could read the document any more, its own node at the next start included.
+ * Merges two valid states; returns `a` itself if `b` adds nothing. Drops new records beyond the size that nodes can
+ * decode, since this node could not restart with them.
  */
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
   let room = metadataMembersMax - a.members.size
@@ -48,7 +43,7 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
   return isSame && sealed === a.sealed ? a : { members, buckets, sealed, ids }
 }
 
-/** Equal for equal documents and only for those, whatever the order of the maps: 32 hexadecimal digits. */
+/** Hashes the canonical encoding. */
 export function metadataDigest(metadata: ClusterMetadata): string {
   const writer = new ByteWriter(4096)
   writer.uint8(metadata.sealed ? 1 : 0).varint(metadata.members.size)
@@ -57,22 +52,17 @@ export function metadataDigest(metadata: ClusterMetadata): string {
   for (const [name, record] of sortedByName(metadata.buckets)) {
     writeBucketRecord(writer.string(name), record)
   }
-  // Nothing at all where there are none, so that release 0.1 comes to the same digest.
+  // No count, so that metadata without ids has the digest that release 0.1 computes.
   for (const id of metadata.ids) writer.string(id)
   return toHex(hash128(writer.finish()))
 }
 
-/** By UTF-16 code units, which unlike a locale are the same everywhere. */
+/** Sorts by UTF-16 code units, independently of the locale. */
 function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [string, Value][] {
   return [...records].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/**
- * Checks a document that a peer sent or a disk kept, before anything is worked out from it. The types of the fields are
- * not taken on trust either.
- *
- * Errors: DecodeError that names the record and what is wrong with it.
- */
+/** Checks metadata from a peer or a disk. Errors: DecodeError. */
 export function validateMetadata(metadata: ClusterMetadata): void {
   const { members, buckets, sealed, ids } = metadata
   validateClusterIds(ids)

@@ -1,20 +1,17 @@
 import { ByteWriter, compareBytes } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 
-/** In the order in which a membership goes through them. */
+/** In life-cycle order. */
 const memberStates = ['joining', 'normal', 'leaving', 'removed'] as const
 
 export type MemberState = (typeof memberStates)[number]
 
 /**
- * What the cluster knows of one node. Normal and leaving members are in the ring; a joining one is not yet, a removed
- * one was. Zone, region, weight, joinedAt and removedAt are what the ring is worked out from: changing one of them for a
- * member that is in the ring lays the ring out anew, as if it had always been so.
+ * The record of one node. Normal and leaving members are in the ring. Changing the zone, region, weight, joinedAt or
+ * removedAt of a member rewrites the ring's history and can move any partition.
  */
 export interface Member {
-  /** 1 to 64 of A-Z a-z 0-9 . _ - */
   readonly id: string
-  /** Rises with every change of the record. */
   readonly version: number
   readonly state: MemberState
   /** Address for clients. */
@@ -23,14 +20,11 @@ export interface Member {
   readonly peer: string
   readonly zone: string
   readonly region: string
-  /** A positive integer: a member of weight 2 owns twice the partitions of one of weight 1. */
+  /** A member of weight 2 owns twice as many partitions as one of weight 1. */
   readonly weight: number
-  /** Sequence number of the topology change that let it into the ring; 0 for founders and while it is joining. */
+  /** The sequence number of its join; 0 for founders and joining members. */
   readonly joinedAt: number
-  /**
-   * Sequence number of the change that took it out of the ring, above joinedAt; 0 while it is in, and for ever when it
-   * was removed without ever having been in.
-   */
+  /** The sequence number of its removal; 0 if it is in the ring or never was. */
   readonly removedAt: number
 }
 
@@ -43,9 +37,8 @@ export function isMemberId(text: string): boolean {
 }
 
 /**
- * The order that decides which of two records of one member stands: removed ones are above all others, so that an id
- * never comes back whatever versions say; then by version, state and bytes, so that any two different records are
- * ordered and merging is the choice of a maximum.
+ * A total order on the records of one member. The greater record wins a merge. A removal beats every version, so that
+ * an id never returns.
  */
 export function compareMembers(a: Member, b: Member): number {
   return (
@@ -56,12 +49,12 @@ export function compareMembers(a: Member, b: Member): number {
   )
 }
 
-/** That of a record that was changed. The last one there is stays: beyond it nobody could read the record any more. */
+/** Saturates, because nodes refuse a version that is not a safe integer. */
 export function nextVersion(version: number): number {
   return Math.min(version + 1, Number.MAX_SAFE_INTEGER)
 }
 
-/** Appends the canonical bytes of a valid record: equal records, and only those, give equal bytes. */
+/** Appends the canonical encoding of a record. */
 export function writeMember(writer: ByteWriter, member: Member): void {
   writer.string(member.id).varint(member.version).varint(memberStates.indexOf(member.state))
   writer.string(member.http).string(member.peer).string(member.zone).string(member.region)
@@ -74,7 +67,7 @@ function memberBytes(member: Member): Uint8Array {
   return writer.finish()
 }
 
-/** Errors: DecodeError that names the member and what is wrong with it. */
+/** Errors: DecodeError. */
 export function validateMember(member: Member): void {
   const { id, state, weight, joinedAt, removedAt } = member
   if (typeof id !== 'string' || !isMemberId(id)) {
@@ -103,7 +96,7 @@ export function validateMember(member: Member): void {
   }
 }
 
-/** Text that encodes to bytes and back unchanged, and is safe to print. */
+/** Whether the text survives encoding and is safe to print. */
 function isPlainText(text: unknown): boolean {
   return (
     typeof text === 'string' &&

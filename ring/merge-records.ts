@@ -1,6 +1,6 @@
 /**
- * Of two records under one name the greater stands. Answers `ours` itself where nothing in `theirs` is greater. `hasRoom` is
- * asked for each record with a new name, which is left out where there is none.
+ * Keeps the greater record under each name; returns `ours` itself if `theirs` adds nothing. Adds a new name only if
+ * `hasRoom` allows it.
  */
 export function mergeRecords<Value>(
   ours: ReadonlyMap<string, Value>,

@@ -21,7 +21,7 @@ export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadat
   return create(schema.ClusterMetadataSchema, { members, buckets, sealed, ids: [...ids] })
 }
 
-/** Errors: DecodeError where the document breaks a limit or a rule. */
+/** Errors: DecodeError. */
 export function decodeMetadata(wire: schema.ClusterMetadata): ClusterMetadata {
   const metadata = {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
@@ -38,7 +38,7 @@ export function encodeBucket([name, { version, writer, properties }]: [string, B
   return create(schema.BucketSchema, { name, version: BigInt(version), writer, ...configured })
 }
 
-/** Errors: DecodeError where a record breaks a rule. */
+/** Errors: DecodeError. */
 export function decodeBuckets(wire: readonly schema.Bucket[]): BucketTable {
   const buckets = wire.map(bucketFrom)
   for (const [name, record] of buckets) validateBucketRecord(name, record)
@@ -50,7 +50,7 @@ function bucketFrom({ name, version, writer, properties }: schema.Bucket): [stri
   return [name, { version: Number(version), writer, properties: known }]
 }
 
-// States, conflict modes and quorums come as the strings they are; `validateMetadata` refuses unknown ones.
+// Validation follows the casts below and refuses unknown states, modes and quorums.
 function memberFrom({ $typeName, $unknown, ...wire }: schema.Member): Member {
   return {
     ...wire,

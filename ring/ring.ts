@@ -6,7 +6,7 @@ import type { Member } from './member.ts'
 import { preferenceLists } from './preference-lists.ts'
 import { partitionsMax } from './token.ts'
 
-/** Copies of every key: in all, or in each region by name. */
+/** The number of replicas of each key, in total or per region. */
 export type Replication = { readonly n: number } | { readonly regions: ReadonlyMap<string, number> }
 
 export interface RingOptions {
@@ -15,26 +15,24 @@ export interface RingOptions {
   readonly replication: Replication
 }
 
-/** Who holds what. A value: it never changes, and equal inputs give equal rings. */
+/** An immutable assignment of partitions to members. */
 export interface Ring {
-  /** 16 hexadecimal digits over exactly what the ring was worked out from; equal epochs mean equal rings. */
+  /** A digest of the ring's inputs: equal epochs mean equal rings. */
   readonly epoch: string
   readonly partitions: number
-  /** The first replica of every partition; empty where no member can hold anything. */
+  /** The first replica of each partition; empty if no member can hold data. */
   readonly owners: readonly string[]
-  /** Ids of all members in the ring, sorted. */
+  /** Sorted. */
   readonly memberIds: readonly string[]
-  /** Those that hold the partition, its owner first; fewer than asked for where there are not enough members. */
+  /** The owner first. Shorter than the replication factor if there are too few members. */
   replicas(partition: number): readonly string[]
-  /** All members in the ring, replicas first, then in the order in which they stand in for them. */
+  /** All members: the replicas, then the fallbacks in order. */
   preferenceList(partition: number): readonly string[]
 }
 
 /**
- * Works the ring out from the records of all members, the removed ones included; any valid records in any order give a
- * ring. With regions each has a claim of its own over all partitions, so that a change in one region moves nothing in
- * the others; members elsewhere hold nothing and stand in last. Where `previous` was worked out from the same, it is
- * the answer.
+ * Computes the ring from all member records, including removed ones. Each region claims all partitions separately, so a
+ * change in one region moves nothing in another. Returns `previous` if the inputs are unchanged.
  */
 export function buildRing(
   members: Iterable<Member>,
@@ -84,7 +82,7 @@ function quotasOf(replication: Replication): { region: string | null; copies: nu
     .sort((a, b) => (a.region < b.region ? -1 : 1))
 }
 
-/** The members of one region, walked clockwise from every partition; the first `copies` of a walk hold it. */
+/** The preference lists of one region. The first `copies` of a list are replicas. */
 interface RegionalRing {
   readonly copies: number
   readonly weights: ReadonlyMap<string, number>
@@ -112,13 +110,10 @@ function preferencesOf(rings: RegionalRing[], memberIds: readonly string[], part
   })
 }
 
-/**
- * Raised whenever the same records would give another ring than before, so that a node that works it out in the old
- * way and one that does it in the new are not taken to agree.
- */
+/** Raise this whenever the same records would give a different ring. */
 const claimVersion = 1
 
-/** Over exactly what the ring depends on: a new address or version of a member leaves the epoch as it is. */
+/** Hashes only the ring's inputs, so a member's new address or version keeps the epoch. */
 function epochOf(history: readonly Member[], { partitions, replication }: RingOptions): string {
   const quotas = quotasOf(replication)
   const writer = new ByteWriter().uint8(claimVersion).varint(partitions).varint(quotas.length)
@@ -128,7 +123,7 @@ function epochOf(history: readonly Member[], { partitions, replication }: RingOp
   }
   for (const { id, zone, region, weight, joinedAt, removedAt } of history) {
     const known = quotas.find((quota) => quota.region === null || quota.region === region)
-    // A member outside all regions holds nothing, now or in the past: that it is there is all that counts.
+    // A member outside all regions holds no data, so only its presence matters.
     if (known === undefined && removedAt > 0) continue
     writer.string(id).uint8(known === undefined ? 0 : 1)
     if (known === undefined) continue

@@ -3,9 +3,8 @@ import { takeShare } from './join.ts'
 import { type PartitionLayout, spacingWanted } from './partition-layout.ts'
 
 /**
- * Lays the whole ring out from nothing for the members that were there first. As many of every zone as the smallest
- * zone has are striped around the ring; the others then take their shares one after another, because a stripe with a
- * zone in it twice gives some of that zone's members far more to replicate than others.
+ * Lays out the first ring. Equally many members of each zone are striped around it. The rest join one by one, because
+ * striping unequal zones would spread the replicas unevenly.
  */
 export function layFounders(layout: PartitionLayout, founders: readonly number[]): void {
   const zones = [...Map.groupBy(founders, (founder) => layout.zoneOf(founder)).values()]
@@ -22,7 +21,7 @@ export function layFounders(layout: PartitionLayout, founders: readonly number[]
   }
 }
 
-/** Zones take rotation, and within a zone its members do, everybody as often as its share of the partitions says. */
+/** Assigns partitions round-robin to the zones, and within each zone to its members. */
 function stripe(layout: PartitionLayout, zones: readonly (readonly number[])[]): void {
   const partitions = layout.owners.length
   const quotas = quotasOf(layout, zones.flat())
@@ -39,15 +38,14 @@ function stripe(layout: PartitionLayout, zones: readonly (readonly number[])[]):
 const shuffleRounds = 8
 const spacingMin = 3
 
-/** A stripe keeps the partitions of an owner as far apart as there are members; this leaves room to change places. */
+/** A spacing below that of a strict stripe, which leaves room for swaps. */
 function spacingOf(members: number, zones: number): number {
   return Math.min(spacingWanted, Math.max(members - 2 * zones, zones, spacingMin))
 }
 
 /**
- * Lets neighbours within a zone change places, as the tieBreaker decides, where partitions of one owner stay `spacing` apart.
- * In a strict stripe everybody has the same neighbours everywhere: when one of a few members leaves, nobody could take
- * its partitions without owning one close by, and all would do so in the same way.
+ * Swaps neighbours within a zone, keeping the partitions of one owner `spacing` apart. In a strict stripe, every
+ * recipient of a leaver's partition would already own one close to it.
  */
 function shuffle(layout: PartitionLayout, zones: number, spacing: number): void {
   const partitions = layout.owners.length
@@ -80,9 +78,8 @@ function quotasOf(layout: PartitionLayout, members: readonly number[]): Int32Arr
 }
 
 /**
- * Smooth weighted round robin, as nginx does it: every step raises each one's credit by its share, and the greatest
- * credit is served and pays the total. After `total` rotation everybody has been served exactly its share of times and all
- * credits are back at zero, so that the end of the ring meets its beginning as if it went on.
+ * Smooth weighted round robin, as in nginx. All credits return to zero after `total` steps, so the end of the ring
+ * joins its start without a seam.
  */
 class RoundRobin<Item> {
   readonly total: number

@@ -1,10 +1,7 @@
 import { Apportionment } from './apportion.ts'
 import { type PartitionLayout, unowned } from './partition-layout.ts'
 
-/**
- * Lets a joiner take its fair share from those present, one partition at a time: always the one, of those that may
- * still be taken, where the change of owner relieves crowding most or adds least to it. Nothing else moves.
- */
+/** Moves a fair share of the partitions to a joiner, greedily by the least added crowding. */
 export function takeShare(
   layout: PartitionLayout,
   present: readonly number[],
@@ -28,7 +25,6 @@ function takingCost(layout: PartitionLayout, partition: number, joiner: number):
   return layout.crowding(partition, joiner) - layout.crowding(partition, owner)
 }
 
-/** Of partitions that are equally cheap the tieBreaker decides, which scatters them over the ring. */
 function cheapest(
   layout: PartitionLayout,
   seats: Apportionment,

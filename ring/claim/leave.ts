@@ -1,7 +1,7 @@
 import { Apportionment } from './apportion.ts'
 import { type PartitionLayout, unowned } from './partition-layout.ts'
 
-/** The best recipient for a partition, and how much worse its second best one would be. */
+/** The best recipient of a partition. `regret` is the extra cost of the second best. */
 interface Choice {
   readonly partition: number
   readonly recipient: number
@@ -9,9 +9,8 @@ interface Choice {
 }
 
 /**
- * Hands a leaver's partitions to those who stay, as many to each as makes shares even again; nothing else moves. Each
- * partition goes where it adds least to crowding, and those are placed first that would regret their second choice
- * most (the regret heuristic of assignment problems).
+ * Distributes a leaver's partitions so that the shares are even again. Each partition goes where it adds the least
+ * crowding, the one with the greatest regret first.
  */
 export function handOver(
   layout: PartitionLayout,
@@ -35,7 +34,7 @@ export function handOver(
     orphans.delete(partition)
     choices.delete(partition)
     for (const near of layout.neighbours(partition)) choices.delete(near)
-    // Whoever has all that it is due is nobody's first or second choice any more.
+    // A recipient with a full share drops out of all cached choices.
     if (!seats.allows(recipient)) choices.clear()
   }
 }

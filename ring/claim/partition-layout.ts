@@ -1,23 +1,21 @@
 import { hash64 } from '../../core/hash.ts'
 import type { Member } from '../member.ts'
 
-/** Nobody owns the partition. */
 export const unowned = -1
 
-/** How far apart two partitions of one owner should be; beyond it their distance makes no difference. */
+/** The distance beyond which two partitions of one owner do not crowd each other. */
 export const spacingWanted = 8
 
 /**
- * What it costs that two partitions at this distance share an owner or a zone. It falls steeply, so that one pair of
- * neighbours is worse than any number of pairs further apart, and fewer replicas need less spacing: the claim serves
- * every replication factor up to `spacingWanted` at once and does not depend on it.
+ * The cost of two partitions that share an owner or a zone, by their distance. It falls so steeply that one layout
+ * serves every replication factor up to `spacingWanted`.
  */
 const crowdingAtDistance = Float64Array.from({ length: spacingWanted + 1 }, (_, distance) =>
   distance === 0 ? 0 : 4 ** (spacingWanted - distance)
 )
 
 /**
- * Who owns which partition while a claim is worked out. Claimants and partitions are indexes here.
+ * The owners of the partitions while a claim is computed. Claimants and partitions are indexes.
  *
  * Invariant: counts[c] is the number of partitions whose owner is c.
  */
@@ -55,7 +53,7 @@ export class PartitionLayout {
     return this.owners[partition] ?? unowned
   }
 
-  /** The partitions whose crowding changes with the owner of this one. */
+  /** The partitions whose crowding depends on this one, the nearest first. */
   neighbours(partition: number): readonly number[] {
     const { length } = this.owners
     const near: number[] = []
@@ -72,13 +70,13 @@ export class PartitionLayout {
     this.owners[partition] = claimant
   }
 
-  /** Tells the layout who takes part from now on, because that decides how far apart zones can be. */
+  /** Sets the zone spacing for this set of members. */
   spaceFor(present: readonly number[]): void {
     const zones = new Set(present.map((claimant) => this.zoneOf(claimant)))
     this.#zoneReach = Math.min(zones.size - 1, this.#reach)
   }
 
-  /** What it would cost that `claimant` owned `partition`, everything around it being as it is. */
+  /** The cost of giving `partition` to `claimant`. */
   crowding(partition: number, claimant: number): number {
     const { owners } = this
     const zone = this.#zones[claimant]
@@ -100,16 +98,16 @@ export class PartitionLayout {
     return cost
   }
 
-  /** Steps to the nearest partition of the same owner, as far as they matter. */
+  /** The distance to the nearest partition of the same owner, up to the reach plus one. */
   spacing(partition: number): number {
     const owner = this.ownerOf(partition)
     const nearest = this.neighbours(partition).findIndex((near) => this.ownerOf(near) === owner)
     return nearest === -1 ? this.#reach + 1 : Math.floor(nearest / 2) + 1
   }
 
-  /** An arbitrary but everywhere equal number for a partition and a claimant, to settle what merit leaves open. */
+  /** A pseudo-random number that is the same on every node. */
   tieBreaker(partition: number, claimant: number): number {
-    // The finalizer of MurmurHash3 over the claimant's seed and the partition.
+    // The finalizer of MurmurHash3.
     let mixed = (this.#seeds[claimant] ?? 0) ^ Math.imul(partition + 1, 0x9e3779b1)
     mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85ebca6b)
     mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)

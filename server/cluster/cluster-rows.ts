@@ -13,21 +13,20 @@ import { bucketRowKey, bucketsRange, metaRowKey } from '../../storage/rows/keys.
 import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 
-/** Holds everything but the buckets. */
+/** The row of the metadata without the buckets, which have one row each. */
 export const metadataKey = metaRowKey('cluster-document')
 /** A second copy of the ids: after a rollback, release 0.1 rewrites the metadata without them. */
 const idsRow = 'cluster-ids'
 const rowsPerSlice = 256
 
-/** What has changed of a cluster document. */
 export interface ClusterChange {
-  /** The new document where anything but its buckets has changed, else null. */
+  /** Null if only buckets have changed. */
   readonly metadata: ClusterMetadata | null
-  /** The buckets that have changed, with null for those that have no record any more. */
+  /** The changed buckets, with null for deleted records. */
   readonly buckets: ReadonlyMap<string, BucketRecord | null>
 }
 
-/** Writes a change in one batch: a row for each bucket, and one for all the rest. Resolves once it is durable. */
+/** Writes a change in one batch. Resolves once it is durable. */
 export function writeCluster(store: Store, { metadata, buckets }: ClusterChange): Promise<void> {
   const changes = [...buckets].map(([name, record]): SystemRowChange => {
     const key = bucketRowKey(name)
@@ -45,7 +44,6 @@ export function writeCluster(store: Store, { metadata, buckets }: ClusterChange)
   return store.changeSystemRows(changes)
 }
 
-/** Writes a document down without its buckets. */
 export function metadataRow(key: Buffer, metadata: ClusterMetadata): SystemRowChange {
   const rest = encodeMetadata({ ...metadata, buckets: BucketTable.empty })
   return { type: 'put', key, content: toBinary(ClusterMetadataSchema, rest) }
@@ -56,10 +54,7 @@ export function readMetadataRow(store: Store, key: Buffer): ClusterMetadata | nu
   return content === null ? null : decodeMetadata(fromBinary(ClusterMetadataSchema, content))
 }
 
-/**
- * The document that the changes written so far add up to. Release 0.1 kept the buckets in the row of the document: they
- * get rows of their own first.
- */
+/** Loads the metadata. Moves buckets that release 0.1 kept in the metadata row to their own rows. */
 export async function readCluster(store: Store): Promise<ClusterMetadata> {
   const metadata = readMetadataRow(store, metadataKey) ?? emptyMetadata
   const inRows = await readBuckets(store)
@@ -72,7 +67,7 @@ export async function readCluster(store: Store): Promise<ClusterMetadata> {
   return whole
 }
 
-/** Damaged rows are left out: their buckets are fetched from the other nodes again. */
+/** Skips damaged rows; gossip fetches those buckets again. */
 async function readBuckets(store: Store): Promise<BucketTable> {
   let buckets = BucketTable.empty
   for (let from: Buffer | null = bucketsRange.from; from !== null; ) {

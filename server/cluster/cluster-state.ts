@@ -20,10 +20,10 @@ import type { ClusterChange } from './cluster-rows.ts'
 interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'>
   readonly ring: RingOptions
-  /** What a new node calls the cluster that it may found: see `ClusterIdentity`. */
+  /** The cluster id that this node contributes if it is a founder. */
   readonly newId: string
   readonly log: Log
-  /** Writes a change down; resolves once it is durable. */
+  /** Resolves once the change is durable. */
   readonly persist: (change: ClusterChange) => Promise<void>
 }
 
@@ -34,25 +34,19 @@ export const defaultProperties: BucketProperties = {
   w: null
 }
 
-/**
- * What this node knows of the cluster: the mergeable document, and the ring that follows from it. Two nodes with the
- * same document have the same ring, which the epoch on every peer message checks.
- */
+/** This node's copy of the cluster metadata, and the ring computed from it. */
 export class ClusterState {
   readonly #options: ClusterStateOptions
   #metadata: ClusterMetadata
   #digest: string
-  /** Null until it is asked for after a change of the document. */
   #release01Digest: string | null = null
   #ring: Ring
   readonly #listeners: (() => void)[] = []
   #warned = false
   #lastBucket = new Uint8Array()
-  /** Null where the document has changed since. */
   #lastMode: ConflictMode | null = null
   #persisted: Promise<void> = Promise.resolve()
 
-  /** `stored`: what the changes given to `persist` add up to. */
   constructor(options: ClusterStateOptions, stored: ClusterMetadata) {
     this.#options = options
     const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
@@ -70,12 +64,12 @@ export class ClusterState {
     return this.#metadata
   }
 
-  /** Of the document without its buckets, which have a digest of their own. */
+  /** The digest of the metadata without the buckets. */
   get digest(): string {
     return this.#digest
   }
 
-  /** Of the document with its buckets, as release 0.1 computes it: it knows no ids, and drops them. */
+  /** The digest with all buckets and without ids. Its cost grows with the number of buckets. */
   digestForRelease01(): string {
     this.#release01Digest ??= metadataDigest({ ...this.#metadata, ids: [] })
     return this.#release01Digest
@@ -93,14 +87,14 @@ export class ClusterState {
     return this.#metadata.members.get(this.#options.self.id)
   }
 
-  /** The members but this node, without those that were removed. */
+  /** The other members, except removed ones. */
   get others(): readonly Member[] {
     const { id: ownId } = this.#options.self
     const members = [...this.#metadata.members.values()]
     return members.filter(({ id, state }) => id !== ownId && state !== 'removed')
   }
 
-  /** Resolves once the document as it is now is durable. */
+  /** Resolves once the current metadata is durable. */
   get persisted(): Promise<void> {
     return this.#persisted
   }
@@ -109,7 +103,7 @@ export class ClusterState {
     return this.#metadata.members.get(id)
   }
 
-  /** Whether the node is in another region than this one. */
+  /** Whether the member is in another region. */
   isFar(id: string): boolean {
     return this.member(id)?.region !== this.self?.region
   }
@@ -118,7 +112,7 @@ export class ClusterState {
     return this.#metadata.buckets.get(bucket)?.properties ?? defaultProperties
   }
 
-  /** How the bucket settles conflicts. Asked for at every write, and mostly of the same bucket as the last time. */
+  /** Returns the bucket's conflict mode. Caches the last result, because every write asks. */
   conflictModeOf(bucket: Uint8Array): ConflictMode {
     if (this.#lastMode === null || !equalBytes(bucket, this.#lastBucket)) {
       this.#lastBucket = Uint8Array.from(bucket)
@@ -127,16 +121,13 @@ export class ClusterState {
     return this.#lastMode
   }
 
-  /**
-   * A link to the node is ready. Founders put their ids together before they exchange documents: a write that comes in
-   * between fixes what they are.
-   */
+  /** Pools the ids of two founders at the handshake, since a write may arrive before they gossip. */
   meet({ ids, sealed }: ClusterIdentity): void {
     if (this.#metadata.sealed || sealed || this.#metadata.ids.length === 0) return
     this.#replace({ ...this.#metadata, ids: mergeClusterIds(this.#metadata.ids, ids) })
   }
 
-  /** Takes in a peer's document. Answers whether the peer is of this cluster: see `learnFromPeer`. */
+  /** Merges a peer's metadata. Returns false if the peer belongs to another cluster. */
   merge(other: ClusterMetadata): boolean {
     const learned = learnFromPeer(this.#metadata, other)
     if (learned === null) return false
@@ -148,9 +139,8 @@ export class ClusterState {
   }
 
   /**
-   * Makes the own record agree with the configuration, as a new version where anything differs. A node that is new
-   * becomes a member at once while the cluster has taken no writes. Otherwise it is `joining` until it is taken in: see
-   * `admitNextMember`.
+   * Creates or updates this node's member record. A new node enters the ring at once if the cluster has no data;
+   * otherwise it waits for `admitNextMember`.
    */
   announceSelf(): void {
     const { self, log } = this.#options
@@ -175,9 +165,9 @@ export class ClusterState {
   }
 
   /**
-   * Takes a node that waits into the ring of a cluster with fewer members than replicas: every member holds every key there,
-   * so nothing moves. Only the member with the lowest id does so, and one after the other. If nodes that come at the same time
-   * went in by themselves they could be more than there is room for, and keys would be left to those that hold nothing yet.
+   * Admits one joining node while there are fewer members than replicas, so that no data moves. Only the member with
+   * the lowest id admits. If nodes admitted themselves, several could take the last place at once, and some keys would
+   * have only empty replicas.
    */
   admitNextMember(isUp: (id: string) => boolean): void {
     if (this.#ring.memberIds[0] !== this.#options.self.id) return
@@ -189,18 +179,18 @@ export class ClusterState {
     this.#putMember({ ...next, state: 'normal' })
   }
 
-  /** Whether every member holds every key, or each of the region those of the region, with one more of them as well. */
+  /** Whether every member (of the region) would still hold every key with one more member. */
   #hasRoomFor({ region }: Pick<Member, 'region'>): boolean {
     const { replication } = this.#options.ring
     const { memberIds } = this.#ring
     if ('n' in replication) return memberIds.length < replication.n
     const copies = replication.regions.get(region)
-    // There is no data where no replicas are.
+    // A region without replicas holds no data.
     if (copies === undefined) return true
     return memberIds.filter((id) => this.member(id)?.region === region).length < copies
   }
 
-  /** The cluster has data and as many members as replicas: nobody more becomes a member. */
+  /** Whether the cluster has data and admits no more members. */
   get isClosed(): boolean {
     const { replication } = this.#options.ring
     const regions = 'n' in replication ? [''] : [...replication.regions.keys()]
@@ -208,8 +198,8 @@ export class ClusterState {
   }
 
   /**
-   * Gives an id to a cluster whose data was written by release 0.1. Only the member with the lowest id does so, and only when
-   * every other one knows of ids and holds the same document: so there is no other id, and there will be none.
+   * Assigns an id to a cluster upgraded from release 0.1. Only the member with the lowest id does so, and only while
+   * all others are upgraded and in sync, so there is never a second id.
    */
   assignId(isInSync: (id: string) => boolean): void {
     const { sealed, ids } = this.#metadata
@@ -218,12 +208,12 @@ export class ClusterState {
     if (others.every(isInSync)) this.#replace({ ...this.#metadata, ids: [this.#options.newId] })
   }
 
-  /** Notes that the cluster has taken writes. Durable before any write staged after this call is. */
+  /** Records that the cluster has data. This is durable before any write staged after the call. */
   seal(): void {
     if (!this.#metadata.sealed) this.#replace({ ...this.#metadata, sealed: true })
   }
 
-  /** Null takes the properties back to their defaults. Errors: `bad_parameter` where there are too many buckets. */
+  /** Null resets the properties. Errors: `bad_parameter` if there are too many buckets. */
   setBucket(bucket: string, properties: BucketProperties | null): BucketRecord {
     const known = this.#metadata.buckets.get(bucket)
     if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
@@ -233,12 +223,12 @@ export class ClusterState {
     return record
   }
 
-  /** Takes in records of a node that is known to be of this cluster. */
+  /** Merges records from a peer that is known to belong to this cluster. */
   mergeBuckets(buckets: BucketTable): void {
     this.#replace({ ...this.#metadata, buckets: this.#metadata.buckets.merge(buckets) })
   }
 
-  // Only where a record is added: what others have added meanwhile is taken in whatever it comes to.
+  // Limits only local additions; concurrent additions on other nodes are always merged.
   #checkRoom(known: BucketRecord | undefined): void {
     const { configured, size } = this.#metadata.buckets
     if (configured >= bucketsMax) {

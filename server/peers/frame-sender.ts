@@ -5,9 +5,8 @@ import { type EncodedFrame, encodeLinkMessage } from './wire/frame-codec.ts'
 const waitingBytesMax = 64 * 1024 * 1024
 
 /**
- * Gathers the frames of one turn of the event loop into one message: the cost of a message is many times that of a
- * frame. While the connection is full, frames wait here; whoever sends looks first at what waits already. What nobody
- * waits for any more when there is room again is not sent: on a slow line it would keep the rest from being in time.
+ * Batches the frames of one event-loop tick into one message, because a message costs far more than a frame. Queues
+ * frames under backpressure; callers check `isOverfull` first.
  */
 export class FrameSender {
   readonly #connection: Connection
@@ -18,19 +17,16 @@ export class FrameSender {
   #scheduled = false
   #full = false
 
-  /** `isAwaited`: whether the frame with this id is still of use. */
   constructor(connection: Connection, timers: Timers, isAwaited = (_id: number) => true) {
     this.#isAwaited = isAwaited
     this.#connection = connection
     this.#timers = timers
   }
 
-  /** Frames that are not on their way yet. */
   get waitingFrames(): number {
     return this.#frames.length
   }
 
-  /** The other side does not take what it is sent, and so much waits for it that more is not worth adding. */
   get isOverfull(): boolean {
     return this.#full && this.#bytes > waitingBytesMax
   }

@@ -16,18 +16,17 @@ import { decodeLinkMessage, encodeFrame } from './wire/frame-codec.ts'
 import type { Frame, Request, Response } from './wire/frames.ts'
 import type { Greeting } from './wire/handshake-codec.ts'
 
-/** Who asks, and by which member set. */
 export interface RequestOrigin {
   readonly nodeId: string
   readonly epoch: string
-  /** Of the peer protocol: what the asking node understands. */
+  /** The agreed protocol version. */
   readonly version: number
   readonly channel: ports.Channel
-  /** Tells the connections of one peer apart: what was on its way by an earlier one is lost. */
+  /** Identifies the connection, so that a handler can detect a reconnect. */
   readonly connection: object
 }
 
-/** Carries a request out and responds exactly once, at once or later. */
+/** Executes a request and calls `respond` exactly once. */
 export type RequestHandler = (
   request: Request,
   origin: RequestOrigin,
@@ -37,22 +36,18 @@ export type RequestHandler = (
 export interface PeerAcceptorOptions {
   readonly handshake: AcceptorHandshakeOptions
   readonly timers: ports.Timers
-  /** The epoch that responses are sent under. */
   readonly epoch: () => string
   readonly handle: RequestHandler
-  /** The peer has proven who it is. Called before anything of it is handled. */
+  /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
-  /** A connection that was ready is gone. */
+  /** Called when an authenticated connection closes. */
   readonly onGone: (acceptor: PeerAcceptor) => void
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
 const unknownRequest = 'unknown request: this node runs another release'
 
-/**
- * The answering half of a link, one for each accepted connection. Nothing is handled before the peer has proven that
- * it knows the cluster secret.
- */
+/** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #options: PeerAcceptorOptions
   readonly connection: ports.Connection
@@ -107,7 +102,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
-      // A close may overtake what was sent last: who is told of a refusal closes, who tells waits.
+      // A close can overtake the refusal, so the side that receives the refusal closes.
       if (outcome.send === null) this.connection.close(outcome.detail)
       else this.#refused = true
     }
@@ -130,7 +125,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
 
   #handle({ peer, version }: AgreedPeer, id: number, epoch: string, request: Request): void {
     if (this.#recentIds.seen(id)) return
-    // The other side keeps to its own limit, but gives up and asks again where responses do not get through to it.
+    // Twice the sender's limit, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
     }

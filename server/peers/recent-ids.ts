@@ -1,15 +1,14 @@
 export const recentIdsMax = 8192
 
 /**
- * Notices repeated request ids, so that a message delivered twice is carried out once. Remembers the ids up to 8192
- * below the highest one; older ones count as repeated.
+ * Detects duplicate request ids in a sliding window, so that a request that arrives twice runs once. Ids below the
+ * window count as duplicates.
  */
 export class RecentIds {
-  /** Whether an id was seen, at the place that it shares with those 8192 above and below it. */
   readonly #seen = new Uint8Array(recentIdsMax)
   #highest = 0
 
-  /** Whether the id was seen before; it is from now on. */
+  /** Records the id and returns whether it is a duplicate. */
   seen(id: number): boolean {
     if (id <= Math.max(0, this.#highest - recentIdsMax)) return true
     this.#riseTo(id)

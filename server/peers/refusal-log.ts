@@ -2,7 +2,7 @@ import type { Clock, Log } from '../../core/ports.ts'
 import type { RefusalCode } from './handshake.ts'
 
 const quietMs = 60_000
-/** A node that is refused tries again within two seconds. */
+/** A refused node retries within two seconds, so an older refusal no longer applies. */
 const lastsMs = 10_000
 const rememberedMax = 256
 
@@ -14,7 +14,7 @@ interface Refusal {
   readonly lastMs: number
 }
 
-/** Logs a refused handshake once a minute for each reason: a misconfigured peer tries again every two seconds. */
+/** Logs each distinct handshake refusal at most once a minute. */
 export class RefusalLog {
   readonly #log: Log
   readonly #clock: Clock

@@ -4,14 +4,14 @@ import type { NodeCondition } from './wire/frames.ts'
 type Hints = NodeCondition['hints']
 
 /**
- * For whom one peer keeps hints, as far as this node knows. A read needs it to be true: a target that is missing here by mistake
- * would answer for a write that it has not got yet. So what is not known counts as kept.
+ * The hints that one peer has reported. Without a recent report the peer is assumed to hold hints: otherwise a read
+ * could accept "not found" from a replica whose write is still in a hint.
  */
 export class ReportedHints {
-  /** The latest answer to a ping of this node, and when the peer was asked for it; times are monotonic. */
+  /** From the latest pong, whose ping was sent at `#askedMs`. */
   #answered: Hints = []
   #askedMs = Number.NEGATIVE_INFINITY
-  /** What the peer has said in a ping of its own; empty once an answer is known to be later. */
+  /** From the peer's own latest ping; cleared by a pong that is known to be newer. */
   #announced: Hints = []
   #announcedMs = Number.NEGATIVE_INFINITY
 
@@ -24,18 +24,17 @@ export class ReportedHints {
     if (askedMs < this.#askedMs) return
     this.#answered = hints
     this.#askedMs = askedMs
-    // An answer that was asked for earlier may be older than the ping.
     if (this.#announcedMs <= askedMs) this.#announced = []
   }
 
-  /** Whether the peer has told that it keeps no hints at all; see `mayBeFor`. */
+  /** Whether the peer has reported since `sinceMs` that it holds no hints. */
   areNone(sinceMs: number): boolean {
     return this.#askedMs >= sinceMs && this.#answered.length === 0 && this.#announced.length === 0
   }
 
   /**
-   * Whether the peer may keep hints for the target that are of this partition. An answer that was asked for before `sinceMs` says
-   * nothing any more.
+   * Whether the peer may hold hints for the target in this partition. A report from before `sinceMs` proves nothing:
+   * the peer may since have considered this node down and not notified it.
    */
   mayBeFor(target: string, partition: number, sinceMs: number): boolean {
     const includes = (hints: Hints) =>

@@ -7,7 +7,7 @@ import type {
   QuorumSpec
 } from '../../ring/cluster-metadata.ts'
 
-/** A member with everything that a test does not care about filled in. */
+/** A member with defaults for the fields that a test leaves out. */
 export function memberOf(id: string, fields: Partial<Member> = {}): Member {
   return {
     id,
@@ -24,17 +24,17 @@ export function memberOf(id: string, fields: Partial<Member> = {}): Member {
   }
 }
 
-/** `count` founders with ids in order, the zones taking turns. */
+/** Founders with ascending ids, assigned to the zones round-robin. */
 export function foundersOf(count: number, zones = 1): Member[] {
   return Array.from({ length: count }, (_, index) =>
     memberOf(`n${String(index).padStart(3, '0')}`, { zone: `z${index % zones}` })
   )
 }
 
-// Real objects have a prototype, and deep equality asks for it.
+// Deep equality compares prototypes.
 const plain = { noNullPrototype: true } as const
 
-// Few ids, versions and contents, so that generated documents collide in every way there is.
+// Few distinct values, so that generated records often collide.
 const memberRecords: fc.Arbitrary<Member> = fc
   .record(
     {
@@ -78,12 +78,12 @@ export const bucketTables: fc.Arbitrary<BucketTable> = fc
   .array(fc.tuple(fc.constantFrom('x', 'y', '__proto__'), bucketRecords), { maxLength: 3 })
   .map((records) => BucketTable.of(records))
 
-/** In few ways, so that documents of one cluster and of two come about equally often. */
+/** Few distinct ids, so that two samples share one about half of the time. */
 export const clusterIds: fc.Arbitrary<readonly string[]> = fc
   .subarray(['a', 'b', 'c', 'd'], { maxLength: 3 })
   .map((digits) => digits.map((digit) => digit.repeat(32)))
 
-/** Valid documents. */
+/** Valid metadata. */
 export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
   {
     members: fc
@@ -96,7 +96,7 @@ export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
   plain
 )
 
-/** One random topology change: the number chooses between joining and who is to leave. */
+/** A random topology change: the number selects a join or the member that leaves. */
 export type Step = number
 
 export const steps: fc.Arbitrary<readonly Step[]> = fc.array(fc.nat({ max: 9999 }), {
@@ -105,8 +105,8 @@ export const steps: fc.Arbitrary<readonly Step[]> = fc.array(fc.nat({ max: 9999 
 })
 
 /**
- * The records after each of the steps, beginning with the founders. The cluster keeps between `least` and `most`
- * members in the ring; zones go round.
+ * Returns the member records after each step, starting with the founders. The ring keeps between `least` and `most`
+ * members.
  */
 export function historyOf(
   founders: readonly Member[],

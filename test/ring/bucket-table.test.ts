@@ -12,7 +12,7 @@ function tableOf(count: number): BucketTable {
   return BucketTable.of(Array.from({ length: count }, (_, i) => [`bucket-${i}`, record(1)]))
 }
 
-/** What `ours` is after it has fetched from `theirs`, and what every page had. */
+/** Fetches all differing groups from `theirs`; returns the result and the pages. */
 function fetched(ours: BucketTable, theirs: BucketTable, pageBytes: number) {
   const pages: BucketTable[] = []
   let from = 0
@@ -28,7 +28,7 @@ function fetched(ours: BucketTable, theirs: BucketTable, pageBytes: number) {
 }
 
 describe('a table of buckets', () => {
-  it('has what it was made of, and counts it', () => {
+  it('holds and counts its records', () => {
     fc.assert(
       fc.property(bucketTables, (table) => {
         const records = new Map(table)
@@ -41,7 +41,7 @@ describe('a table of buckets', () => {
     )
   })
 
-  it('merges in any order and grouping, and answers itself where nothing is new', () => {
+  it('merges commutatively, associatively and idempotently', () => {
     fc.assert(
       fc.property(bucketTables, bucketTables, bucketTables, (a, b, c) => {
         const merged = a.merge(b)
@@ -53,7 +53,7 @@ describe('a table of buckets', () => {
     )
   })
 
-  it('has the digest of another exactly where it is equal', () => {
+  it('has the same digest as another table only if they are equal', () => {
     fc.assert(
       fc.property(bucketTables, bucketTables, (a, b) => {
         const isEqual = a.merge(b) === a && b.merge(a) === b
@@ -62,7 +62,7 @@ describe('a table of buckets', () => {
     )
   })
 
-  it('tells what has changed since another, so that the changes lead from one to the other', () => {
+  it('lists the changes that turn another table into it', () => {
     fc.assert(
       fc.property(bucketTables, bucketTables, (a, b) => {
         const records = new Map(a)
@@ -92,7 +92,7 @@ describe('a table of buckets', () => {
     )
   })
 
-  // Nodes compare groups: where they divide the buckets differently they never find that they are equal.
+  // Nodes that group buckets differently would never find their tables equal.
   it('has the digests that all releases agree on', () => {
     const table = BucketTable.of([
       ['carts', { version: 3, writer: 'n1', properties: null }],

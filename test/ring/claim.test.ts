@@ -8,8 +8,8 @@ import { foundersOf, historyOf, memberOf, type Step, steps } from './arbitraries
 const partitions = 256
 const n = 3
 
-// What holds by construction is tried on random histories. What was measured to hold is asserted for the same histories
-// every time: a bound without a proof must not fail somebody's build by chance.
+// Proven properties run on random histories. Measured bounds use this fixed seed, so that they cannot fail a build by
+// chance.
 const seed = 20260101
 
 function ringOf(members: Iterable<Member>): Ring {
@@ -57,7 +57,7 @@ function ownersMoved(before: Ring, after: Ring): number {
   return before.owners.filter((owner, partition) => owner !== after.owners[partition]).length
 }
 
-/** Copies that have to be made: replicas that were none before. */
+/** Counts the new replicas. */
 function replicasMoved(before: Ring, after: Ring): number {
   let moved = 0
   for (let partition = 0; partition < partitions; partition++) {
@@ -100,15 +100,15 @@ describe('claim of 3 to 64 equal members', () => {
     for (const ring of founded) assertEven(ring)
   })
 
-  it('does so for members that came one by one', () => {
+  it('gives the same shares to members that joined one by one', () => {
     for (const ring of grown) assertEven(ring)
   })
 
-  it('does so over any history, in any zones', () => {
+  it('gives the same shares over any history, in any zones', () => {
     inHistories(3, (rings) => rings.forEach(assertEven), false)
   })
 
-  it('lets members replicate no less evenly than they own, so within 10 % up to 25 of them', () => {
+  it('spreads replicas as evenly as owners: within 10 % for up to 25 members', () => {
     for (const ring of founded) assertReplicasWithin(ring, slackOf(ring))
     for (const ring of grown) assertReplicasWithin(ring, slackOf(ring))
   })
@@ -129,7 +129,7 @@ describe('claim of 3 to 64 equal members', () => {
   })
 })
 
-/** How uneven whole partitions are bound to be, or 10 % where that is less. */
+/** The imbalance that whole partitions force, but at least 10 %. */
 function slackOf({ memberIds }: Ring): number {
   const even = partitions / memberIds.length
   return Math.max(0.1, Math.ceil(even) / even - 1, 1 - Math.floor(even) / even)
@@ -163,7 +163,7 @@ describe('movement', () => {
     assertReplicasMoved(grownRings(3), 1.6)
   })
 
-  it('is the same for a join and for the removal of the one that joined', () => {
+  it('is the same for a join and for the removal of that member', () => {
     const founders = foundersOf(6)
     const joined = [...founders, memberOf('j', { joinedAt: 1 })]
     const left = [...founders, memberOf('j', { joinedAt: 1, removedAt: 2, state: 'removed' })]

@@ -15,7 +15,7 @@ import { documents, memberOf } from './arbitraries.ts'
 
 const idOf = (number: number) => number.toString(16).padStart(32, '0')
 
-/** What a node holds that has just been started with an empty directory. */
+/** The metadata of a node that has started with an empty directory. */
 function founderOf(number: number): ClusterMetadata {
   const member = memberOf(`n${number}`)
   return {
@@ -30,7 +30,7 @@ describe('the ids of a cluster', () => {
   const many = fc.uniqueArray(fc.nat({ max: 4 * clusterIdsMax }), { maxLength: clusterIdsMax })
   const idLists = many.map((numbers) => numbers.map(idOf).sort())
 
-  it('are put together in any order, and never become too many', () => {
+  it('merge in any order and stay within the limit', () => {
     fc.assert(
       fc.property(idLists, idLists, idLists, (a, b, c) => {
         const merged = mergeClusterIds(mergeClusterIds(a, b), c)
@@ -41,7 +41,7 @@ describe('the ids of a cluster', () => {
     )
   })
 
-  it('are refused where they are none', () => {
+  it('are refused if malformed', () => {
     const wrong = [[idOf(2), idOf(1)], [idOf(1), idOf(1)], ['x'], [idOf(1).toUpperCase(), 'A']]
     const tooMany = Array.from({ length: clusterIdsMax + 1 }, (_, number) => idOf(number))
     for (const ids of [...wrong, tooMany])
@@ -49,8 +49,8 @@ describe('the ids of a cluster', () => {
   })
 })
 
-describe('what a node learns from a peer', () => {
-  it('is nothing where both have data and are of different clusters', () => {
+describe('learning from a peer', () => {
+  it('fails if the two hold data of different clusters', () => {
     fc.assert(
       fc.property(documents, documents, (ours, theirs) => {
         assert.equal(learnFromPeer(ours, theirs) === null, areDifferentClusters(ours, theirs))
@@ -59,14 +59,14 @@ describe('what a node learns from a peer', () => {
     )
   })
 
-  it('is everything where it has no data and the peer is of another cluster that has some', () => {
+  it('makes an empty node adopt the metadata of a cluster with data', () => {
     const ours = founderOf(1)
     const theirs = { ...founderOf(2), sealed: true }
     assert.equal(learnFromPeer(ours, theirs), theirs)
     assert.equal(learnFromPeer(theirs, ours), theirs)
   })
 
-  it('is the buckets of a founder that it has met, and never its members', () => {
+  it('takes the buckets of an empty founder, but never its members', () => {
     const bucket = { version: 1, writer: 'n2', properties: null }
     const founder = { ...founderOf(2), buckets: BucketTable.of([['x', bucket]]) }
     const cluster = { ...founderOf(1), sealed: true }
@@ -92,12 +92,12 @@ describe('what a node learns from a peer', () => {
         const tell = (from: number, to: number) => {
           documents[to] = learnFromPeer(at(to), at(from)) ?? assert.fail(`${from} and ${to} part`)
         }
-        // A node is ready once it has tried all others: of every two, one has heard of the other before the first write.
+        // A ready node has dialed all others, so in each pair one knows the other before the first write.
         for (const [index, [a, b]] of pairs.entries()) {
           const [from, to] = first[index] ? [a, b] : [b, a]
           documents[to] = { ...at(to), ids: mergeClusterIds(at(to).ids, founderOf(from).ids) }
         }
-        // One that tells itself something takes a write.
+        // A step from a node to itself is a write.
         for (const [from, to] of exchanges) {
           if (from === to) documents[to] = { ...at(to), sealed: true }
           else tell(from, to)

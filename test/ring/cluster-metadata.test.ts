@@ -48,7 +48,7 @@ function mergedMember(a: Member, b: Member): Member | undefined {
   return mergeMetadata(documentWith(a), documentWith(b)).members.get(a.id)
 }
 
-describe('merging cluster documents', () => {
+describe('merging cluster metadata', () => {
   it('does not depend on order', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
@@ -66,7 +66,7 @@ describe('merging cluster documents', () => {
     )
   })
 
-  it('answers the first document itself when the second adds nothing', () => {
+  it('returns the first argument itself if the second adds nothing', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
         const merged = mergeMetadata(a, b)
@@ -76,7 +76,7 @@ describe('merging cluster documents', () => {
     )
   })
 
-  it('keeps valid documents valid', () => {
+  it('keeps valid metadata valid', () => {
     fc.assert(fc.property(documents, documents, (a, b) => validateMetadata(mergeMetadata(a, b))))
   })
 
@@ -86,13 +86,13 @@ describe('merging cluster documents', () => {
     assert.deepEqual(mergedMember(old, young), young)
   })
 
-  it('keeps the later state where versions are equal', () => {
+  it('keeps the later state if the versions are equal', () => {
     const joining = memberOf('a', { state: 'joining' })
     const leaving = memberOf('a', { state: 'leaving' })
     assert.deepEqual(mergedMember(leaving, joining), leaving)
   })
 
-  it('picks the same record on both sides where version and state are equal', () => {
+  it('picks the same record on both sides if version and state are equal', () => {
     const here = memberOf('a', { http: 'here' })
     const there = memberOf('a', { http: 'there' })
     assert.deepEqual(mergedMember(here, there), mergedMember(there, here))
@@ -122,8 +122,8 @@ describe('merging cluster documents', () => {
   })
 })
 
-describe('the digest of a cluster document', () => {
-  it('is equal exactly for equal documents', () => {
+describe('the digest of cluster metadata', () => {
+  it('is equal only for equal metadata', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
         const equal = isDeepEqual(a, b)
@@ -179,7 +179,7 @@ function isDeepEqual(a: unknown, b: unknown): boolean {
   }
 }
 
-/** What a peer might send in place of a member: any fields, of any type. */
+/** Metadata with a member whose fields may have any type. */
 function hostileMember(fields: Record<string, unknown>): ClusterMetadata {
   const member: Member = Object.assign(memberOf('a'), fields)
   return { ...empty, members: new Map([[member.id, member]]) }
@@ -190,8 +190,8 @@ function hostileBucket(fields: Record<string, unknown>): ClusterMetadata {
   return documentWithBucket('x', { properties })
 }
 
-describe('validating a cluster document', () => {
-  it('accepts valid documents', () => {
+describe('validating cluster metadata', () => {
+  it('accepts valid metadata', () => {
     fc.assert(fc.property(documents, (metadata) => validateMetadata(metadata)))
   })
 
@@ -241,14 +241,14 @@ describe('validating a cluster document', () => {
     })
   }
 
-  it('refuses more members or buckets than any nodes can have come to', () => {
+  it('refuses more members or buckets than the decoding limit', () => {
     const members = membersNamed('n', metadataMembersMax + 1)
     assert.throws(() => validateMetadata({ ...empty, members }), /16385 members, more than 16384/)
     const buckets = bucketsNamed('b', metadataBucketsMax + 1)
     assert.throws(() => validateMetadata({ ...empty, buckets }), /262145 buckets, more than 262144/)
   })
 
-  it('takes what nodes have come to that each added all that may be', () => {
+  it('accepts the merge of nodes that each reached the local limit', () => {
     const all = ['a', 'b', 'c', 'd'].map((name) => ({
       members: membersNamed(name, membersMax),
       buckets: bucketsNamed(name, bucketRecordsMax),
@@ -260,7 +260,7 @@ describe('validating a cluster document', () => {
     validateMetadata({ members, buckets, sealed: true, ids: [] })
   })
 
-  it('leaves out new records that nobody could read any more, and takes in news of those it has', () => {
+  it('at the decoding limit, a merge drops new records but updates existing ones', () => {
     const known = { ...empty, buckets: bucketsNamed('a', metadataBucketsMax) }
     const news = BucketTable.of([
       ...bucketsNamed('b', 2),

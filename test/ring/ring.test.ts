@@ -22,7 +22,7 @@ function replicaSets(ring: Ring): readonly (readonly string[])[] {
   return Array.from({ length: ring.partitions }, (_, partition) => ring.replicas(partition))
 }
 
-/** All that can be seen of a ring. */
+/** The observable state of a ring. */
 function contentOf(ring: Ring): unknown {
   const walks = Array.from({ length: ring.partitions }, (_, partition) =>
     ring.preferenceList(partition)
@@ -54,7 +54,7 @@ describe('ring', () => {
     )
   })
 
-  it('can be built from any valid document, in which walks are complete and replicas first', () => {
+  it('has complete preference lists, replicas first, for any valid metadata', () => {
     const counts = fc.constantFrom(1, 2, 4, 16, 256)
     fc.assert(
       fc.property(documents, counts, fc.boolean(), (metadata, partitionCount, byRegion) => {
@@ -91,7 +91,7 @@ describe('ring', () => {
     assert.deepEqual(ring.preferenceList(0), [])
   })
 
-  it('follows the owners clockwise where zones do not matter', () => {
+  it('follows the owners clockwise within one zone', () => {
     const ring = ringOf(foundersOf(7))
     for (let partition = 0; partition < partitions; partition++) {
       const clockwise = Array.from(
@@ -126,7 +126,7 @@ describe('ring', () => {
     assert.deepEqual(ringOf(members, 5).owners, ringOf(members, 2).owners)
   })
 
-  it('is shared by those who merely joined, and kept by those who are leaving', () => {
+  it('excludes joining members and includes leaving ones', () => {
     const founders = foundersOf(4)
     const leaving = founders.map(
       (member, index): Member =>
@@ -136,7 +136,7 @@ describe('ring', () => {
     assert.deepEqual(contentOf(ringOf(waiting)), contentOf(ringOf(founders)))
   })
 
-  it('takes no notice of who was removed without ever having been in the ring', () => {
+  it('ignores a removed member that was never in the ring', () => {
     const founders = foundersOf(4)
     const never = memberOf('x', { state: 'removed', joinedAt: 0, removedAt: 0 })
     assert.deepEqual(contentOf(ringOf([...founders, never])), contentOf(ringOf(founders)))
@@ -183,7 +183,7 @@ describe('a ring over several regions', () => {
   const outside = memberOf('o1', { region: 'moon' })
   const quotas = { eu: 3, us: 2 }
 
-  it('has the replicas asked for in each region, and nothing outside of them', () => {
+  it('has the configured replicas in each region, and none outside', () => {
     const ring = regionalRingOf([...eu, ...us, outside], quotas)
     for (const replicas of replicaSets(ring)) {
       assert.equal(replicas.filter((id) => id.startsWith('e')).length, 3)
@@ -202,7 +202,7 @@ describe('a ring over several regions', () => {
     assert.deepEqual(inEurope(after), inEurope(before))
   })
 
-  it('spreads owning over all regions', () => {
+  it('spreads ownership over all regions', () => {
     const ring = regionalRingOf([...eu, ...us], quotas)
     for (const { id } of [...eu, ...us]) {
       const share = ring.owners.filter((owner) => owner === id).length / partitions
@@ -210,13 +210,13 @@ describe('a ring over several regions', () => {
     }
   })
 
-  it('does without a region in which nobody is', () => {
+  it('tolerates an empty region', () => {
     const ring = regionalRingOf(eu, quotas)
     for (const replicas of replicaSets(ring)) assert.equal(replicas.length, 3)
   })
 })
 
-/** An arbitrary order of members for every `turn`. */
+/** A different arbitrary order of the members for each number. */
 function order({ id }: Member, turn: number): number {
   return Buffer.from(hash64(Buffer.from(`${id} ${turn}`))).readUInt32BE()
 }

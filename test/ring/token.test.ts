@@ -23,7 +23,7 @@ describe('token', () => {
     assert.equal(toHex(tokenOf(Buffer.from('users'), Buffer.from('alice'))), '7f6fe18a6a1c52bb')
   })
 
-  it('tells pairs apart whose bytes run together to the same', () => {
+  it('differs for pairs of bucket and key with the same concatenation', () => {
     const token = (bucket: string, key: string): string =>
       toHex(tokenOf(Buffer.from(bucket), Buffer.from(key)))
     assert.notEqual(token('ab', 'c'), token('a', 'bc'))

@@ -14,8 +14,8 @@ const names = 12
 const agreedLimitMs = 60_000
 
 /**
- * Operators who change the properties of buckets through any node, also while nodes are away or cut off. No client uses
- * these buckets. Each change has another time to live, which tells it from the others.
+ * Changes bucket properties through random nodes during faults. Clients do not use these buckets. A unique time to live
+ * identifies each change.
  */
 export class BucketChanges {
   readonly #options: BucketChangesOptions
@@ -38,7 +38,7 @@ export class BucketChanges {
     this.#stopped = true
   }
 
-  /** After the faults: all nodes go by the same records, and by none that an acknowledged change had replaced. */
+  /** Checks that all nodes hold the same records and that no acknowledged change is lost. */
   async check(copiesLost: number): Promise<void> {
     const { cluster, violation } = this.#options
     if (this.#options.perMinute === 0) return
@@ -47,7 +47,7 @@ export class BucketChanges {
     if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
       return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
     }
-    // A majority of the members has each change on disk: with two of them that is both.
+    // A majority may be just two disks.
     if (copiesLost > 1) return
     const { buckets } = cluster.nodeAt(0).cluster.metadata
     for (const [name, acknowledged] of this.#acknowledged) {

@@ -4,11 +4,11 @@ import { copiedDirectories, twoClusters } from './situations.ts'
 const clusterIdentity = 'ring/cluster-identity.ts'
 const twoClustersTest = 'test/server/cluster/cluster-identity.test.ts'
 
-/** Rules by which a node knows which cluster it is of. */
+/** Mutants of the rules that keep clusters and copies apart. */
 export const identityMutants: readonly Mutant[] = [
   {
     name: 'clusters-merge',
-    rule: 'Nodes that have data, and of different clusters, refuse each other.',
+    rule: 'Nodes with data of different clusters refuse each other.',
     situation: twoClusters,
     edits: [
       {
@@ -20,7 +20,7 @@ export const identityMutants: readonly Mutant[] = [
   },
   {
     name: 'one-id-for-all-founders',
-    rule: 'Founders keep the ids of all that they have met, and not the lowest alone.',
+    rule: 'Founders keep the ids of all founders they have met, not only the lowest.',
     test: 'test/ring/cluster-identity.test.ts',
     edits: [
       {
@@ -44,7 +44,7 @@ export const identityMutants: readonly Mutant[] = [
   },
   {
     name: 'leaves-members-that-are-down',
-    rule: 'A node without data takes over no other cluster while members of its own are down.',
+    rule: 'A node without data joins no other cluster while members of its own are down.',
     test: twoClustersTest,
     edits: [
       {
@@ -56,7 +56,7 @@ export const identityMutants: readonly Mutant[] = [
   },
   {
     name: 'copy-speaks-for-its-original',
-    rule: 'A copy of a data directory at another address is of another cluster.',
+    rule: 'A copy of a data directory at another address belongs to another cluster.',
     situation: copiedDirectories,
     edits: [
       {

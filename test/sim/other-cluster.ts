@@ -8,19 +8,19 @@ const write = { value, contentType: 'text/plain', meta: [], w: 'all' } as const
 const readyLimitMs = 120_000
 
 export interface OtherClusterOptions {
-  /** The cluster that it is to meet. */
+  /** The cluster under test. */
   readonly cluster: SimCluster
-  /** As those of the cluster that it meets, without which the two would refuse each other anyway. */
+  /** The options of the cluster under test; with others, every handshake would fail anyway. */
   readonly options: Omit<SimClusterOptions, 'beside'>
   readonly perMinute: number
-  /** Both clusters have a value of each. */
+  /** Keys that both clusters write. */
   readonly keys: readonly string[]
   readonly note: (text: string) => void
 }
 
 /**
- * A second cluster in the same network, with the same name, secret, node ids and keys, which meets the first one again and
- * again: by seeds that name nodes of the other one, and by addresses that lead there.
+ * A second cluster with the same name, secret, node ids and keys. It meets the first one repeatedly, through wrong
+ * seeds and reused addresses.
  */
 export class OtherCluster {
   readonly #options: OtherClusterOptions
@@ -34,7 +34,7 @@ export class OtherCluster {
     this.#random = this.#cluster.random.fork('meetings')
   }
 
-  /** Answers what goes wrong before they meet; null where nothing does. */
+  /** Starts the cluster and writes its keys. Returns a problem, or null. */
   async start(): Promise<string | null> {
     if (!(await this.#cluster.start(readyLimitMs))) return 'the other cluster did not get ready'
     for (const key of this.#options.keys)
@@ -43,14 +43,14 @@ export class OtherCluster {
     return null
   }
 
-  /** From now on addresses lead where they belong. */
+  /** Restores all addresses and starts all nodes. */
   heal(): void {
     this.#stopped = true
     for (const address of this.#addresses()) this.#cluster.network.alias(address, address)
     for (const node of this.#cluster.nodes) void node.start()
   }
 
-  /** Once all is quiet: what the two clusters have of each other; mostly nothing. */
+  /** Lists the members and values that have leaked between the clusters. */
   async judge(): Promise<readonly string[]> {
     const cluster = this.#cluster
     if (!(await cluster.untilReady(readyLimitMs))) return ['the other cluster is not ready again']
@@ -95,7 +95,7 @@ export class OtherCluster {
       const seeds = [...this.#addresses()].join(',')
       this.#restart(here, `with ${seeds} as seeds`, () => here.changeSettings([`seeds=${seeds}`]))
     } else {
-      // Its address is given to a node of the other cluster, and it comes back under it all the same.
+      // While the node is down, its address leads to the other cluster.
       this.#restart(here, `while its address leads to ${there.address}`, () =>
         this.#cluster.network.alias(here.address, there.address)
       )

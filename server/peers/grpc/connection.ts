@@ -3,7 +3,6 @@ import { noBytes } from '../../../core/bytes.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
 import type { GrpcTransportOptions } from './options.ts'
 
-/** What a connection uses of a gRPC stream; both sides' streams have it. */
 interface MessageStream {
   write(message: Uint8Array, onWritten: () => void): unknown
 }
@@ -11,29 +10,25 @@ interface MessageStream {
 interface GrpcConnectionOptions extends GrpcTransportOptions {
   readonly channel: Channel
   readonly remote: string
-  /** Whether anything has shown since the last call that the other side is there. */
+  /** Whether the socket has shown activity of the peer since the last call. */
   readonly isHeard: () => boolean
-  /** Ends the stream and frees what carries it. Called once. */
+  /** Ends the stream and frees its resources. Called once. */
   readonly hangUp: (reason: string) => void
-  /** Takes messages of any size from now on; absent where it always does. */
+  /** Lifts the message size limit for unauthenticated peers. */
   readonly widen?: () => void
 }
 
 /** `send` signals backpressure while more than this is queued. */
 const sendWindowBytes = 1024 * 1024
 
-// What a queued message costs besides its bytes, roughly: many tiny messages must fill the window too.
+// Charged per message, so that many tiny messages fill the window too.
 const messageOverheadBytes = 256
-/**
- * So often in a row nothing has shown that the other side is there, and it counts as gone. A system may have megabytes of what
- * was sent, and ask for more only when a third of that has arrived.
- */
+/** Several intervals, because the kernel may buffer megabytes before a write shows progress. */
 const silentBeatsMax = 4
 
 /**
- * The contract of a `Connection` on top of a gRPC stream, the same for the side that dialed and the one that accepted:
- * what the stream reports goes in through `opened`, `received` and `close`, in any order and any number, and comes out
- * as at most one `onOpen` and exactly one `onClose`, which is never called out of `send`, `close` or `dial`.
+ * Implements `Connection` on either end of a gRPC stream. Emits at most one `onOpen` and exactly one `onClose`, the
+ * latter always asynchronously.
  */
 export class GrpcConnection implements Connection {
   readonly channel: Channel
@@ -100,8 +95,8 @@ export class GrpcConnection implements Connection {
   }
 
   /**
-   * Both sides let each other hear something, and go by that. The keepalive of gRPC waits for an answer instead, and ends a
-   * connection that is busy: on a slow line its question stands behind megabytes for longer than it has.
+   * Sends a one-way keepalive and checks for the peer's. The keepalive of gRPC needs a round trip, and so closes a slow
+   * connection on which its ping waits behind megabytes of data.
    */
   #beat(): void {
     const { isHeard, keepaliveMs } = this.#options
@@ -111,7 +106,7 @@ export class GrpcConnection implements Connection {
     } else if (this.#queuedBytes === 0) this.stream?.write(noBytes, () => {})
   }
 
-  // Waiting until half of the window is free lets the owner refill it in large pieces.
+  // Waits until half of the window is free, so that the sender refills it in large batches.
   #drain(): void {
     if (!this.#isFull || this.#state !== 'open') return
     if (this.#queuedBytes > sendWindowBytes / 2) return

@@ -25,23 +25,23 @@ interface AcceptedSocket {
   connection: GrpcConnection | null
 }
 
-// How long a peer has for taking the reason of a close before its socket is destroyed.
+// The time a peer has to read the close reason before its socket is destroyed.
 const closeGraceMs = 1000
 const openFilesShare = 0.2
 const connectionsMax = 4096
-/** Until a peer has proven who it is. More than any message of a handshake: who sends another one is told so. */
+/** The message size limit until the handshake is complete. */
 const unauthenticatedBytesMax = 128 * 1024
 
 /**
- * A gRPC server with one method. The sockets are accepted here and handed to gRPC, so that a taken port is an error
- * with its cause, a connection on which nothing happens is dropped, and closing frees every socket.
+ * A gRPC server with one method. It accepts the sockets itself, so that it can report why a bind failed, drop idle
+ * connections, and free every socket on close.
  */
 export class GrpcListener implements Listener {
   readonly #acceptor: Acceptor
   readonly #options: GrpcTransportOptions
   readonly #server: Server
   readonly #netServer: NetServer
-  // By the remote address and port, which is how a gRPC stream names its socket.
+  // By remote address and port, as `getPeer` reports them.
   readonly #sockets = new Map<string, AcceptedSocket>()
   address = ''
   #isClosing = false
@@ -60,7 +60,7 @@ export class GrpcListener implements Listener {
     this.#netServer.maxConnections = connectionsWithin(openFilesShare, connectionsMax)
   }
 
-  /** Errors: rejects with `bad_parameter` where the address is malformed, taken, or not one of this machine. */
+  /** Errors: `bad_parameter` if the address is malformed, in use, or not local. */
   async listen(address: string): Promise<void> {
     const { host, port } = parseAddress(address)
     await new Promise<void>((resolve, reject) => {
@@ -68,7 +68,7 @@ export class GrpcListener implements Listener {
       this.#netServer.listen({ host, port, exclusive: true }, resolve)
     })
     this.#netServer.removeAllListeners('error')
-    // Accepting may fail later, with too many open files; that costs one connection, and the listener goes on.
+    // A failed accept, such as EMFILE, costs only that connection.
     this.#netServer.on('error', () => {})
     const bound = this.#netServer.address()
     const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port
@@ -126,7 +126,7 @@ export class GrpcListener implements Listener {
     connection.events = this.#acceptor(connection)
     if (connection.isClosed) return connection
     widenReceiveWindow(stream)
-    // Sent at once: the headers are what tells the other side that the stream was accepted.
+    // The headers signal to the dialer that the stream is accepted.
     stream.sendMetadata(new Metadata())
     stream.on('data', (message: Uint8Array) => connection.received(message))
     stream.once('end', () => connection.close('ended by the other side'))
@@ -136,7 +136,6 @@ export class GrpcListener implements Listener {
   }
 }
 
-// A stream that has ended by itself takes no status any more; grpc-js may have sent one, which needs its time as well.
 function hangUp(stream: AcceptedStream, socket: Socket, reason: string): void {
   endStream(stream, status.UNAVAILABLE, `closed by the other side: ${reason}`)
   const graceTimer = setTimeout(() => socket.destroy(), closeGraceMs).unref()
@@ -145,7 +144,7 @@ function hangUp(stream: AcceptedStream, socket: Socket, reason: string): void {
 
 const reasonCharsMax = 256
 
-// An error that is emitted, not thrown, is how grpc-js lets a streaming handler end with a status of its choice.
+// grpc-js turns an emitted error into the stream's status.
 function endStream(stream: AcceptedStream, code: status, reason: string): void {
   const details = reason.slice(0, reasonCharsMax).toWellFormed()
   stream.emit('error', Object.assign(new Error(details), { code, details }))

@@ -4,9 +4,8 @@ import { asBuffer } from '../../../core/bytes.ts'
 export interface GrpcTransportOptions {
   /** A larger message, in either direction, ends its connection. */
   readonly messageBytesMax: number
-  /** As often as this each side lets the other hear something; who is silent for four times as long is gone. */
+  /** The keepalive interval. A connection closes after four silent intervals. */
   readonly keepaliveMs: number
-  /** A dialed connection that is not open by then is given up. */
   readonly connectTimeoutMs?: number
 }
 
@@ -15,18 +14,17 @@ export const connectTimeoutMsDefault = 5000
 export const exchangePath = '/anneal.peer.v1.PeerLink/Exchange'
 export const channelHeader = 'anneal-channel'
 
-/** Serializer and deserializer of the stream: messages are bytes, and stay the bytes they are. */
+/** The stream's serializer and deserializer; the links encode their own messages. */
 export const passThrough = (bytes: Uint8Array): Buffer => asBuffer(bytes)
 
-// HTTP/2 starts with 64 KiB, which between regions 100 ms apart would mean 640 KiB a second.
+// The HTTP/2 default of 64 KiB allows only 640 KiB/s at a round trip of 100 ms.
 export const receiveWindowBytes = 4 * 1024 * 1024
 
-/** What both sides set because grpc-js leaves it off, unlimited, or looks for it in the environment. */
 export function commonOptions({ messageBytesMax }: GrpcTransportOptions): ChannelOptions {
   return {
     'grpc.max_receive_message_length': messageBytesMax,
     'grpc.max_send_message_length': messageBytesMax,
-    // Channelz keeps counts of every message for a debugging service that is not offered here.
+    // Channelz counts every message for a debugging service that nodes do not offer.
     'grpc.enable_channelz': 0
   }
 }
@@ -37,7 +35,7 @@ export function dialOptions(options: GrpcTransportOptions): ChannelOptions {
     'grpc.enable_retries': 0,
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 2000,
-    // Small and bulk to one peer would otherwise share a TCP connection, and bulk would queue ahead of small.
+    // Otherwise both channels share a TCP connection, and bulk messages delay small ones.
     'grpc.use_local_subchannel_pool': 1,
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,

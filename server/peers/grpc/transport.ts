@@ -5,11 +5,10 @@ import { GrpcListener } from './listener.ts'
 import type { GrpcTransportOptions } from './options.ts'
 
 /**
- * Connections between nodes as gRPC streams over HTTP/2, one stream and one TCP connection each. Messages are bytes
- * that pass through unread; nothing here authenticates, which is what the handshake on top is for.
+ * Carries each connection as one gRPC stream on its own TCP connection. It does not authenticate; the handshake does.
  */
 export function createGrpcTransport(options: GrpcTransportOptions): Transport {
-  // It writes to stderr what strangers send, as often and as long as they like. What matters is told by events, and logged.
+  // Otherwise grpc-js copies unauthenticated input to stderr without limit.
   setLogVerbosity(logVerbosity.NONE)
   return {
     listen: async (address, acceptor) => {

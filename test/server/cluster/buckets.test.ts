@@ -8,7 +8,7 @@ import { SimCluster } from '../../sim/sim-cluster.ts'
 const count = 3000
 const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
 const record: BucketRecord = { version: 1, writer: 'n1', properties: lww }
-// All of them together are 600 KB.
+// 600 KB in total.
 const nameOf = (i: number) => `${i}-`.padEnd(200, 'x')
 const buckets = BucketTable.of(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
 
@@ -34,7 +34,7 @@ function agree({ nodes }: SimCluster): boolean {
   return new Set(digests).size === 1
 }
 
-it('a node that was away while buckets changed is sent those, and not all', async () => {
+it('a node that was down fetches only the groups of buckets that changed', async () => {
   const cluster = await clusterWithBuckets()
   const [, , third = assert.fail()] = cluster.nodes
   third.crash()
@@ -70,13 +70,13 @@ it('a node with a new disk knows all buckets before it is ready, from messages o
 
 it('a change is acknowledged once a majority has it on disk, and does not wait for the rest', async () => {
   const diskMs = { min: 0.1, max: 0.5 }
-  // Between two heartbeats, which others would learn of the change by.
+  // Rare heartbeats, so that gossip does not spread the change.
   const cluster = await clusterWithBuckets({ diskMs, heartbeatMs: 60_000 })
   diskMs.min = diskMs.max = 2000
   const startedMs = cluster.time.nowMs
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', lww))
   const tookMs = cluster.time.nowMs - startedMs
-  // Its own disk, and then that of another node.
+  // One local disk write, then one remote.
   assert.ok(tookMs >= 4000 && tookMs < 6000, `${tookMs} ms`)
   diskMs.min = diskMs.max = 1
   cluster.nodes[2]?.crash()

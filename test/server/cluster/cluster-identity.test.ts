@@ -5,7 +5,7 @@ import { SimCluster, type SimClusterOptions } from '../../sim/sim-cluster.ts'
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 const later = (cluster: SimCluster, ms: number) => cluster.time.run(cluster.time.nowMs + ms)
 
-/** Ready, and with data on every node. */
+/** Starts a cluster and writes one key to every node. */
 async function clusterWithData(options: SimClusterOptions): Promise<SimCluster> {
   const cluster = new SimCluster(options)
   assert.ok(await cluster.start())
@@ -36,7 +36,7 @@ describe('founders that are written to as soon as they are ready', () => {
     for (let seed = 0; seed < 5; seed++) {
       const latencyMs = { minMs: 1, maxMs: 60 }
       const cluster = new SimCluster({ seed, nodes: 4, expectedNodes: 0, latencyMs })
-      // Two pairs, each of which finds itself before it finds the other one.
+      // Each pair connects before the two pairs meet.
       for (const a of ['n1', 'n2'])
         for (const b of ['n3', 'n4']) cluster.network.setLatency(a, b, { minMs: 100, maxMs: 400 })
       const startsIn = cluster.random.fork('starts')
@@ -63,7 +63,7 @@ describe('founders that are written to as soon as they are ready', () => {
 })
 
 describe('an empty node whose seeds name two clusters with data', () => {
-  test('comes to one of them, and changes neither', async () => {
+  test('joins one of them and leaves the other unchanged', async () => {
     for (let seed = 0; seed < 2; seed++) {
       const first = await clusterWithData({ seed, nodes: 3 })
       const second = await clusterWithData({ seed: `${seed}/2`, nodes: 3, beside: first })
@@ -88,7 +88,7 @@ describe('an empty node whose seeds name two clusters with data', () => {
   })
 })
 
-test('a member that was down when its cluster got data goes to no other one that it meets first', async () => {
+test('a member that missed the first write does not join another cluster that it meets first', async () => {
   const first = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await first.start())
   const second = await clusterWithData({ seed: 2, nodes: 3, beside: first })
@@ -100,7 +100,7 @@ test('a member that was down when its cluster got data goes to no other one that
     first.network.setLatency(id, member.id, { minMs: 200, maxMs: 200 })
   const seeds = [...second.nodes, ...first.nodes].map(({ address }) => address).join()
   member.changeSettings([`seeds=${seeds}`])
-  // There is room for a member of its id.
+  // Frees the same node id in the second cluster.
   const [, , namesake = assert.fail()] = second.nodes
   await second.settle(namesake.stop())
   void member.start()

@@ -27,7 +27,7 @@ async function settled<T>({ settle }: OpenedStore, work: Promise<T>): Promise<T>
   return work
 }
 
-test('what was written of a cluster is read again, and a changed bucket is written alone', async () => {
+test('metadata is read back as written, and a bucket change writes one row', async () => {
   const opened = await openStore(await memoryDatabase())
   const { store, told } = opened
   assert.deepEqual(await readCluster(store), emptyMetadata)
@@ -48,7 +48,7 @@ test('what was written of a cluster is read again, and a changed bucket is writt
   assert.equal((await readCluster(store)).buckets.size, 0)
 })
 
-test('buckets that release 0.1 has kept in the row of the document get rows of their own', async () => {
+test('buckets that release 0.1 kept in the metadata row get rows of their own', async () => {
   const opened = await openStore(await memoryDatabase())
   const { store } = opened
   const whole = toBinary(ClusterMetadataSchema, encodeMetadata(metadata))

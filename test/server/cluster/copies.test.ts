@@ -58,7 +58,7 @@ test('copies of all nodes are a cluster of their own', async () => {
   assert.notDeepEqual(first, second)
 })
 
-test('a node whose directory was copied to its new place comes back once it is told so', async () => {
+test('a node whose directory was copied to a new address rejoins with node.movedFrom', async () => {
   const cluster = await clusterWithData()
   const [, , original] = cluster.nodes
   assert.ok(original)
@@ -66,7 +66,7 @@ test('a node whose directory was copied to its new place comes back once it is t
   const seeds = cluster.nodes.map(({ address }) => address).join()
   const [, , moved] = copyOf(cluster, [`seeds=${seeds}`]).nodes
   assert.ok(moved)
-  // At first it is taken for a copy, and started again with what its log says.
+  // The node starts as a copy, then restarts with the setting that its log suggests.
   void moved.start()
   await later(cluster, 10_000)
   await cluster.settle(moved.stop())

@@ -6,8 +6,8 @@ import type { BucketRecord } from '../../../ring/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
-// Who hears of nobody for 1.5 s becomes a member alone, and goes through whom it has dialed. With lines as slow as some of
-// these, of the two links to each node one is open by then.
+// A node that reaches no peer for 1.5 s announces itself and refreshes its links. At some of these latencies only one
+// of the two links to a peer is open by then.
 const latenciesMs = [20, 80, 120, 160, 200, 240, 300, 400, 500]
 
 describe('nodes that start together find each other', () => {
@@ -20,7 +20,7 @@ describe('nodes that start together find each other', () => {
     })
   }
 
-  test('by names that are not what they advertise, which are not dialed again with every change', async () => {
+  test('through seed names that differ from the advertised addresses, without redialing them', async () => {
     const seedNames = ['one.seeds:9801', 'two.seeds:9801', 'three.seeds:9801']
     const cluster = new SimCluster({ seed: 1, nodes: 3, seedNames })
     // The network numbers the links that are dialed.
@@ -76,7 +76,7 @@ const key = keyOf(Buffer.from('b'), Buffer.from('k'))
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 3 }
 
 describe('a name with several nodes behind it', () => {
-  test('does not make two of them one', async () => {
+  test('never counts two of them as one', async () => {
     const settings = ['repair.enabled=false', 'hints.enabled=false']
     const seedNames = [sharedName, sharedName, sharedName]
     const cluster = new SimCluster({ seed: 1, nodes: 3, seedNames, settings })
@@ -84,7 +84,7 @@ describe('a name with several nodes behind it', () => {
     const [restarted] = cluster.nodes
     assert.ok(restarted !== undefined)
     restarted.crash()
-    // The one that starts again finds the third node under the shared name only, and only with every other link.
+    // The restarted node reaches the third node only through the shared name, on every second attempt.
     cluster.network.alias(sharedName, '10.0.0.2:9801', '10.0.0.3:9801')
     cluster.network.alias('10.0.0.3:9801', '10.0.0.77:9801')
     void restarted.start()
@@ -99,7 +99,7 @@ describe('a name with several nodes behind it', () => {
   })
 })
 
-describe('nodes that each give a bucket properties at once, where there is room for one', () => {
+describe('nodes that concurrently take the last free bucket record', () => {
   const properties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null } as const
   const bucketsOf = (count: number, record: Partial<BucketRecord>) =>
     BucketTable.of(
@@ -143,7 +143,7 @@ describe('nodes that each give a bucket properties at once, where there is room 
     })
   }
 
-  test('and there is room again when others went back to the defaults', async () => {
+  test('have room again after other buckets are reset', async () => {
     const cluster = await clusterWith(bucketsOf(bucketsMax, {}))
     const { cluster: state } = cluster.nodeAt(0)
     assert.throws(() => state.setBucket('one more', properties), { code: 'bad_parameter' })

@@ -30,7 +30,7 @@ async function joinWithData(
   return cluster
 }
 
-/** The first three of the nodes, as members of one cluster without data. */
+/** Starts the first three nodes as a cluster without data. */
 async function threeMembers(options: SimClusterOptions): Promise<SimCluster> {
   const cluster = new SimCluster(options)
   const first = cluster.nodes.slice(0, 3)
@@ -62,8 +62,8 @@ async function keysMissing(cluster: SimCluster): Promise<number> {
   return missing
 }
 
-describe('nodes that come at once to a cluster with data', () => {
-  test('are taken in up to the number of replicas, and nothing is lost', async () => {
+describe('nodes that join a cluster with data concurrently', () => {
+  test('are admitted up to the number of replicas, and no write is lost', async () => {
     for (const seed of seeds) {
       const cluster = await joinWithData({ seed, nodes: 5, first: 2 })
       const members = cluster.nodes.map(({ node }) => node?.cluster.ring.memberIds.length)
@@ -72,7 +72,7 @@ describe('nodes that come at once to a cluster with data', () => {
     }
   })
 
-  test('wait where their region has as many members as copies, whatever there is elsewhere', async () => {
+  test('wait if their region has as many members as replicas', async () => {
     for (const seed of seeds.slice(0, 2)) {
       const cluster = await joinWithData({
         ...{ seed, nodes: 6, first: 3, regions: ['eu', 'eu', 'eu', 'eu', 'eu', 'eu'] },
@@ -109,7 +109,7 @@ test('nodes that have founded a cluster while one with data was down do not ente
   }
 })
 
-/** As if a peer had told of the member. */
+/** Merges the member as if it had arrived by gossip. */
 function hearOf(cluster: ClusterState, member: Member): void {
   const { metadata } = cluster
   cluster.merge({ ...metadata, members: new Map(metadata.members).set(member.id, member) })
@@ -118,7 +118,7 @@ function hearOf(cluster: ClusterState, member: Member): void {
 test('nodes that founded a cluster beside a member that had not heard of the data do not enter it', async () => {
   const cluster = await threeMembers({ seed: 1, nodes: 5, expectedNodes: 0 })
   const [deaf, ...founders] = cluster.nodes.slice(2)
-  // Also by the addresses that first attempts go by.
+  // Also covers the addresses of the first connection attempts.
   for (const id of ['n1', 'n2']) {
     for (const other of ['n3', 'n4', 'n5', '10.0.0.4:9801', '10.0.0.5:9801']) {
       cluster.network.cut(id, other)
@@ -138,7 +138,7 @@ test('nodes that founded a cluster beside a member that had not heard of the dat
   }
 })
 
-test('a node that waits does not enter by losing its disk', async () => {
+test('a joining node does not enter the ring by losing its disk', async () => {
   const cluster = await threeMembers({ seed: 1, nodes: 4, expectedNodes: 0 })
   await cluster.settle(cluster.nodeAt(0).data.put('b', 'key', write))
   const waiting = cluster.nodes[3] ?? assert.fail()
@@ -212,7 +212,7 @@ test('a change of a bucket that was confirmed is on the disks of a majority', as
 test('a node that was started once under another id does not keep the others from being ready', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
-  // What is left of it in the cluster is a member at the address of the third node.
+  // The mistake has left a member record with the address of the third node.
   const { cluster: first } = cluster.nodeAt(0)
   const known = first.metadata.members.get('n3')
   assert.ok(known !== undefined)
@@ -226,7 +226,7 @@ test('a node that was started once under another id does not keep the others fro
   }
 })
 
-test('a member that waits for more members than there can be says which number is right', async () => {
+test('a member whose expectedNodes cannot be reached suggests the right number', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
   const [node = assert.fail()] = cluster.nodes
@@ -242,7 +242,7 @@ test('a member that waits for more members than there can be says which number i
   assert.match((await restart()) ?? '', /3 known, 5 expected, .*: set cluster.expectedNodes to 3$/)
 })
 
-test('a member whose record says that it has changed as often as can be counted starts again', async () => {
+test('a member whose record has the highest possible version restarts', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
   const { cluster: second } = cluster.nodeAt(1)
@@ -257,7 +257,7 @@ test('a member whose record says that it has changed as often as can be counted 
   assert.ok(await cluster.untilReady(60_000))
 })
 
-test('of changes to a bucket that two nodes make one after the other the last one stands', async () => {
+test('the later of two successive bucket changes through different nodes wins', async () => {
   const properties = { ttlSeconds: null, r: null, w: null }
   for (let seed = 0; seed < 20; seed++) {
     const cluster = new SimCluster({ seed, nodes: 3, latencyMs: { minMs: 1, maxMs: 40 } })

@@ -28,7 +28,7 @@ async function identityCheck(node: ServerProcess): Promise<Check> {
   return checks.find(({ name }) => name === 'identity') ?? assert.fail(stdout.toString())
 }
 
-test('two clusters with data that meet stay two, and both say which they are', async (t) => {
+test('two clusters with data stay separate when they meet, and report both ids', async (t) => {
   const [first = assert.fail(), second = assert.fail()] = clusters
   const ids = await Promise.all(clusters.map((cluster) => clusterIdOf(cluster.node(1))))
   assert.notEqual(ids[0], ids[1])

@@ -6,7 +6,7 @@ import { decodeLinkMessage, encodeFrame } from '../../../server/peers/wire/frame
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 
-test('what nobody waits for any more when the other side takes more is not sent', () => {
+test('expired requests are dropped when the connection drains', () => {
   const sent: number[] = []
   const awaited = new Set([1, 2, 3, 4])
   const connection: Connection = {

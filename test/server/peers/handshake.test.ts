@@ -43,7 +43,7 @@ interface Meeting {
   readonly acceptor: HandshakeOutcome
 }
 
-/** Passes messages on, each changed by `onTheWay`, until one side has nothing to say. */
+/** Runs a handshake to its end, passing each message through `onTheWay`. */
 function meet(
   dialing: AcceptorHandshakeOptions,
   accepting: AcceptorHandshakeOptions,
@@ -69,7 +69,7 @@ const ranges: fc.Arbitrary<VersionRange> = fc
   }))
 
 describe('nodes of different releases', () => {
-  test('speak the latest version that both know, and refuse each other where there is none', () => {
+  test('agree on their latest common version, or refuse each other', () => {
     fc.assert(
       fc.property(ranges, ranges, (a, b) => {
         const { dialer, acceptor } = meet(node('a', 1, a), node('b', 2, b))
@@ -98,7 +98,7 @@ describe('nodes of different releases', () => {
     }
   })
 
-  test('prove what they have read of a greeting, also where they do not know all of it', () => {
+  test('include unknown fields of a greeting in their proofs', () => {
     const both = { protocolVersion: 3, latestProtocolVersion: 4 }
     const news = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
     const dialer = new DialerHandshake(node('a', 1, both))
@@ -116,7 +116,7 @@ describe('nodes of different releases', () => {
   })
 })
 
-describe('nodes that are of one name and have one secret', () => {
+describe('nodes with the same cluster name and secret', () => {
   const versions = { protocolVersion: 3, latestProtocolVersion: 4 }
   const [x = '', y = '', z = ''] = ['1', '2', '3'].map((digit) => digit.repeat(32))
   const members = ['a', 'b']
@@ -157,7 +157,7 @@ describe('nodes that are of one name and have one secret', () => {
     })
   }
 
-  test('are refused where one has data without an id and is no member', () => {
+  test('are refused if one has data without an id and is not a member', () => {
     const stranger = { ...node('stranger', 3, versions), cluster: withData() }
     for (const own of [withData(x), withData()]) {
       const { acceptor } = meet(stranger, { ...node('a', 1, versions), cluster: own })
@@ -166,7 +166,7 @@ describe('nodes that are of one name and have one secret', () => {
   })
 })
 
-/** What a node of release 0.1 has sent to the present one, whose greeting it reads only in part. */
+/** Handshake messages recorded from a node of release 0.1. */
 const release01 = {
   dialing: [
     '12500a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033',
@@ -181,7 +181,7 @@ const release01 = {
 describe('a node of release 0.1, which speaks version 3 alone', () => {
   const present = node('new', 2, { protocolVersion: 3, latestProtocolVersion: 4 })
 
-  test('is let in, and spoken to in that version', () => {
+  test('is accepted with that version', () => {
     const acceptor = new AcceptorHandshake(present)
     const outcomes = release01.dialing.map((sent) => acceptor.receive(Buffer.from(sent, 'hex')))
     assert.deepEqual(

@@ -12,8 +12,8 @@ async function startCluster(nodes: number, settings: readonly string[] = []): Pr
   return cluster
 }
 
-describe('a node that goes on after a stall', () => {
-  it('does not take the others for down that it had no time to hear', async () => {
+describe('a node that resumes after a process pause', () => {
+  it('does not count the pause as silence of its peers', async () => {
     const cluster = await startCluster(3)
     const [first = assert.fail()] = cluster.nodes
     const { data } = cluster.nodeAt(0)
@@ -25,7 +25,7 @@ describe('a node that goes on after a stall', () => {
     assert.equal(answered, 3)
   })
 
-  it('says that it is overloaded as long as it cannot know who is down', async () => {
+  it('answers overloaded until it knows which peers are down', async () => {
     const cluster = await startCluster(3, ['hints.enabled=false'])
     const [first = assert.fail(), ...others] = cluster.nodes
     const { data } = cluster.nodeAt(0)

@@ -21,7 +21,7 @@ const request: Request = {
   fallback: false
 }
 
-/** A connection whose other side sends requests, and takes no responses until it is told to. */
+/** A peer that sends requests but reads no responses until `takeAll`. */
 class Stalled implements Connection {
   readonly channel = 'bulk'
   readonly remote = 'peer'
@@ -68,11 +68,11 @@ class Stalled implements Connection {
     }
   }
 
-  /** Requests that this release knows around one that it does not. */
+  /** Sends an unknown request between two known ones. */
   askForNews(): void {
     const known = () => encodeFrame({ id: this.#nextId++, epoch: '', body: request })
     const [before, news, after] = [known(), known(), known()]
-    // The number of the field takes a byte more.
+    // This field number needs one more byte.
     const unknown = { ...news, field: 1000, bytes: news.bytes + 1 }
     this.#acceptor.onMessage(encodeLinkMessage([before, unknown, after]))
   }
@@ -83,8 +83,8 @@ class Stalled implements Connection {
   }
 }
 
-describe('responses that a peer does not take', () => {
-  test('are not added to without bound, and each request is answered all the same', () => {
+describe('responses that a peer does not read', () => {
+  test('are bounded in size, and every request still gets one', () => {
     const mebi = 1024 * 1024
     const peer = new Stalled(mebi)
     peer.ask(200)
@@ -97,14 +97,14 @@ describe('responses that a peer does not take', () => {
     assert.equal(peer.responses.at(-1)?.body.kind, 'readReply', 'served again')
   })
 
-  test('count as requests in flight, of which the protocol allows so many', () => {
+  test('count towards the limit of requests in flight', () => {
     const peer = new Stalled(1)
     peer.ask(3 * linkRequestsInFlightMax)
     assert.match(peer.closedBecause ?? '', /more requests in flight/)
   })
 })
 
-test('a request of another release is refused by itself, and costs no other one its answer', () => {
+test('an unknown request fails without affecting the others in its message', () => {
   const peer = new Stalled(1)
   peer.takeAll()
   peer.askForNews()

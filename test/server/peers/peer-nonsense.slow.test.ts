@@ -47,7 +47,7 @@ interface Exchange {
   readonly details: string
 }
 
-/** Opens a stream as a peer does, sends these messages, and resolves with all that comes until it ends. */
+/** Opens a peer stream, sends the messages, and resolves with the replies. */
 function exchange(
   messages: readonly Uint8Array[],
   path = exchangePath,
@@ -63,10 +63,10 @@ function exchange(
   const received: Uint8Array[] = []
   return new Promise((resolve) => {
     stream.on('data', (message: Uint8Array) => {
-      // Nothing but a sign of life.
+      // A keepalive.
       if (message.length === 0) return
       received.push(message)
-      // Whoever is told of a refusal hangs up; nobody else waits for a stream to end.
+      // The side that receives a refusal closes the stream.
       stream.cancel()
     })
     stream.on('error', () => {})
@@ -78,7 +78,7 @@ function exchange(
   })
 }
 
-test('what is no gRPC is hung up on', async () => {
+test('a connection that is not gRPC is closed', async () => {
   const url = `http://${node.settings.peer}`
   const nonsense = [
     randomBytes(10_000),
@@ -97,7 +97,7 @@ test('foreign calls are answered as unimplemented', async () => {
   await assertHealthy()
 })
 
-test('messages that are no handshake are refused, whatever they are', async () => {
+test('messages that are not a handshake are refused', async () => {
   const messages = [randomBytes(500), Buffer.alloc(100_000, 0xff)]
   for (const message of messages) {
     const { received } = await exchange([message])
@@ -109,13 +109,13 @@ test('messages that are no handshake are refused, whatever they are', async () =
   await assertHealthy()
 })
 
-test('who says nothing is hung up on, also where it does so in messages', async () => {
+test('a peer that sends nothing, or only keepalives, is disconnected', async () => {
   const { received } = await exchange([Buffer.alloc(0), Buffer.alloc(0)])
   assert.deepEqual(received, [])
   await assertHealthy()
 })
 
-test('a stranger fills no memory, however well its messages are packed', async () => {
+test('an unauthenticated peer cannot fill the memory with compressed messages', async () => {
   const packed = { 'grpc.default_compression_algorithm': 2 }
   const flood = Array.from({ length: 8 }, () => {
     return exchange([Buffer.alloc(100 * 1024 * 1024)], exchangePath, packed)
@@ -136,7 +136,7 @@ test('an endless stream of handshakes is refused without a log line for each', a
   await assertHealthy()
 })
 
-test('a thousand connections that say nothing keep no peer out', async () => {
+test('a thousand idle connections do not lock out a peer', async () => {
   const url = `http://${node.settings.peer}`
   const silent = await Promise.all(Array.from({ length: 1000 }, () => RawConnection.open(url)))
   try {

@@ -24,7 +24,7 @@ interface Intruder {
   readonly id?: string
   readonly set: readonly string[]
   readonly code: string
-  /** What the refusal says, on both sides. */
+  /** The text of the refusal on both sides. */
   readonly says: RegExp
 }
 
@@ -90,7 +90,7 @@ for (const { what, id = 'intruder', set, code, says } of intruders) {
         await node.until(`said that it refused ${what}`, () => heard().length > 0)
         for (const line of heard()) assert.match(String(line['detail']), says)
       }
-      // It becomes a cluster of its own, which answers for itself and takes nothing from the others.
+      // The refused node founds a cluster of its own.
       await intruder.until('gave up waiting', async () => (await membersOf(intruder)).length > 0)
       assert.deepEqual(idsOf(await membersOf(intruder)), [id])
       const status = await runAnneal(['status', '--node', intruder.url])
@@ -112,7 +112,7 @@ for (const { what, id = 'intruder', set, code, says } of intruders) {
   })
 }
 
-test('nobody is said to refuse a node any more once the other one is gone', async (t) => {
+test('a refusal is no longer reported once the other node is gone', async (t) => {
   const ports = (await freePorts(4)).map((port) => `127.0.0.1:${port}`)
   const [http = '', peer = '', otherHttp = '', otherPeer = ''] = ports
   const alone = { seeds: [], set: ['cluster.name=other'] }
@@ -137,7 +137,7 @@ test('nobody is said to refuse a node any more once the other one is gone', asyn
 
 test('a node that lost its directory comes back under its id once the old process is gone', async () => {
   const node = cluster.node(2)
-  // What both are proven to hold an empty disk must not deny, so that it answers no reads until it has it again.
+  // After a repair, the node with the empty disk serves no reads until it has the data again.
   assert.equal((await repairFrom(node)).state, 'done')
   await node.end('SIGKILL')
   const data = join(cluster.directory, 'new-disk')

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { RecentIds } from '../../../server/peers/recent-ids.ts'
 
 describe('RecentIds', () => {
-  test('notices every repetition within 8192 of the highest id, and takes older ids for repeated', () => {
+  test('detects every duplicate in its window, and treats older ids as duplicates', () => {
     const ids = fc.array(
       fc.oneof(fc.integer({ min: 0, max: 50 }), fc.integer({ min: 0, max: 30_000 }))
     )

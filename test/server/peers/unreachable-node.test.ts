@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
-test('a node that nothing gets through to counts as down, also while it is heard', async () => {
+test('a node that cannot be reached is down, even while its own messages arrive', async () => {
   for (const seed of [1, 2, 3, 4]) {
     const cluster = new SimCluster({ seed, nodes: 3 })
     assert.ok(await cluster.start())

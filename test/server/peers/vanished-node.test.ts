@@ -5,7 +5,7 @@ import { SimCluster } from '../../sim/sim-cluster.ts'
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 const toAll = { ...write, w: 'all', timeoutMs: 1000 } as const
 
-test('a node that is back on another machine is not asked over links to the one that is gone', async () => {
+test('links to a vanished machine are replaced when its node returns elsewhere', async () => {
   for (const seed of [1, 2, 3, 4]) {
     const cluster = new SimCluster({ seed, nodes: 3 })
     assert.ok(await cluster.start())

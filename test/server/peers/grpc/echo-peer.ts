@@ -1,7 +1,6 @@
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
 
-// A process of its own that echoes every message, to be stopped and killed: it prints where it listens. It takes the
-// milliseconds of its keepalive.
+// An echo server for tests to pause and kill. It takes its keepalive interval in milliseconds and prints its address.
 const keepaliveMs = Number(process.argv[2])
 const transport = createGrpcTransport({ messageBytesMax: 1024 * 1024, keepaliveMs })
 const listener = await transport.listen('127.0.0.1:0', (connection) => ({

@@ -21,7 +21,7 @@ function openSockets(): number {
   return process.getActiveResourcesInfo().filter((type) => type === 'TCPSocketWrap').length
 }
 
-/** Sockets close within a few turns of the event loop; one that never does fails the test by its time limit. */
+/** Waits for sockets to close. A leaked socket makes the test time out. */
 async function untilSockets(count: number): Promise<void> {
   while (openSockets() > count) await setImmediate()
 }
@@ -42,7 +42,7 @@ async function startPeer(keepaliveMs = 60_000): Promise<EchoPeer> {
   return { process: child, exited, address: String(address) }
 }
 
-/** Passes on what comes from either side, at some 8 MB a second. */
+/** A proxy that forwards about 8 MB/s in each direction. */
 async function slowLine(target: string): Promise<{ address: string; close: () => void }> {
   const pass = async (from: Socket, to: Socket): Promise<void> => {
     for await (const chunk of from) {
@@ -108,7 +108,7 @@ describe('gRPC transport: a peer that is gone', () => {
     }
   })
 
-  test('busy for long with a large message on a slow line: is there', limit, async (context) => {
+  test('receiving a large message over a slow link: stays connected', limit, async (context) => {
     const messageBytesMax = 8 * 1024 * 1024
     const ways = [
       ['dialer', 'acceptor'],
@@ -164,7 +164,7 @@ describe('gRPC transport: a peer that is gone', () => {
     await untilSockets(sockets)
   })
 
-  test('why the other side has closed is told as its reason', limit, async (context) => {
+  test('the close reason reaches the other side', limit, async (context) => {
     const listener = await transport.listen('127.0.0.1:0', (connection) => ({
       ...{ onMessage: () => {}, onDrain: () => {}, onClose: () => {} },
       onOpen: () => connection.close('nothing was heard')
@@ -195,7 +195,7 @@ describe('gRPC transport: a peer that is gone', () => {
   })
 })
 
-describe('gRPC transport: strangers on the port', () => {
+describe('gRPC transport: foreign traffic on the port', () => {
   const journal = new Journal()
   const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000 })
   const accepted: Recorded[] = []
@@ -238,7 +238,7 @@ describe('gRPC transport: strangers on the port', () => {
     return metadata
   }
 
-  test('bytes that are no HTTP/2 are dropped', limit, async () => {
+  test('bytes that are not HTTP/2 are dropped', limit, async () => {
     const bodies = [
       randomBytes(10_000),
       Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
@@ -252,7 +252,7 @@ describe('gRPC transport: strangers on the port', () => {
     await stillServes()
   })
 
-  test('HTTP/2 that is no gRPC is answered 415', limit, async () => {
+  test('HTTP/2 that is not gRPC gets status 415', limit, async () => {
     const session = connectHttp2(`http://${listener.address}`)
     const request = session.request({ ':path': '/' })
     const [headers] = await once(request, 'response')
@@ -277,7 +277,7 @@ describe('gRPC transport: strangers on the port', () => {
     session.destroy()
   })
 
-  test('calls that are not ours are told so', limit, async () => {
+  test('unknown calls get an error status', limit, async () => {
     assert.equal(await statusOf('/foreign.Service/Method', new Metadata()), status.UNIMPLEMENTED)
     assert.equal(await statusOf(exchangePath, new Metadata()), status.INVALID_ARGUMENT)
     const metadata = new Metadata()
@@ -306,7 +306,7 @@ describe('gRPC transport: strangers on the port', () => {
     }
   )
 
-  test('closing the listener does not wait for one', limit, async () => {
+  test('closing the listener does not wait for an idle connection', limit, async () => {
     const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 600_000 }
     const other = await createGrpcTransport(options).listen('127.0.0.1:0', () => assert.fail())
     const session = connectHttp2(`http://${other.address}`)

@@ -6,7 +6,7 @@ import { transportSuite } from './transport-suite.ts'
 
 const messageBytesMax = 8 * 1024 * 1024
 
-/** A port that was free a moment ago, and that nobody listens on. */
+/** Returns a port without a listener. */
 async function unusedPort(): Promise<number> {
   const server = createServer().listen(0, '127.0.0.1')
   await once(server, 'listening')

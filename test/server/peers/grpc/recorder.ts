@@ -7,7 +7,7 @@ export type RecordedEvent =
   | { readonly kind: 'drain' }
   | { readonly kind: 'close'; readonly reason: string }
 
-/** Wakes whoever waits for something that only an event can bring about. */
+/** Wakes waiting tests when an event is recorded. */
 export class Journal {
   #waiting: (() => void)[] = []
 
@@ -22,7 +22,7 @@ export class Journal {
   }
 }
 
-/** The events of one connection, in order; what the contract forbids fails as it happens. */
+/** Records the events of one connection, and fails on any that the contract forbids. */
 export class Recorder implements ConnectionEvents {
   readonly events: RecordedEvent[] = []
   readonly #journal: Journal

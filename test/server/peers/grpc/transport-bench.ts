@@ -7,26 +7,26 @@ import { type Journal, type Recorded, Recorder } from './recorder.ts'
 export interface TransportHarness {
   readonly dialer: Transport
   readonly acceptor: Transport
-  /** Where to listen, on a port that the transport chooses. */
+  /** A listen address whose port the transport chooses. */
   readonly anyAddress: string
-  /** Where nobody listens. */
+  /** An address without a listener. */
   readonly deadAddress: string
   readonly messageBytesMax: number
-  /** Resolves once the condition holds; fails where it cannot come to hold any more. */
+  /** Resolves once the condition holds; rejects if it never can. */
   until(condition: () => boolean): Promise<void>
   stop(): Promise<void>
 }
 
 export type TransportFactory = (journal: Journal) => Promise<TransportHarness>
 
-/** Bytes in which a shift, a swap or a cut shows. */
+/** Returns bytes that reveal any shift, swap or truncation. */
 export function patterned(length: number, seed: number): Buffer {
   const bytes = Buffer.alloc(length)
   for (let i = 0; i < length; i++) bytes[i] = (i * 31 + seed + (i >>> 8)) & 0xff
   return bytes
 }
 
-/** Two sides and what they heard. */
+/** Both ends of a transport, with their recorded events. */
 export class TransportBench {
   readonly harness: TransportHarness
   readonly journal: Journal
@@ -78,7 +78,7 @@ export class TransportBench {
     return [dialed, accepted]
   }
 
-  /** A round trip on a connection of its own: whatever was under way before has arrived by then. */
+  /** Makes a round trip on a new connection, by which time earlier messages have arrived. */
   async roundTrip(): Promise<void> {
     const listener = await this.listen(this.echo)
     const [dialed] = await this.connect(listener)
@@ -90,7 +90,7 @@ export class TransportBench {
     await this.until(() => dialed.recorder.isClosed)
   }
 
-  /** Listening there must fail, in words that hold `name`. */
+  /** Asserts that listening fails with a message that contains `name`. */
   async rejectsListening(address: string, name: string): Promise<void> {
     await assert.rejects(this.harness.acceptor.listen(address, this.record), (thrown) => {
       assert.ok(thrown instanceof AnnealError)

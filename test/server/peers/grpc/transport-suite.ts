@@ -200,7 +200,7 @@ function closingLaws(law: Law): void {
         assert.equal(connection.send(patterned(10, 1)), false)
         connection.close('once more')
       }
-      // The recorders themselves refuse whatever would still come.
+      // The recorders fail on any further event.
       await bench.roundTrip()
       for (const { recorder } of pair) assert.equal(recorder.events.length, 2)
     })
