@@ -5,7 +5,7 @@ export interface MemberStatus {
   readonly zone: string
   readonly region: string
   readonly state: string
-  /** The opinion of the node that was asked. */
+  /** Whether the answering node considers the member up. */
   readonly up: boolean
 }
 
@@ -14,25 +14,25 @@ export interface ClusterStatus {
     readonly id: string
     readonly version: string
     readonly state: string
-    /** What it lacks to be ready; null where that is nothing. */
+    /** Why the node is not ready; null if it is. */
     readonly reason?: string | null
     readonly uptimeSeconds: number
-    /** Partitions of which it answers no reads before it has fetched what its disk lacks. */
+    /** The number of partitions for which the node serves no reads until it has caught up. */
     readonly behind?: number
-    /** Why its disk has no room for writes; null where it has. */
+    /** Why the disk has no space for writes; null if it has. */
     readonly diskFull?: string | null
   }
   readonly cluster: {
     readonly name: string
-    /** Drawn when the cluster was founded; null while some members run release 0.1. */
+    /** The random id from the founding of the cluster; null while some members run release 0.1. */
     readonly id?: string | null
     readonly epoch: string
     readonly members: readonly MemberStatus[]
-    /** Nodes that the one that was asked looks for and whose settings do not go with its own, by their peer addresses. */
+    /** Peers that the answering node cannot join because their settings are incompatible. */
     readonly refused?: readonly { readonly address: string; readonly detail: string }[]
-    /** Nodes of other clusters that the one that was asked has met, and what to do. */
+    /** One message for each node of another cluster that the answering node has met. */
     readonly strangers?: readonly string[]
-    /** Why reads and writes are refused where there are fewer members than a quorum; null where there are enough. */
+    /** Why requests are refused if the cluster has fewer members than a quorum; otherwise null. */
     readonly shortage?: string | null
   }
   readonly hints?: Readonly<Record<string, unknown>>
@@ -79,26 +79,26 @@ export interface TreeStatus {
   readonly leaves?: readonly number[]
 }
 
-/** What a repair is to do; everything unless said otherwise. */
+/** Options of a repair. The default is an incremental repair of all partitions. */
 export interface RepairOptions {
   /** `full`: the trees are recomputed from the rows on both sides first. */
   readonly mode?: 'incremental' | 'full'
-  /** Finds and counts differences, ships nothing. */
+  /** Counts differences without transferring rows. */
   readonly dryRun?: boolean
   readonly partitions?: readonly number[]
 }
 
-/** What an exchange or a repair has done so far. */
+/** Progress counters of an anti-entropy session or a whole repair. */
 export interface RepairCounts {
   readonly keysCompared: number
   readonly differences: number
   readonly rowsSent: number
   readonly rowsReceived: number
-  /** Known to be missing on one side and not shipped yet. */
+  /** Rows that one side is known to lack and that are not yet transferred. */
   readonly rowsToShip: number
   readonly bytesSent: number
   readonly bytesReceived: number
-  /** All bytes on the wire but those of the rows. */
+  /** All bytes on the wire except rows. */
   readonly indexBytes: number
   readonly dataBytes: number
   readonly roundTrips: number
@@ -109,17 +109,17 @@ export interface RepairRunStatus extends RepairCounts {
   readonly mode: string
   readonly dryRun: boolean
   readonly state: 'running' | 'done' | 'failed' | 'cancelled'
-  /** Why it failed or what it waits for. */
+  /** Why the repair failed or is waiting. */
   readonly reason: string | null
-  /** Pairs of a partition and a peer. */
+  /** Counts (partition, peer) pairs. */
   readonly partitions: { readonly done: number; readonly total: number }
-  /** Those of them that are being compared now. */
+  /** The pairs that are being compared now. */
   readonly underWay: number
   /** Members that could not be reached. */
   readonly skipped: readonly string[]
   readonly startedAt: string
   readonly finishedAt: string | null
-  /** For the pairs under way: how much differs in the others is not known yet. Null while nothing can be said. */
+  /** Estimated time left for the pairs in `underWay` only; null if unknown. */
   readonly etaSeconds: number | null
 }
 
@@ -134,10 +134,10 @@ export interface BackgroundRepair {
 export interface RepairStatus {
   readonly background: BackgroundRepair
   readonly summary: {
-    /** Null: some were never found equal. */
+    /** The age of the oldest verification; null if some partitions were never verified. */
     readonly oldestEqualSeconds: number | null
     readonly neverEqual: number
-    /** Pairs of a partition and a peer, by state. */
+    /** The number of (partition, peer) pairs in each state. */
     readonly partitions: Readonly<Record<string, number>>
   }
   readonly peers: readonly {

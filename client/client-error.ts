@@ -8,20 +8,21 @@ export interface Problem {
 }
 
 /**
- * A call that did not succeed. `code` is the server's (`quorum_unavailable`, `value_too_large`, …), or one of the
- * client's own: `unreachable` (no answer; the outcome of a write is not known unless `sent` is false), `aborted` (given up
- * by the caller's signal, whose reason is the `cause`; the same holds for a write), `unexplained` (an error to HEAD, which
- * has no body), `unexpected_answer` (whatever answered does not speak this interface) and `bad_parameter` or `bad_key` with
- * status 0 (nothing was sent, since no request can carry what was given).
+ * A failed call. `code` is a server code, such as `quorum_unavailable`, or one of these:
+ * - `unreachable`: no response. A write may have been applied unless `sent` is false.
+ * - `aborted`: the caller's signal ended the call. A write may have been applied unless `sent` is false.
+ * - `unexplained`: an error response without a body, as for HEAD.
+ * - `unexpected_answer`: the response did not come from an Anneal node.
+ * - `bad_parameter` or `bad_key` with status 0: an argument is invalid and nothing was sent.
  */
 export class AnnealClientError extends Error {
   readonly code: string
-  /** The HTTP status; 0 where there was no answer. */
+  /** The HTTP status; 0 if there was no response. */
   readonly status: number
   /** The base URL of the node that was asked last. */
   readonly node: string
   readonly problem: Problem
-  /** False where the request certainly never reached a node. */
+  /** False if the request certainly never reached a node. */
   readonly sent: boolean
 
   constructor(node: string, problem: Problem, sent: boolean, cause?: unknown) {
@@ -34,7 +35,7 @@ export class AnnealClientError extends Error {
     this.sent = sent
   }
 
-  /** From an answer that is not a success; what is not problem+json becomes `unexpected_answer`. */
+  /** Converts an error response. A body that is not problem+json becomes `unexpected_answer`. */
   static fromAnswer(node: string, status: number, body: string): AnnealClientError {
     if (body === '') return AnnealClientError.unexplained(node, status)
     const fields = parseObject(body)
@@ -50,7 +51,6 @@ export class AnnealClientError extends Error {
     return new AnnealClientError(node, problem, true)
   }
 
-  /** An error without a body, as HEAD gets it. */
   static unexplained(node: string, status: number): AnnealClientError {
     const detail = `${node} answered ${status} with an empty body`
     const problem = { code: 'unexplained', title: 'Unexplained error', detail, status }
@@ -63,13 +63,13 @@ export class AnnealClientError extends Error {
     return new AnnealClientError(node, problem, true)
   }
 
-  /** For a name that a URL cannot have; nothing was sent. */
+  /** Reports a name that a URL cannot contain. */
   static unaddressable(what: 'bucket' | 'key', name: string): AnnealClientError {
     const detail = `the ${what} "${name}" cannot be part of a URL; use another name or a batch request`
     return AnnealClientError.misused(detail, { code: 'bad_key', title: 'Bad key' })
   }
 
-  /** For what the caller gave and no request can be made of; nothing was sent. */
+  /** Reports an invalid argument. */
   static misused(
     detail: string,
     name = { code: 'bad_parameter', title: 'Bad parameter' }
@@ -77,7 +77,6 @@ export class AnnealClientError extends Error {
     return new AnnealClientError('', { ...name, detail, status: 0 }, false)
   }
 
-  /** For a call that its caller has given up, for this reason. */
   static aborted(node: string, sent: boolean, reason: unknown): AnnealClientError {
     const when = sent ? 'the response arrived' : 'it was sent'
     const detail = `the call to ${node} was aborted before ${when}`
@@ -85,7 +84,7 @@ export class AnnealClientError extends Error {
     return new AnnealClientError(node, problem, sent, reason)
   }
 
-  /** From what `fetch` threw. */
+  /** Converts an error of `fetch`. */
   static unreachable(node: string, thrown: unknown): AnnealClientError {
     const reason = reasonOf(thrown)
     const detail = `${node} cannot be reached: ${reason}`
@@ -95,7 +94,7 @@ export class AnnealClientError extends Error {
   }
 }
 
-/** Failures from before a connection existed, after which even a write may safely be tried elsewhere. */
+/** Failures that precede the connection. Even a write may be retried after them. */
 const neverSent = new Set([
   'ECONNREFUSED',
   'EHOSTUNREACH',
@@ -107,7 +106,7 @@ const neverSent = new Set([
   'bad port'
 ])
 
-/** Whether no connection came about, whatever the reason: each of several addresses of a node may have one of its own. */
+/** Whether connecting failed for every address of the node. */
 function failedToConnect(thrown: unknown): boolean {
   const errors = causesOf(thrown)
   const isConnectError = (error: unknown) =>
@@ -115,7 +114,7 @@ function failedToConnect(thrown: unknown): boolean {
   return errors.length > 0 && errors.every(isConnectError)
 }
 
-/** `fetch` only says "fetch failed"; the reason is a code of its cause, or of the causes below that. */
+/** Finds the error code in the cause, because `fetch` itself only says "fetch failed". */
 function reasonOf(thrown: unknown): string {
   if (!(thrown instanceof Error)) return String(thrown)
   if (thrown.name === 'TimeoutError') return 'no answer in time'

@@ -45,23 +45,20 @@ import {
 export interface AnnealClientOptions {
   /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
   readonly nodes: readonly string[]
-  /**
-   * How long one call may take in all, in milliseconds; 10 seconds unless given. A call that gives the server time of its
-   * own is waited for until a little after that, should it be later.
-   */
+  /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
   readonly timeoutMs?: number
 }
 
 /**
- * A client over `fetch`. Where a node cannot be reached or is not ready, the next one is asked, a write only when it
- * certainly was not taken; and later calls begin with that one.
+ * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
+ * only if the write was certainly not applied.
  *
- * Errors: every method rejects with AnnealClientError.
+ * Every method rejects with AnnealClientError.
  */
 export class AnnealClient {
   readonly #caller: HttpCaller
 
-  /** Errors: TypeError where there is no node, or one of them is no URL. */
+  /** Throws TypeError if `nodes` is empty or contains an invalid URL. */
   constructor(options: AnnealClientOptions) {
     this.#caller = new HttpCaller(options.nodes, options.timeoutMs ?? 10_000)
   }
@@ -103,7 +100,7 @@ export class AnnealClient {
     )
   }
 
-  /** With a context only what it covers is deleted; without one, everything that a read finds. */
+  /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
   async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
     const headers = dataHeaders(options)
     const path = dataPath(bucket, key, { ...callQuery(options), w: options.w })
@@ -112,7 +109,7 @@ export class AnnealClient {
     )
   }
 
-  /** Many operations in one request; not atomic, each has a status of its own. */
+  /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
   async batch(
     operations: readonly BatchOperation[],
     options: CallOptions = {}
@@ -136,7 +133,7 @@ export class AnnealClient {
     return results.map(batchResultOf)
   }
 
-  /** One page of the keys of a bucket. Costly for the cluster: it walks over all partitions. */
+  /** Returns one page of the keys of a bucket. This is expensive: the cluster scans all partitions. */
   async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
     const { signal, ...query } = options
     const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
@@ -145,7 +142,7 @@ export class AnnealClient {
     return { keys: page.keys, cursor: page.cursor ?? null }
   }
 
-  /** The buckets that have properties of their own, by name. */
+  /** Returns the buckets with non-default properties, sorted by name. */
   async buckets(): Promise<readonly NamedBucket[]> {
     const answer = await this.#caller.call({ method: 'GET', path: '/buckets' })
     return answer.json<{ readonly buckets: readonly NamedBucket[] }>('buckets').buckets
@@ -155,7 +152,7 @@ export class AnnealClient {
     return this.#bucket({ method: 'GET', path: `/buckets/${segment('bucket', bucket)}` })
   }
 
-  /** Sets all properties of a bucket: those that are not given are the defaults again. Answers with what holds now. */
+  /** Replaces the properties of a bucket and returns them. Omitted properties revert to their defaults. */
   async setBucket(
     bucket: string,
     properties: Partial<BucketProperties>
@@ -174,7 +171,7 @@ export class AnnealClient {
     return answer.json<RingStatus>('epoch', 'partitions')
   }
 
-  /** Begins a repair on the node asked; answers its id. */
+  /** Starts a repair on the node and returns its id. */
   async startRepair(options: RepairOptions = {}): Promise<string> {
     const answer = await this.#caller.call({
       method: 'POST',
@@ -190,32 +187,32 @@ export class AnnealClient {
     return answer.json<RepairRunStatus>('id', 'state', 'partitions')
   }
 
-  /** Nothing is written on its behalf any more. */
+  /** Cancels a repair. It writes nothing after this call. */
   async cancelRepair(id: string): Promise<RepairRunStatus> {
     const path = `/admin/repair/${encodeURIComponent(id)}`
     const answer = await this.#caller.call({ method: 'DELETE', path })
     return answer.json<RepairRunStatus>('id', 'state', 'partitions')
   }
 
-  /** Background repair of the node asked, and what is known of each partition. */
+  /** Returns the node's repair state, overall and for each partition. */
   async repair(): Promise<RepairStatus> {
     const answer = await this.#caller.call({ method: 'GET', path: '/admin/repair' })
     return answer.json<RepairStatus>('background', 'partitions')
   }
 
-  /** Pauses or resumes the background repair of the node asked. */
+  /** Pauses or resumes the node's background repair. */
   async switchRepair(to: 'pause' | 'resume'): Promise<BackgroundRepair> {
     const answer = await this.#caller.call({ method: 'POST', path: `/admin/repair/${to}` })
     return answer.json<BackgroundRepair>('state')
   }
 
-  /** What waits at the node asked for nodes that could not be reached. */
+  /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
     const answer = await this.#caller.call({ method: 'GET', path: '/admin/hints' })
     return answer.json<readonly HintBacklog[]>('length')
   }
 
-  /** Versions that the node asked has set aside because they came up again after they were done away with. */
+  /** Returns the resurrected versions in the node's quarantine. */
   async quarantine(): Promise<readonly QuarantineEntry[]> {
     const entries: QuarantineEntry[] = []
     for (;;) {
@@ -228,19 +225,19 @@ export class AnnealClient {
     }
   }
 
-  /** Lets a version that the node asked has set aside live again, as a new write. */
+  /** Stores a quarantined version again, as a new write. */
   async restoreQuarantined(id: string): Promise<void> {
     const path = `/admin/quarantine/${encodeURIComponent(id)}/restore`
     await this.#caller.call({ method: 'POST', path })
   }
 
-  /** Deletes a version that the node asked has set aside. */
+  /** Deletes a version from the node's quarantine. */
   async dropQuarantined(id: string): Promise<void> {
     const path = `/admin/quarantine/${encodeURIComponent(id)}`
     await this.#caller.call({ method: 'DELETE', path })
   }
 
-  /** What every replica holds for a key; with `local` only what the node asked holds. */
+  /** Returns the versions of a key on every replica, or with `local` on this node only. */
   async key(bucket: string, key: string, options: { local?: boolean } = {}): Promise<KeyStatus> {
     const segments = `/admin/keys/${segment('bucket', bucket)}/${segment('key', key)}`
     const path = withQuery(segments, { local: options.local })
@@ -277,7 +274,7 @@ export class AnnealClient {
   }
 }
 
-/** Entries that a node shows at a time, at the most. */
+/** The largest page that a node returns. */
 const quarantinePage = 1000
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>
@@ -308,8 +305,8 @@ function dataPath(bucket: string, key: string, query: Query): string {
 }
 
 /**
- * The URLs of `fetch` have no segments `.` and `..`, however they are encoded: they are taken away before the request
- * is sent, which would then be about something else. Half a surrogate pair cannot be encoded at all.
+ * Encodes a path segment. `fetch` removes the segments `.` and `..` however they are encoded, so the request would
+ * address another resource. A lone surrogate cannot be encoded.
  */
 function segment(what: 'bucket' | 'key', text: string): string {
   if (text === '.' || text === '..' || !text.isWellFormed())
@@ -327,7 +324,7 @@ function dataHeaders(options: ReadOptions & Conditions): Headers {
   return headers
 }
 
-/** A 404 is an answer where it speaks of the key; one that speaks of the route is a mistake. HEAD has no body to tell, but a count. */
+/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
 function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
   return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
 }
@@ -353,7 +350,7 @@ function written(answer: Answer): WriteResult {
   return { context: contextOf(answer), etag: etagOf(headers), expires: expiryOf(headers) }
 }
 
-/** Every answer about a key that was written has one: what has none did not come from a node. */
+/** A node always sends a context for an existing key, so a response without one is an error. */
 function contextOf(answer: Answer): string {
   const context = answer.headers.get('causal-context')
   if (context !== null) return context

@@ -5,24 +5,23 @@ export interface Call {
   readonly path: string
   readonly headers?: Headers
   readonly body?: Uint8Array
-  /** How long the server was told that it may take. */
+  /** The time that the server may take. */
   readonly serverTimeoutMs?: number | undefined
-  /** The caller's own, which gives the call up. */
   readonly signal?: AbortSignal | undefined
-  /** A call that changes nothing may be tried again in every case. Default: whether the method is GET or HEAD. */
+  /** Whether the call is always safe to retry. Default: true for GET and HEAD. */
   readonly isRead?: boolean
-  /** Statuses other than 2xx that are an answer and not an error. */
+  /** Accepts responses other than 2xx. */
   readonly isAccepted?: (answer: Answer) => boolean
 }
 
-/** For what a call takes beside the time that its server has. */
+/** How much longer than the server's timeout the client waits. */
 const graceMs = 5000
 const transitMs = 1000
-/** What a server takes that was told nothing: the default of `http.defaultTimeoutMs`. */
+/** The default of the server's `http.defaultTimeoutMs`. */
 const serverDefaultMs = 5000
 const clientCodes = new Set(['unexplained', 'unexpected_answer'])
 
-/** An answer that has been received whole. */
+/** A fully received response. */
 export class Answer {
   readonly node: string
   readonly status: number
@@ -46,13 +45,13 @@ export class Answer {
     return clientCodes.has(error.code) ? null : error.code
   }
 
-  /** The JSON object in the body; the fields named must be there, the rest is the caller's trust in the server. */
+  /** Parses the body as JSON. Checks only that the named fields exist. */
   json<T>(...fields: readonly (string & keyof T)[]): T {
     try {
       const parsed: unknown = JSON.parse(this.text())
       if (isObject<T>(parsed) && fields.every((field) => field in parsed)) return parsed
     } catch {
-      // Told below, like every other body that is not what was asked for.
+      // Reported below.
     }
     throw AnnealClientError.unexpected(this.node, this.status, this.text().slice(0, 200))
   }
@@ -62,7 +61,7 @@ function isObject<T>(value: unknown): value is T & object {
   return typeof value === 'object' && value !== null
 }
 
-/** Sends calls to one node of a list, and where that one does not serve, to the next, until all were asked. */
+/** Sends calls to the preferred node and fails over to the others. */
 export class HttpCaller {
   readonly #nodes: readonly string[]
   readonly #timeoutMs: number
@@ -86,13 +85,13 @@ export class HttpCaller {
         return await this.#callNode(this.#nodes[asked] ?? '', call, timeoutMs)
       } catch (thrown) {
         const next = (asked + 1) % this.#nodes.length
-        // Also where this call fails for good: the ones after it are not to meet the broken node again.
+        // Later calls avoid this node, even if this call cannot be retried.
         const isSilent = isUnavailable(thrown) || wasAborted(thrown)
         if (isSilent && this.#preferred === asked) this.#preferred = next
         if (!isUnavailable(thrown)) throw thrown
         if (!mayRetry(call, thrown)) throw thrown
         if (thrown.code !== 'unreachable') refusal = thrown
-        // That a node was there and refused says more than that another was not.
+        // A refusal by a node is more informative than a connection error.
         if (others === 0 || performance.now() >= deadlineMs) throw refusal ?? thrown
         asked = next
       }
@@ -106,7 +105,7 @@ export class HttpCaller {
     throw AnnealClientError.fromAnswer(node, answer.status, answer.text())
   }
 
-  /** To give up before the server does would be to lose its answer. */
+  /** Outlasts the server's timeout, so that the server's error reaches the caller. */
   #totalTimeoutMs({ serverTimeoutMs }: Call): number {
     if (serverTimeoutMs === undefined) return this.#timeoutMs
     return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
@@ -135,7 +134,7 @@ export class HttpCaller {
   }
 }
 
-/** Leaves time to ask another node, but not less than the server was given, and a little for the way. */
+/** Leaves time for another node, but lets the server use its whole timeout if that fits. */
 function attemptTimeoutMs(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
   const answeredMs = serverTimeoutMs + transitMs
   return answeredMs < leftMs ? Math.max(leftMs / 2, answeredMs) : leftMs / 2
@@ -152,22 +151,22 @@ function isUnavailable(thrown: unknown): thrown is AnnealClientError {
   return codes.includes(code) || (code === 'unexplained' && status === 503)
 }
 
-/** By its caller, before the node had answered: many give calls less time than the client does. */
+/** An abort counts against the node, because callers often use a signal as a shorter timeout. */
 function wasAborted(thrown: unknown): boolean {
   return thrown instanceof AnnealClientError && thrown.code === 'aborted' && thrown.sent
 }
 
-/** What says nothing may stand between the client and a node that has the write already. */
+/** A bare 503 does not allow retrying a write: a proxy may send it after the node has applied the write. */
 function mayRetry(call: Call, { code, sent, problem }: AnnealClientError): boolean {
   const wasNotApplied = code === 'not_ready' || problem['stored'] === false || !sent
   return isRead(call) || wasNotApplied
 }
 
-/** Adds the scheme where only `host:port` is given, and drops a trailing slash. Errors: TypeError for no URL of HTTP. */
+/** Normalizes a URL or `host:port`. Throws TypeError unless it is an HTTP or HTTPS URL. */
 function baseUrl(node: string): string {
   const text = node.includes('://') ? node : `http://${node}`
   const url = URL.canParse(text) ? new URL(text) : null
-  // A port alone would be taken for an address: 8802 is 0.0.34.98.
+  // A bare port would parse as an address: 8802 is 0.0.34.98.
   const isNumber = /^[0-9]+$/.test(node)
   if (url === null || isNumber || !/^https?:$/.test(url.protocol)) {
     throw new TypeError(

@@ -1,4 +1,3 @@
-/** The client for applications, as the package exports it. */
 
 export type * from './admin-types.ts'
 export { AnnealClient, type AnnealClientOptions } from './client.ts'

@@ -1,11 +1,11 @@
-/** Metadata that travels with a value. */
+/** The metadata of a value. */
 export interface ValueInfo {
   readonly contentType: string
   /** The `X-Meta-*` headers, names in lower case and without the prefix. */
   readonly meta: ReadonlyMap<string, string>
-  /** Names this very write; without the quotes that it has as a header. */
+  /** Identifies this version. It has no quotes, unlike the header. */
   readonly etag: string
-  /** In ISO 8601, whole seconds for a single value; empty where the server says none. */
+  /** ISO 8601, in whole seconds for a single value; empty if unknown. */
   readonly lastModified: string
   /** When the value expires, in ISO 8601, whole seconds for a single value; null: never. */
   readonly expires: string | null
@@ -16,8 +16,8 @@ export interface Sibling extends ValueInfo {
 }
 
 /**
- * What a key holds. `context` names everything that this answer shows; give it to the write that is to replace it.
- * Siblings are writes that had not seen each other: write once with the context to settle them.
+ * The result of a read. Pass `context` to the write that replaces it. Siblings come from concurrent writes; one write
+ * with the context resolves them.
  */
 export type GetResult =
   | ({ readonly kind: 'value'; readonly value: Uint8Array; readonly context: string } & ValueInfo)
@@ -30,7 +30,7 @@ export type HeadResult =
   | { readonly kind: 'siblings'; readonly context: string }
   | MissingResult
 
-/** There is no value; a key that was deleted has a context all the same. */
+/** The key has no value. A deleted key still has a context. */
 export interface MissingResult {
   readonly kind: 'missing'
   readonly deleted: boolean
@@ -48,17 +48,17 @@ export interface WriteResult {
 export type Quorum = number | 'one' | 'quorum' | 'all' | 'local_quorum' | 'each_quorum'
 
 export interface CallOptions {
-  /** False: only the replicas of the key count, nobody stands in. */
+  /** If false, only replicas count towards the quorum, and fallbacks do not. */
   readonly sloppy?: boolean | undefined
   /** How long the server may take, in milliseconds. */
   readonly timeoutMs?: number | undefined
-  /** Gives the call up, which then fails with `aborted`. What a write has done until then stays done. */
+  /** Aborts the call. This does not undo a write. */
   readonly signal?: AbortSignal | undefined
 }
 
 export interface ReadOptions extends CallOptions {
   readonly r?: Quorum | undefined
-  /** Answer at least what this context has seen, or 503 `stale`. Null, as it is of a key without a value: nothing. */
+  /** Requires a result at least as new as this context; otherwise the read fails with `stale`. */
   readonly context?: string | null | undefined
 }
 
@@ -72,15 +72,15 @@ export interface Conditions {
 
 export interface DeleteOptions extends CallOptions, Conditions {
   readonly w?: Quorum | undefined
-  /** What the writer had read, null where that was nothing; without one a put is blind and makes a sibling. */
+  /** The context of the preceding read. A put without one is blind and creates a sibling. */
   readonly context?: string | null | undefined
 }
 
 export interface PutOptions extends DeleteOptions {
   readonly contentType?: string | undefined
-  /** Kept with the value and given back; names become lower case. */
+  /** Stored and returned with the value. Names become lower case. */
   readonly meta?: ReadonlyMap<string, string> | Readonly<Record<string, string>> | undefined
-  /** Seconds until the value expires; 0: never. Absent: as the bucket says. */
+  /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
   readonly ttlSeconds?: number | undefined
 }
 
@@ -104,8 +104,8 @@ export type BatchOperation =
     }
 
 /**
- * The outcome of one operation, in the order asked: the status that it would have had alone, and for a get of status 200
- * the value, for one of status 300 the siblings. A `code` and a `detail` say why an operation failed.
+ * The result of one batch operation. A get has a value with status 200 and siblings with status 300. A failed operation
+ * has `code` and `detail`.
  */
 export interface BatchResult extends Partial<Sibling> {
   readonly status: number
@@ -116,11 +116,11 @@ export interface BatchResult extends Partial<Sibling> {
   readonly [field: string]: unknown
 }
 
-/** What holds for all keys of a bucket; null where the defaults of the cluster do. */
+/** The properties of a bucket. Null selects the cluster's default. */
 export interface BucketProperties {
-  /** `siblings` keeps writes that had not seen each other, `lww` only the last one. */
+  /** `siblings` keeps all concurrent writes, `lww` only the last one. */
   readonly conflict: 'siblings' | 'lww'
-  /** Seconds after which a value expires that was written without a time of its own; null: never. */
+  /** The default time to live in seconds; null means never. */
   readonly ttl: number | null
   readonly r: Quorum | null
   readonly w: Quorum | null
@@ -138,6 +138,6 @@ export interface ListOptions extends Pick<CallOptions, 'signal'> {
 
 export interface ListResult {
   readonly keys: readonly string[]
-  /** Ask again with this for more; null at the end. */
+  /** Pass this to get the next page; null after the last page. */
   readonly cursor: string | null
 }

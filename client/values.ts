@@ -2,11 +2,11 @@ import { AnnealClientError } from './client-error.ts'
 import type { Answer } from './http-caller.ts'
 import type { Sibling, ValueInfo } from './types.ts'
 
-/** The bytes of a value as they are stored; text becomes UTF-8. Errors: AnnealClientError for anything else. */
+/** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
 export function bytesOf(value: Uint8Array | string): Uint8Array {
   if (typeof value === 'string') return new TextEncoder().encode(value)
   if (value instanceof Uint8Array) return value
-  // Whoever calls from JavaScript has no compiler to say so.
+  // JavaScript callers have no type checks.
   const kind = value === null ? 'null' : typeof value
   throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kind}`)
 }
@@ -17,7 +17,7 @@ export function toBase64(bytes: Uint8Array): string {
   return btoa(binary)
 }
 
-/** Errors: AnnealClientError where no header can have this name or text. */
+/** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
 export function setHeader(headers: Headers, name: string, text: string): void {
   try {
     headers.set(name, text)
@@ -27,7 +27,7 @@ export function setHeader(headers: Headers, name: string, text: string): void {
   }
 }
 
-/** Headers are bytes, which JavaScript has as characters; text beyond ASCII goes as UTF-8. */
+/** Encodes text as UTF-8 with one character per byte, which is how `fetch` represents headers. */
 export function asHeader(text: string): string {
   return Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('')
 }
@@ -41,7 +41,6 @@ function fromHeader(header: string): string {
   }
 }
 
-/** What the headers of an answer say about its value. */
 export function valueInfo(headers: Headers): ValueInfo {
   const prefix = 'x-meta-'
   const metaHeaders = [...headers].filter(([name]) => name.startsWith(prefix))
@@ -54,7 +53,6 @@ export function valueInfo(headers: Headers): ValueInfo {
   }
 }
 
-/** Without the quotes that it has as a header. */
 export function etagOf(headers: Headers): string {
   return unquoted(headers.get('etag') ?? '')
 }
@@ -63,7 +61,6 @@ export function expiryOf(headers: Headers): string | null {
   return isoDate(headers.get('x-expires') ?? '') || null
 }
 
-/** A value as it is in JSON. */
 export interface SiblingJson {
   readonly value: string
   readonly contentType?: string
