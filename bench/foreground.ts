@@ -1,75 +1,69 @@
-import type { GeneratorPlan, GeneratorPool } from './generator/pool.ts'
-import { LatencyHistogram, type LatencyHistogramState } from './histogram.ts'
+import { type ClusterOptions, prepareBucket } from './cluster/cluster.ts'
+import type { GeneratorPool } from './generator/pool.ts'
+import { LoadControl, type LoadPlan } from './generator/run-load.ts'
+import { type Latencies, mergeLatencies, quantileMs } from './generator/statistics.ts'
 
-/** Latencies of users over one stretch of time. */
-export interface ForegroundReport {
-  readonly operations: number
-  readonly p50Ms: number
-  readonly p99Ms: number
+const keysMax = 20_000
+
+/** The options of a benchmark that heals a cluster under foreground load. */
+export interface ForegroundOptions extends ClusterOptions {
+  readonly valueBytes: number
+  readonly connections: number
+  /** Foreground writes per second. */
+  readonly loadRate: number
+  readonly seed: number
 }
 
-/** A stretch of time that has a name, and what users noticed of it. */
 export interface Phase {
   readonly name: string
-  readonly latency: LatencyHistogramState
+  readonly latency: Latencies
 }
 
-/** The users while a script runs. */
-export interface Foreground {
-  /** What users notice while the work lasts counts under this name. */
-  phase<R>(name: string, work: () => Promise<R>): Promise<R>
-}
+/** Runs `work` and records the foreground latencies during it under `name`. */
+export type RunPhase = <T>(name: string, work: () => Promise<T>) => Promise<T>
 
-export interface WatchedForeground<T> {
-  /** Of the script. */
-  readonly result: T
-  /** In their order; names may repeat. */
-  readonly phases: readonly Phase[]
-  readonly errors: ReadonlyMap<string, number>
-}
-
-/** Runs a script while the plan is carried out, which ends with the script. Errors: rejects with those of either. */
-export async function watchForeground<T>(
+/**
+ * Writes the keys of the foreground load once and returns its plan. The load has its own bucket, so that it does not heal
+ * the keys under test.
+ */
+export async function prepareForeground(
   generator: GeneratorPool,
-  plan: GeneratorPlan,
-  script: (foreground: Foreground) => Promise<T>,
+  options: ForegroundOptions & { readonly urls: readonly string[]; readonly keys: number },
   signal: AbortSignal
-): Promise<WatchedForeground<T>> {
-  const started = Promise.withResolvers<void>()
-  // Sections take turns: a phase, and what lies between it and the next.
-  const names: string[] = []
-  const phase = async <R>(name: string, work: () => Promise<R>): Promise<R> => {
-    names.push(name)
-    generator.mark()
-    const done = await work()
-    generator.mark()
-    return done
+): Promise<LoadPlan> {
+  const { urls, valueBytes, connections, seed } = options
+  const plan = { urls, valueBytes, connections, operation: 'put', bucket: 'bench-load' } as const
+  const count = Math.min(options.keys, keysMax)
+  await prepareBucket(urls, plan.bucket, 'lww', signal)
+  await generator.fill(plan, count)
+  return { ...plan, keys: { kind: 'random', count, seed }, opsPerSecond: options.loadRate }
+}
+
+/** Runs the load for as long as `script` runs. Returns the script's result, its phases in order, and the load's errors. */
+export async function underLoad<T>(
+  generator: GeneratorPool,
+  plan: LoadPlan,
+  script: (phase: RunPhase) => Promise<T>
+) {
+  const control = new LoadControl()
+  const names = new Map<number, string>()
+  const phase: RunPhase = (name, work) => {
+    names.set(control.mark(), name)
+    return work().finally(() => control.mark())
   }
-  const play = async (): Promise<T> => {
-    await started.promise
-    try {
-      return await script({ phase })
-    } finally {
-      generator.finish()
-    }
-  }
-  const load = generator.run(plan, signal, started.resolve)
-  // A load that cannot even begin must not leave the script waiting for it.
-  load.catch(started.reject)
-  const [{ sections, errors }, result] = await Promise.all([load, play()])
-  const phases = names.map((name, index) => ({
+  const [{ sections, errors }, result] = await Promise.all([
+    generator.run(plan, control),
+    script(phase).finally(() => control.finish())
+  ])
+  const phases = [...names].map(([index, name]) => ({
     name,
-    latency: sections[2 * index + 1] ?? new LatencyHistogram().state()
+    latency: sections[index] ?? mergeLatencies([])
   }))
   return { result, phases, errors }
 }
 
-export function reportOf(...states: readonly LatencyHistogramState[]): ForegroundReport {
-  const latency = new LatencyHistogram()
-  for (const state of states) latency.merge(state)
-  return {
-    operations: latency.count,
-    p50Ms: latency.quantile(0.5) / 1000,
-    p99Ms: latency.quantile(0.99) / 1000
-  }
+/** Returns the figures of all phases with this name together. */
+export function summarizePhase(phases: readonly Phase[], name: string) {
+  const all = mergeLatencies(phases.filter((one) => one.name === name).map((one) => one.latency))
+  return { operations: all.count, p50Ms: quantileMs(all, 0.5), p99Ms: quantileMs(all, 0.99) }
 }

@@ -1,80 +1,46 @@
-import { describeProof, type Proof } from './cluster/compare-replicas.ts'
-import { type ForegroundReport, type Phase, reportOf } from './foreground.ts'
-import { describeErrors } from './load-report.ts'
+import type { Proof } from './cluster/compare-replicas.ts'
+import { describeProof, row, showNumber } from './figures.ts'
+import { type Phase, summarizePhase } from './foreground.ts'
+import { describeErrors, type ErrorCounts } from './generator/statistics.ts'
 
-/** What was measured. */
 export interface MeasuredHints {
-  /** Writing the keys that the lost node missed. */
   readonly fillSeconds: number
-  /** From the start of the node until the last hint was handed over. */
+  /** The time from the restart of the node to the delivery of the last hint. */
   readonly drainSeconds: number
-  /** Hints that waited when the node was started, those that the users had left among them. */
+  /** The backlog after the fill, including hints of the foreground load. */
   readonly hints: number
   readonly hintBytes: number
   readonly phases: readonly Phase[]
-  /** Of the users' writes. */
-  readonly errors: Readonly<Record<string, number>>
+  readonly errors: ErrorCounts
   readonly proof: Proof
 }
 
-export interface PhaseReport extends ForegroundReport {
-  readonly name: string
-}
+export type HintsReport = ReturnType<typeof summarizeHints>
 
-export interface HintsReport extends Omit<MeasuredHints, 'phases'> {
-  readonly hintsPerSecond: number
-  /** Those of one name that followed each other are one, and `worst` is the one with the highest p99 among them. */
-  readonly phases: readonly (PhaseReport & { readonly worst: ForegroundReport })[]
-}
-
-export function summarizeHints({ phases, ...measured }: MeasuredHints): HintsReport {
-  const names = [...new Set(phases.map(({ name }) => name))]
-  const reports = names.map((name) => {
-    const latencies = phases.filter((phase) => phase.name === name).map(({ latency }) => latency)
-    const each = latencies.map((latency) => reportOf(latency))
+/** Merges phases with the same name. `worst` is the single phase with the highest p99. */
+export function summarizeHints(measured: MeasuredHints) {
+  const phases = [...Map.groupBy(measured.phases, ({ name }) => name)].map(([name, parts]) => {
+    const each = parts.map((part) => summarizePhase([part], name))
     const worst = each.reduce((a, b) => (b.p99Ms > a.p99Ms ? b : a))
-    return { name, ...reportOf(...latencies), worst }
+    return { name, ...summarizePhase(parts, name), worst }
   })
   const hintsPerSecond = measured.hints / Math.max(measured.drainSeconds, 0.001)
-  return { ...measured, hintsPerSecond, phases: reports }
+  return { ...measured, hintsPerSecond, phases }
 }
 
-/** A table of what users noticed, and what was proven, for people; ends with a line break. */
 export function formatHintsReport(report: HintsReport): string {
-  const { hints, hintBytes, fillSeconds, drainSeconds, hintsPerSecond, phases, proof } = report
-  const errors = describeErrors(new Map(Object.entries(report.errors)))
-  const lines = [
-    row('hints', [whole.format(hints)]),
-    row('  bytes', [whole.format(hintBytes)]),
-    row('  written in, seconds', [tenths.format(fillSeconds)]),
-    row('  handed over in, seconds', [tenths.format(drainSeconds)]),
-    row('  handed over a second', [whole.format(hintsPerSecond)]),
-    '',
-    row("users' writes", ['operations', 'p50, ms', 'p99, ms', 'worst p99, ms']),
-    ...phases.map(({ name, operations, p50Ms, p99Ms, worst }) =>
-      row(`  ${name}`, [
-        whole.format(operations),
-        ...[p50Ms, p99Ms, worst.p99Ms].map((ms) => hundredths.format(ms))
-      ])
+  return [
+    row('hints', [report.hints]),
+    row('  bytes', [report.hintBytes]),
+    row('  written in, seconds', [report.fillSeconds], 1),
+    row('  delivered in, seconds', [report.drainSeconds], 1),
+    row('  delivered per second', [report.hintsPerSecond]),
+    '\n',
+    row('foreground writes', ['operations', 'p50, ms', 'p99, ms', 'worst p99, ms']),
+    ...report.phases.map(({ name, operations, p50Ms, p99Ms, worst }) =>
+      row(`  ${name}`, [showNumber(operations), p50Ms, p99Ms, worst.p99Ms], 2)
     ),
-    row('  errors', [errors || 'none'])
-  ]
-  return `${lines.join('\n')}\n\n${describeProof(proof)}\n`
-}
-
-const whole = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 })
-const tenths = fractionOf(1)
-const hundredths = fractionOf(2)
-const labelWidth = 30
-const figureWidth = 14
-
-function fractionOf(digits: number): Intl.NumberFormat {
-  return new Intl.NumberFormat('en-US', {
-    minimumFractionDigits: digits,
-    maximumFractionDigits: digits
-  })
-}
-
-function row(label: string, cells: readonly string[]): string {
-  return label.padEnd(labelWidth) + cells.map((cell) => cell.padStart(figureWidth)).join('')
+    row('  errors', [describeErrors(report.errors)]),
+    describeProof(report.proof)
+  ].join('')
 }

@@ -1,81 +1,52 @@
 import { type Command, Option } from 'commander'
-import type { AnnealClient, BucketProperties, NamedBucket, Quorum } from '../client/index.ts'
+import type { BucketProperties, NamedBucket } from '../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'
-import {
-  addClusterOptions,
-  addExamples,
-  type ClusterOptions,
-  connect,
-  quorumOption,
-  timeToLive
-} from './common/options.ts'
-import { json, type Terminal } from './common/terminal.ts'
+import { quorumOption, timeToLive } from './common/options.ts'
+import type { Terminal } from './common/terminal.ts'
 
-/** `anneal buckets`: those that have properties of their own. */
+type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
+
 export function registerBuckets(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('buckets')
-    .summary('the buckets that have properties of their own')
-    .description(
-      'List the buckets that have properties of their own. All others go by the defaults.'
-    )
-    .action(async (options: ClusterOptions) => {
-      const buckets = await connect(options, terminal).buckets()
-      await terminal.out(options.json === true ? json({ buckets }) : screen(buckets))
-    })
-  addClusterOptions(command)
-  addExamples(command, 'anneal buckets')
+  const command = addCommand(program, 'buckets', {
+    summary: 'list the buckets with non-default properties',
+    examples: ['buckets']
+  })
+  clusterAction(command, terminal, async ({ client, print }) => {
+    const buckets = await client.buckets()
+    await print({ buckets }, () => formatBuckets(buckets))
+  })
 }
 
-interface BucketOptions extends ClusterOptions {
-  readonly conflict?: BucketProperties['conflict']
-  readonly ttl?: number
-  readonly r?: Quorum
-  readonly w?: Quorum
-  readonly reset?: boolean
-}
-
-/** `anneal bucket`: shows the properties of one bucket, and changes those that are given. */
 export function registerBucket(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('bucket')
-    .summary('show or change the properties of a bucket')
-    .description(
-      'Show the properties of a bucket. Those that are given are changed first, and the others stay.'
-    )
-    .argument('<bucket>', 'a name; buckets need not be made first')
-    .addOption(
-      new Option(
-        '--conflict <mode>',
-        'what becomes of writes that had not seen each other: all are kept, or only the last one'
-      ).choices(['siblings', 'lww'])
-    )
-    .option('--ttl <time>', 'when values expire, such as 90s or 1h; 0: never', timeToLive)
-    .addOption(quorumOption('r', 'replicas that must answer a read'))
-    .addOption(quorumOption('w', 'replicas that must have stored a write'))
-    .option('--reset', 'take all properties back to the defaults first')
-    .action(async (bucket: string, options: BucketOptions) => {
-      const properties = await changed(connect(options, terminal), bucket, options)
-      const shown = { bucket, ...properties }
-      await terminal.out(options.json === true ? json(shown) : screen([shown]))
-    })
-  addClusterOptions(command)
-  addExamples(command, 'anneal bucket sessions', 'anneal bucket sessions --conflict lww --ttl 1h')
+  const conflict = new Option('--conflict <mode>', 'keep all concurrent writes, or only the last')
+  const command = addCommand(program, 'bucket', {
+    summary: 'show or change the properties of a bucket',
+    details: 'Properties that are not given keep their values. Buckets need not be created.',
+    examples: ['bucket sessions', 'bucket sessions --conflict lww --ttl 1h']
+  })
+    .argument('<bucket>', 'the bucket name')
+    .addOption(conflict.choices(['siblings', 'lww']))
+    .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
+    .addOption(quorumOption('r', 'the read quorum'))
+    .addOption(quorumOption('w', 'the write quorum'))
+    .option('--reset', 'reset all properties to their defaults first')
+  clusterAction(command, terminal, showOrChange)
 }
 
-async function changed(
-  client: AnnealClient,
-  bucket: string,
-  { conflict, ttl, r, w, reset }: BucketOptions
-): Promise<BucketProperties> {
+async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {
+  const { conflict, ttl, r, w, reset } = options
   const given = Object.entries({ conflict, ttl, r, w }).filter(([, value]) => value !== undefined)
-  if (given.length === 0 && reset !== true) return client.bucket(bucket)
-  const before = reset === true ? {} : await client.bucket(bucket)
-  return client.setBucket(bucket, { ...before, ...Object.fromEntries(given) })
+  let properties = reset ? null : await client.bucket(bucket)
+  if (properties === null || given.length > 0) {
+    properties = await client.setBucket(bucket, { ...properties, ...Object.fromEntries(given) })
+  }
+  const named = { bucket, ...properties }
+  await print(named, () => formatBuckets([named]))
 }
 
-function screen(buckets: readonly NamedBucket[]): string {
-  if (buckets.length === 0) return 'no bucket has properties of its own\n'
+function formatBuckets(buckets: readonly NamedBucket[]): string {
+  if (buckets.length === 0) return 'all buckets use the default properties\n'
   const rows = buckets.map(({ bucket, conflict, ttl, r, w }) => [
     printable(bucket),
     conflict,

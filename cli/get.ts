@@ -1,106 +1,63 @@
 import type { Command } from 'commander'
-import type { GetResult, Quorum, Sibling, ValueInfo } from '../client/index.ts'
+import type { GetResult, ReadOptions, Sibling } from '../client/index.ts'
+import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable, table } from './common/format.ts'
-import {
-  addClusterOptions,
-  addExamples,
-  type ClusterOptions,
-  connect,
-  quorumOption
-} from './common/options.ts'
+import { quorumOption } from './common/options.ts'
 import { json, type Terminal } from './common/terminal.ts'
-
-interface GetOptions extends ClusterOptions {
-  readonly context?: string
-  readonly r?: Quorum
-}
-
-/** `anneal get`: the raw bytes of one value. */
-export function registerGet(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('get')
-    .summary('write the value of a key to stdout')
-    .description(
-      'Write the value of a key to stdout, byte for byte.\n\n' +
-        'Where writes did not see each other the key has several values: they are listed, and the exit code is 1.'
-    )
-    .argument('<bucket>', 'a name; buckets need not be made first')
-    .argument('<key>', 'any text')
-    .option('--context <context>', 'answer at least what this context has seen')
-    .addOption(quorumOption('r', 'replicas that must answer'))
-    .addOption(quorumOption('w', 'without effect, as a read stores nothing'))
-    .action(async (bucket: string, key: string, options: GetOptions) => {
-      const { context, r } = options
-      const result = await connect(options, terminal).get(bucket, key, { context, r })
-      const name = printable(`${bucket}/${key}`)
-      if (options.json === true) {
-        await terminal.out(json({ bucket, key, ...document(result) }))
-        if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
-      } else await show(name, result, terminal)
-    })
-  addClusterOptions(command)
-  addExamples(command, 'anneal get users ada', 'anneal get images logo > logo.png')
-}
-
-async function show(name: string, result: GetResult, terminal: Terminal): Promise<void> {
-  switch (result.kind) {
-    case 'value':
-      await terminal.out(result.value)
-      if (terminal.isInteractive && result.value.at(-1) !== 0x0a) await terminal.out('\n')
-      if (terminal.isInteractive && result.expires !== null) {
-        terminal.err(`anneal: ${name} expires at ${result.expires}\n`)
-      }
-      return
-    case 'missing': {
-      const why = result.deleted ? 'it was deleted' : 'there is no such key'
-      throw new CliExit(exitCodes.failed, `${name} has no value: ${why}`)
-    }
-    case 'siblings': {
-      const rows = result.siblings.map((sibling) => [
-        printable(sibling.etag),
-        count(sibling.value.length, 'byte'),
-        printable(sibling.lastModified),
-        sibling.expires ?? 'never',
-        preview(sibling)
-      ])
-      terminal.err(table(['etag', 'size', 'written', 'expires', 'value'], rows))
-      throw new CliExit(
-        exitCodes.failed,
-        `${name} has ${result.siblings.length} values, from writes that had not seen each other; ` +
-          'settle them with `anneal put`, which replaces all of them, or see them whole with --json'
-      )
-    }
-  }
-}
 
 const previewBytesMax = 60
 
-/** The beginning of a value where it is text, for telling siblings apart. */
-function preview(sibling: Sibling): string {
-  const start = Buffer.from(sibling.value.subarray(0, previewBytesMax)).toString('utf8')
-  const more = sibling.value.length > previewBytesMax ? '…' : ''
-  return start.includes('\ufffd') ? '(binary)' : `${printable(start)}${more}`
+export function registerGet(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'get', {
+    summary: 'write the value of a key to stdout',
+    details: 'If concurrent writes left siblings, the command lists them and exits with 1.',
+    examples: ['get users ada', 'get images logo > logo.png']
+  })
+  addKeyArguments(command)
+    .option('--context <context>', 'require a result at least as new as this causal context')
+    .addOption(quorumOption('r', 'the read quorum'))
+    .addOption(quorumOption('w', 'ignored by reads'))
+  clusterAction<ReadOptions>(command, terminal, async ({ client, options }, bucket, key) => {
+    const result = await client.get(bucket, key, options)
+    if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
+    await terminal.out(json({ bucket, key, ...resultDocument(result), context: result.context }))
+    if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
+  })
 }
 
-function document(result: GetResult): object {
-  switch (result.kind) {
-    case 'value': {
-      const { context } = result
-      return { found: true, ...valueDocument(result.value, result), context }
-    }
-    case 'missing':
-      return { found: false, deleted: result.deleted, context: result.context }
-    case 'siblings': {
-      const siblings = result.siblings.map((sibling) => valueDocument(sibling.value, sibling))
-      return { found: true, siblings, context: result.context }
-    }
+async function show(name: string, result: GetResult, terminal: Terminal): Promise<void> {
+  if (result.kind === 'missing') {
+    const why = result.deleted ? 'it was deleted' : 'there is no such key'
+    throw new CliExit(exitCodes.failed, `${name} has no value: ${why}`)
   }
+  if (result.kind === 'siblings') {
+    const rows = result.siblings.map(siblingRow)
+    terminal.err(table(['etag', 'size', 'written', 'expires', 'value'], rows))
+    const problem = `${name} has ${rows.length} values from concurrent writes`
+    const advice = 'replace them with `anneal put`, or show them in full with --json'
+    throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
+  }
+  await terminal.out(result.value)
+  if (!terminal.isInteractive) return
+  if (result.value.at(-1) !== 0x0a) await terminal.out('\n')
+  if (result.expires !== null) terminal.err(`anneal: ${name} expires at ${result.expires}\n`)
 }
 
-function valueDocument(value: Uint8Array, info: ValueInfo): object {
-  const { contentType, etag, lastModified, expires } = info
-  const meta = Object.fromEntries(info.meta)
-  const bytes = Buffer.from(value).toString('base64')
-  return { value: bytes, contentType, meta, etag, lastModified, expires }
+function siblingRow({ etag, value, lastModified, expires }: Sibling): string[] {
+  const start = Buffer.from(value.subarray(0, previewBytesMax)).toString('utf8')
+  const more = value.length > previewBytesMax ? '…' : ''
+  const preview = start.includes('\ufffd') ? '(binary)' : printable(start + more)
+  return [printable(etag), count(value.length, 'byte'), lastModified, expires ?? 'never', preview]
+}
+
+function resultDocument(result: GetResult): object {
+  if (result.kind === 'missing') return { found: false, deleted: result.deleted }
+  if (result.kind === 'value') return { found: true, ...valueDocument(result) }
+  return { found: true, siblings: result.siblings.map(valueDocument) }
+}
+
+function valueDocument({ value, contentType, meta, etag, lastModified, expires }: Sibling): object {
+  const base64 = Buffer.from(value).toString('base64')
+  return { value: base64, contentType, meta: Object.fromEntries(meta), etag, lastModified, expires }
 }

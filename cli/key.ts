@@ -1,65 +1,47 @@
 import type { Command } from 'commander'
-import type { KeyStatus, ReplicaVersion } from '../client/index.ts'
+import type { KeyStatus } from '../client/index.ts'
+import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable, table } from './common/format.ts'
-import { addClusterOptions, addExamples, type ClusterOptions, connect } from './common/options.ts'
-import { json, painter, type Terminal } from './common/terminal.ts'
-
-/** `anneal key`: what every replica holds, side by side. */
-export function registerKey(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('key')
-    .summary('what every replica holds for a key')
-    .description(
-      'Show what every replica holds for a key, side by side.\n\n' +
-        'The exit code is 3 when a replica cannot be reached.'
-    )
-    .argument('<bucket>', 'a name; buckets need not be made first')
-    .argument('<key>', 'any text')
-    .action(async (bucket: string, key: string, options: ClusterOptions) => {
-      const status = await connect(options, terminal).key(bucket, key)
-      const isJson = options.json === true
-      const shown = isJson
-        ? json({ bucket, key, ...status })
-        : screen(bucket, key, status, terminal)
-      await terminal.out(shown)
-      const isPartial = status.replicas.some((replica) => replica.state === 'unreachable')
-      if (isPartial) throw new CliExit(exitCodes.degraded)
-    })
-  addClusterOptions(command)
-  addExamples(command, 'anneal key users ada')
-}
+import type { Paint, Terminal } from './common/terminal.ts'
 
 type Replica = KeyStatus['replicas'][number]
 
-function screen(bucket: string, key: string, status: KeyStatus, terminal: Terminal): string {
-  const { partition, leaf, replicas } = status
-  const paint = painter(terminal)
-  const etags = new Set(
-    replicas.flatMap(({ versions }) => (versions ?? []).map(({ etag }) => etag))
+export function registerKey(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'key', {
+    summary: 'show the versions of a key on every replica',
+    details: 'The exit code is 3 if a replica is unreachable.',
+    examples: ['key users ada']
+  })
+  clusterAction(addKeyArguments(command), terminal, async ({ client, print }, bucket, key) => {
+    const status = await client.key(bucket, key)
+    await print({ bucket, key, ...status }, (paint) => formatKey(`${bucket}/${key}`, status, paint))
+    const isPartial = status.replicas.some((replica) => replica.state === 'unreachable')
+    if (isPartial) throw new CliExit(exitCodes.degraded)
+  })
+}
+
+function formatKey(name: string, { partition, leaf, replicas }: KeyStatus, paint: Paint): string {
+  const etags = new Set(replicas.flatMap(({ versions }) => versions ?? []).map(({ etag }) => etag))
+  const states = replicas.map(({ state }) =>
+    paint(state === 'ok' ? 'good' : 'bad', printable(state))
   )
   const rows = [
-    [
-      'state',
-      ...replicas.map(({ state }) => paint(state === 'ok' ? 'good' : 'bad', printable(state)))
-    ],
+    ['state', ...states],
     ['digest', ...replicas.map(({ digest }) => printable((digest ?? '-').slice(0, 16)))],
     ...[...etags].sort().map((etag) => [printable(etag), ...replicas.map((one) => cell(one, etag))])
   ]
   const head = ['', ...replicas.map(({ node }) => printable(node))]
-  const heading = `${printable(`${bucket}/${key}`)}: partition ${partition}, leaf ${leaf}\n\n`
-  return `${heading}${table(head, rows)}\n${verdict(replicas)}\n`
+  const heading = `${printable(name)}: partition ${partition}, leaf ${leaf}`
+  return `${heading}\n\n${table(head, rows)}\n${verdict(replicas)}\n`
 }
 
-function cell(replica: Replica, etag: string): string {
-  const version = (replica.versions ?? []).find((candidate) => candidate.etag === etag)
-  return version === undefined ? '-' : describe(version)
-}
-
-function describe(version: ReplicaVersion): string {
-  const what = version.tombstone ? 'deleted' : count(version.bytes, 'byte')
-  const end = typeof version.expires === 'string' ? `, expires ${version.expires}` : ''
-  return printable(`${what}, ${version.lastModified}${end}`)
+function cell({ versions }: Replica, etag: string): string {
+  const version = versions?.find((candidate) => candidate.etag === etag)
+  if (version === undefined) return '-'
+  const content = version.tombstone ? 'deleted' : count(version.bytes, 'byte')
+  const expiry = version.expires ? `, expires ${version.expires}` : ''
+  return printable(`${content}, ${version.lastModified}${expiry}`)
 }
 
 function verdict(replicas: readonly Replica[]): string {
@@ -67,12 +49,10 @@ function verdict(replicas: readonly Replica[]): string {
   const missed = replicas.length - reached.length
   const others = missed === 0 ? '' : `; ${missed} could not be reached`
   if (reached.every(({ state }) => state === 'missing')) return `no replica holds the key${others}`
-  const contents = new Set(reached.map(({ state, digest }) => `${state} ${digest ?? ''}`))
-  const hasValue = reached.some(({ versions }) => versions?.some(({ tombstone }) => !tombstone))
-  if (contents.size === 1) {
+  if (new Set(reached.map(({ state, digest }) => `${state} ${digest ?? ''}`)).size === 1) {
     return `${missed === 0 ? 'all' : reached.length} replicas are equal${others}`
   }
-  return hasValue
-    ? `the replicas differ; a read or a repair brings them together${others}`
-    : `the key is deleted, and not all replicas have to remember that${others}`
+  return reached.some(({ versions }) => versions?.some(({ tombstone }) => !tombstone))
+    ? `the replicas differ; a read or a repair will make them equal${others}`
+    : `the key is deleted, and the replicas differ only in tombstones${others}`
 }

@@ -1,7 +1,8 @@
 import { Command } from 'commander'
 import { packageVersion } from '../server/process/package-root.ts'
+import { registerBench } from './bench/bench.ts'
 import { registerBucket, registerBuckets } from './buckets.ts'
-import { addExamples } from './common/options.ts'
+import { addCommand } from './common/command.ts'
 import type { Terminal } from './common/terminal.ts'
 import { registerCompletion } from './completion/completion.ts'
 import { registerDemo } from './demo/demo.ts'
@@ -16,13 +17,13 @@ import { registerRing } from './ring.ts'
 import { registerStart } from './start.ts'
 import { registerStatus } from './status/status.ts'
 
-/** The command line of Anneal, for the arguments that are going to be parsed. Parsing throws CommanderError instead of ending the process. */
-export async function createProgram(args: readonly string[], terminal: Terminal): Promise<Command> {
+/** Builds the `anneal` command. Parsing throws CommanderError instead of exiting. */
+export function createProgram(terminal: Terminal): Command {
   const program = new Command('anneal')
     .description('A replicated key-value store that repairs itself.')
     .version(packageVersion)
     .exitOverride()
-    // An option belongs to the command that it stands behind: `repair pause --full` is a mistake, not a full repair.
+    // An option belongs to the command before it, so `repair pause --full` is an error.
     .enablePositionalOptions()
     .configureOutput({
       writeOut: (text) => void terminal.out(text),
@@ -47,12 +48,7 @@ export async function createProgram(args: readonly string[], terminal: Terminal)
   registerQuarantine(program, terminal)
   registerDoctor(program, terminal)
   registerCompletion(program, terminal)
-  // No other command needs the load generator, least of all a node that runs for months.
-  const another = program.commands.find((command) => command.name() === args[0])?.name()
-  if (another === undefined || another === 'completion') {
-    const { registerBench } = await import('./bench/load.ts')
-    registerBench(program, terminal)
-  }
+  registerBench(program, terminal)
   for (const command of program.commands) refuseUnknownSubcommands(command)
   registerHelp(program)
   program.addHelpText(
@@ -62,14 +58,13 @@ export async function createProgram(args: readonly string[], terminal: Terminal)
   return program
 }
 
-/** Commander has one of its own, which knows nothing of subcommands and answers for any name. */
+/** Replaces Commander's help command, which ignores nested commands and accepts unknown names. */
 function registerHelp(program: Command): void {
-  const help = program.command('help')
-  addExamples(help, 'anneal help repair pause')
-  help
-    .argument('[command...]', 'a command, and one of its own')
-    .summary('show what a command does, and how')
-    .description('Show what a command does, and how.')
+  addCommand(program, 'help', {
+    summary: 'show help for a command',
+    examples: ['help repair pause']
+  })
+    .argument('[command...]', 'a command, optionally with a subcommand')
     .action((names: readonly string[]) => {
       let command = program
       for (const name of names) {
@@ -81,7 +76,7 @@ function registerHelp(program: Command): void {
     })
 }
 
-/** Where a command does something by itself, Commander takes a subcommand that it does not know for an argument. */
+/** Names the valid subcommands. If the parent has an action, Commander treats an unknown one as an argument. */
 function refuseUnknownSubcommands(command: Command): void {
   const names = command.commands.map((one) => one.name())
   if (names.length === 0 || command.registeredArguments.length > 0) return
@@ -89,6 +84,6 @@ function refuseUnknownSubcommands(command: Command): void {
     const [unknown] = running.args
     if (running !== command || unknown === undefined) return
     const known = new Intl.ListFormat('en').format(names)
-    command.error(`error: '${unknown}' is no command of '${command.name()}', which has ${known}`)
+    command.error(`error: '${unknown}' is not a command of '${command.name()}', which has ${known}`)
   })
 }

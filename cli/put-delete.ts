@@ -1,102 +1,85 @@
 import type { Command } from 'commander'
-import type { AnnealClient, Quorum, WriteResult } from '../client/index.ts'
+import type { Quorum, WriteResult } from '../client/index.ts'
+import { addCommand, addKeyArguments, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable } from './common/format.ts'
-import {
-  addClusterOptions,
-  addExamples,
-  type ClusterOptions,
-  connect,
-  quorumOption,
-  timeToLive
-} from './common/options.ts'
-import { json, type Terminal } from './common/terminal.ts'
+import { quorumOption, timeToLive } from './common/options.ts'
+import type { Terminal } from './common/terminal.ts'
 
-interface WriteOptions extends ClusterOptions {
+type Write = Invocation<{
   readonly context?: string
   readonly r?: Quorum
   readonly w?: Quorum
   readonly blind?: boolean
-}
-
-interface PutOptions extends WriteOptions {
-  readonly contentType: string
+  readonly contentType?: string
   readonly ttl?: number
-}
+}>
 
-/** `anneal put`: one value, from the command line or from stdin. */
 export function registerPut(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('put')
-    .summary('store a value')
-    .description(
-      'Store a value. What the key holds is read first, so that it is replaced, several values at once included; ' +
-        'with --blind it is not, and the new value may end up beside the old one.'
-    )
-    .argument('<bucket>', 'a name; buckets need not be made first')
-    .argument('<key>', 'any text')
-    .argument('[value]', 'the value; - or nothing: read it from stdin')
-    .option('--content-type <type>', 'kept with the value', 'text/plain; charset=utf-8')
+  const command = addCommand(program, 'put', {
+    summary: 'store a value',
+    details:
+      'The command reads the key first and replaces all its values. With --blind, the new value may become a sibling of the old one.',
+    examples: [
+      'put users ada "Ada Lovelace"',
+      'put images logo - < logo.png',
+      'put sessions 4711 "signed in" --ttl 1h'
+    ]
+  })
+  addKeyArguments(command)
+    .argument('[value]', 'the value; read from stdin if it is - or omitted')
+    .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
     .option(
       '--ttl <time>',
-      'when it expires, such as 90s or 1h; 0: never (default: the bucket says)',
+      "time to live, such as 90s or 1h; 0 for never (default: the bucket's)",
       timeToLive
     )
-    .action(async (bucket: string, key: string, given: string | undefined, options: PutOptions) => {
-      const client = connect(options, terminal)
-      const value = await readValue(given, terminal)
-      const before = await whatIsThere(client, bucket, key, options)
-      const { context } = before
-      const { contentType, ttl: ttlSeconds, w } = options
-      const result = await client.put(bucket, key, value, { context, contentType, ttlSeconds, w })
-      const end = result.expires === null ? '' : `, which expires at ${result.expires}`
-      const said = `stored ${count(value.length, 'byte')} as ${printable(`${bucket}/${key}`)}${end}`
-      await report({ bucket, key, before, result, said }, options, terminal)
-    })
-  addWriteOptions(command)
-  addExamples(
-    command,
-    'anneal put users ada "Ada Lovelace"',
-    'anneal put images logo - < logo.png',
-    'anneal put sessions 4711 "signed in" --ttl 1h'
-  )
+  clusterAction(addWriteOptions(command), terminal, put)
 }
 
-/** `anneal delete`. */
 export function registerDelete(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('delete')
-    .summary('delete a key')
-    .description(
-      'Delete a key. What it holds is read first, and exactly that is deleted; with --blind everything that is ' +
-        'there by the time of the delete.'
-    )
-    .argument('<bucket>', 'a name; buckets need not be made first')
-    .argument('<key>', 'any text')
-    .action(async (bucket: string, key: string, options: WriteOptions) => {
-      const client = connect(options, terminal)
-      const before = await whatIsThere(client, bucket, key, options)
-      const { context } = before
-      const name = printable(`${bucket}/${key}`)
-      // Without a context everything would be deleted that is there by now, which nobody has seen.
-      if (context === undefined && options.blind !== true) {
-        const said = `there is no ${name}: nothing was deleted`
-        return report({ bucket, key, before, result: null, said }, options, terminal)
-      }
-      const result = await client.delete(bucket, key, { context, w: options.w })
-      await report({ bucket, key, before, result, said: `deleted ${name}` }, options, terminal)
-    })
-  addWriteOptions(command)
-  addExamples(command, 'anneal delete users ada')
+  const command = addCommand(program, 'delete', {
+    summary: 'delete a key',
+    details:
+      'The command reads the key first and deletes exactly those versions. With --blind, it deletes all versions that exist at the time.',
+    examples: ['delete users ada']
+  })
+  clusterAction(addWriteOptions(addKeyArguments(command)), terminal, remove)
 }
 
-function addWriteOptions(command: Command): void {
-  command
-    .option('--context <context>', 'what was read before, instead of reading it now')
+function addWriteOptions(command: Command): Command {
+  return command
+    .option('--context <context>', 'use this causal context instead of reading first')
     .option('--blind', 'do not read first')
-    .addOption(quorumOption('r', 'replicas that must answer what is read first'))
-    .addOption(quorumOption('w', 'replicas that must have stored it'))
-  addClusterOptions(command)
+    .addOption(quorumOption('r', 'the quorum of the initial read'))
+    .addOption(quorumOption('w', 'the write quorum'))
+}
+
+async function put(write: Write, bucket: string, key: string, given?: string): Promise<void> {
+  const value = await readValue(given, write.terminal)
+  const { contentType, ttl: ttlSeconds, w } = write.options
+  await readThenWrite(write, bucket, key, async (context) => {
+    const result = await write.client.put(bucket, key, value, {
+      context,
+      contentType,
+      ttlSeconds,
+      w
+    })
+    const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
+    return { result, text: `stored ${count(value.length, 'byte')} as ${bucket}/${key}${expiry}` }
+  })
+}
+
+function remove(write: Write, bucket: string, key: string): Promise<void> {
+  const { blind, w } = write.options
+  return readThenWrite(write, bucket, key, async (context) => {
+    // A delete without a context would remove versions that were written after the read.
+    if (context === undefined && !blind) {
+      return { text: `there is no ${bucket}/${key}: nothing was deleted` }
+    }
+    const result = await write.client.delete(bucket, key, { context, w })
+    return { result, text: `deleted ${bucket}/${key}` }
+  })
 }
 
 async function readValue(given: string | undefined, terminal: Terminal): Promise<Uint8Array> {
@@ -107,49 +90,21 @@ async function readValue(given: string | undefined, terminal: Terminal): Promise
   return terminal.readStdin()
 }
 
-interface Before {
-  readonly context: string | undefined
-  /** How many values the write replaces; more than one means that it settles siblings. */
-  readonly values: number
-}
-
-async function whatIsThere(
-  client: AnnealClient,
+/** Obtains the causal context, passes it to `write`, and prints the result. */
+async function readThenWrite(
+  { client, options, terminal, print }: Write,
   bucket: string,
   key: string,
-  options: WriteOptions
-): Promise<Before> {
-  if (options.blind === true && options.context !== undefined) {
+  write: (context?: string) => Promise<{ result?: WriteResult; text: string }>
+): Promise<void> {
+  const { blind, context, r } = options
+  if (blind && context !== undefined) {
     throw new CliExit(exitCodes.usage, '--blind and --context exclude each other')
   }
-  if (options.context !== undefined) return { context: options.context, values: 0 }
-  if (options.blind === true) return { context: undefined, values: 0 }
-  const result = await client.get(bucket, key, { r: options.r })
-  const context = result.context ?? undefined
-  const values =
-    result.kind === 'siblings' ? result.siblings.length : result.kind === 'value' ? 1 : 0
-  return { context, values }
-}
-
-interface Outcome {
-  readonly bucket: string
-  readonly key: string
-  readonly before: Before
-  /** Null where there was nothing to write. */
-  readonly result: WriteResult | null
-  /** The outcome in words. */
-  readonly said: string
-}
-
-async function report(outcome: Outcome, options: WriteOptions, terminal: Terminal): Promise<void> {
-  const { bucket, key, before, result, said } = outcome
-  const settled = before.values > 1 ? before.values : 0
-  if (options.json === true) {
-    const { context, etag, expires } = result ?? { context: null, etag: null, expires: null }
-    await terminal.out(json({ bucket, key, context, etag, expires, siblingsSettled: settled }))
-  } else await terminal.out(`${said}\n`)
-  if (settled > 0) {
-    const why = 'from writes that had not seen each other'
-    terminal.err(`anneal: this settled ${settled} values, ${why}\n`)
-  }
+  const read = blind || context !== undefined ? null : await client.get(bucket, key, { r })
+  const { result, text } = await write(read?.context ?? context)
+  const written = result ?? { context: null, etag: null, expires: null }
+  const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
+  await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)
+  if (siblingsSettled > 0) terminal.err(`anneal: this replaced ${siblingsSettled} siblings\n`)
 }

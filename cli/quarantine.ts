@@ -1,208 +1,133 @@
 import type { Command } from 'commander'
-import type { MemberStatus, QuarantineEntry } from '../client/index.ts'
-import { AnnealClient, AnnealClientError } from '../client/index.ts'
+import { AnnealClientError, type MemberStatus, type QuarantineEntry } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
+import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
-import { printable, table } from './common/format.ts'
-import { askMembers } from './common/members.ts'
-import {
-  addClusterOptions,
-  addExamples,
-  type ClusterOptions,
-  connect,
-  optionsWithParents
-} from './common/options.ts'
-import { json, painter, type Terminal } from './common/terminal.ts'
+import { printable } from './common/format.ts'
+import { askDataHolders, memberClient, type Reply, replyTable } from './common/members.ts'
+import type { Terminal } from './common/terminal.ts'
 
-const memberTimeoutMs = 5000
-
-interface NodeQuarantine {
-  readonly node: string
-  readonly http: string
-  /** Null where the node did not answer. */
-  readonly entries: readonly QuarantineEntry[] | null
-  readonly failure: string | null
-}
-
-/** `anneal quarantine`: what came up again after it had been done away with. */
-export function registerQuarantine(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('quarantine')
-    .summary('versions that came up again after they were deleted')
-    .description(
-      'Show the versions that nodes have set aside, because they came up again after all replicas had done away with them.\n\n' +
-        'The exit code is 3 when a member does not answer.'
-    )
-    .action(async (options: ClusterOptions) => {
-      const nodes = await askAll(options, terminal)
-      const told = nodes.map(({ node, entries, failure }) => ({ node, entries, failure }))
-      await terminal.out(options.json === true ? json({ nodes: told }) : screen(nodes, terminal))
-      if (nodes.some(({ entries }) => entries === null)) throw new CliExit(exitCodes.degraded)
-    })
-  addClusterOptions(command)
-  addExamples(
-    command,
-    'anneal quarantine',
-    'anneal quarantine restore 0123456789abcdef0123456789abcdef'
-  )
-  addSettling(command, terminal, {
+const actions = [
+  {
     name: 'restore',
     done: 'restored',
-    description: 'Write versions anew, so that they live again on every replica.'
-  })
-  addSettling(command, terminal, {
+    summary: 'store quarantined versions again, as new writes',
+    laterStep:
+      'once all are up, drop their copies of the restored versions; do not restore them twice'
+  },
+  {
     name: 'drop',
     done: 'dropped',
-    description: 'Delete versions for good, on every node that has set them aside.'
+    summary: 'delete quarantined versions permanently on all nodes',
+    laterStep: 'repeat this once all are up'
+  }
+] as const
+
+/** Errors that concern a single version. The command continues with the others. */
+const versionErrors = ['precondition_failed', 'bad_request', 'too_many_siblings', 'not_found']
+const exampleId = '0123456789abcdef0123456789abcdef'
+
+type Selection = Invocation<{ readonly all?: boolean; readonly from?: string }>
+type Version = QuarantineEntry & { readonly holders: MemberStatus[] }
+
+export function registerQuarantine(program: Command, terminal: Terminal): void {
+  const quarantine = addCommand(program, 'quarantine', {
+    summary: 'list, restore or drop resurrected versions',
+    details:
+      'A node quarantines a version that reappears after all replicas have deleted it. The exit code is 3 if a member does not answer.',
+    examples: ['quarantine', `quarantine restore ${exampleId}`]
   })
-}
-
-interface Settling {
-  readonly name: 'restore' | 'drop'
-  readonly done: string
-  readonly description: string
-}
-
-interface SettlingOptions extends ClusterOptions {
-  readonly all?: boolean
-  readonly from?: string
-}
-
-function addSettling(parent: Command, terminal: Terminal, settling: Settling): void {
-  const { name, description } = settling
-  const command = parent
-    .command(name)
-    .description(description)
-    .argument('[ids...]', 'as `anneal quarantine` shows them')
-    .option('--all', 'all that there are')
-    .option('--from <node>', 'all that this node still had')
-    .action((ids: string[], _options: SettlingOptions, self: Command) =>
-      settle(settling, ids, optionsWithParents(self), terminal)
+  clusterAction(quarantine, terminal, list)
+  for (const action of actions) {
+    const { name, summary } = action
+    const examples = [`quarantine ${name} ${exampleId}`, `quarantine ${name} --from n3`]
+    const command = addCommand(quarantine, name, { summary, examples })
+      .argument('[ids...]', 'ids from `anneal quarantine`')
+      .option('--all', 'select all versions')
+      .option('--from <node>', 'select the versions that came from this node')
+    clusterAction(command, terminal, (selection: Selection, ...ids) =>
+      apply(action, selection, ids)
     )
-  addClusterOptions(command)
-  addExamples(
-    command,
-    `anneal quarantine ${name} 0123456789abcdef0123456789abcdef`,
-    `anneal quarantine ${name} --from n3`
-  )
+  }
 }
 
-/** Each is restored once, and dropped wherever else it is. */
-async function settle(
-  { name, done }: Settling,
-  ids: readonly string[],
-  options: SettlingOptions,
-  terminal: Terminal
+async function list({ client, print }: Invocation): Promise<void> {
+  const replies = await askDataHolders(client, (member) => member.quarantine())
+  const nodes = replies.map(({ member, answer, failure }) => ({
+    node: member.id,
+    entries: answer,
+    failure
+  }))
+  await print({ nodes }, (paint) => {
+    const rows = versionsOf(replies).map((version) => [
+      version.id,
+      `${version.bucket}/${version.key}`,
+      version.from,
+      version.holders.map(({ id }) => id).join(', '),
+      version.since,
+      version.tombstone ? 'deleted' : showSize(version.bytes)
+    ])
+    const head = ['id', 'key', 'came from', 'kept by', 'since', 'value']
+    return replyTable(head, rows, replies, paint) || 'nothing is in quarantine\n'
+  })
+  if (replies.some(({ answer }) => answer === null)) throw new CliExit(exitCodes.degraded)
+}
+
+async function apply(
+  { name, done, laterStep }: (typeof actions)[number],
+  { client, options, terminal, print }: Selection,
+  ids: readonly string[]
 ): Promise<void> {
-  const isAll = options.all === true || options.from !== undefined
-  if (isAll === ids.length > 0) {
-    throw new CliExit(exitCodes.usage, 'name versions by their ids, or all with --all or --from')
+  const isBulk = options.all === true || options.from !== undefined
+  if (isBulk === ids.length > 0) {
+    throw new CliExit(exitCodes.usage, 'select versions either by id, or with --all or --from')
   }
-  const asked = await askAll(options, terminal)
-  const kept = versionsOf(asked)
-  const missing = ids.find((id) => !kept.has(id))
-  if (missing !== undefined) {
-    const problem = `no node that answers has ${printable(missing)} in quarantine`
-    throw new CliExit(exitCodes.failed, problem)
-  }
-  const isMeant = ({ entry }: KeptVersion) => {
-    if (!isAll) return ids.includes(entry.id)
-    return options.from === undefined || options.from === entry.from
-  }
-  const versions: { readonly id: string; readonly nodes: readonly string[] }[] = []
-  const refusals: string[] = []
-  for (const { entry, keepers } of [...kept.values()].filter(isMeant)) {
-    const [first, ...others] = keepers.map(({ http }) => {
-      return new AnnealClient({ nodes: [http], timeoutMs: memberTimeoutMs })
-    })
-    try {
-      if (name === 'restore') await first?.restoreQuarantined(entry.id)
-      else if (first !== undefined) await drop(first, entry.id)
-    } catch (thrown) {
-      // The others are not to wait for one that has a value again, or has expired.
-      if (!(thrown instanceof AnnealClientError && aboutOne.has(thrown.code))) throw thrown
-      refusals.push(thrown.message)
-      continue
-    }
-    for (const other of others) await drop(other, entry.id)
-    versions.push({ id: entry.id, nodes: keepers.map(({ node }) => node) })
-    if (options.json !== true) await terminal.out(`${done} ${entry.id}\n`)
-  }
-  if (options.json === true) await terminal.out(json({ done, versions }))
-  else if (versions.length + refusals.length === 0) await terminal.out(`nothing to ${name}\n`)
-  if (refusals.length > 0) throw new CliExit(exitCodes.failed, refusals.join('\n'))
-  const silent = asked.filter(({ entries }) => entries === null).map(({ node }) => node)
-  if (silent.length === 0) return
-  const whatToDo =
-    name === 'drop'
-      ? 'repeat this once all are up'
-      : 'once all are up, drop there what is restored by now, which would come back a second time'
-  const problem = `${silent.join(', ')} did not answer, and may have more to ${name}: ${whatToDo}`
-  throw new CliExit(exitCodes.degraded, problem)
-}
-
-/** What somebody else has dropped meanwhile is gone, as it should be. */
-async function drop(client: AnnealClient, id: string): Promise<void> {
-  try {
-    await client.dropQuarantined(id)
-  } catch (thrown) {
-    if (!(thrown instanceof AnnealClientError && thrown.code === 'not_found')) throw thrown
-  }
-}
-
-/** What says nothing of the other versions. */
-const aboutOne = new Set(['precondition_failed', 'bad_request', 'too_many_siblings', 'not_found'])
-
-/** A version that came up again, and the nodes that have set it aside. */
-interface KeptVersion {
-  readonly entry: QuarantineEntry
-  readonly keepers: NodeQuarantine[]
-}
-
-function versionsOf(nodes: readonly NodeQuarantine[]): ReadonlyMap<string, KeptVersion> {
-  const versions = new Map<string, KeptVersion>()
-  for (const keeper of nodes) {
-    for (const entry of keeper.entries ?? []) {
-      const known = versions.get(entry.id)
-      if (known === undefined) versions.set(entry.id, { entry, keepers: [keeper] })
-      else known.keepers.push(keeper)
-    }
-  }
-  return versions
-}
-
-async function askAll(options: ClusterOptions, terminal: Terminal): Promise<NodeQuarantine[]> {
-  return askMembers(await connect(options, terminal).status(), ask)
-}
-
-async function ask({ id, http }: MemberStatus): Promise<NodeQuarantine> {
-  try {
-    const client = new AnnealClient({ nodes: [http], timeoutMs: memberTimeoutMs })
-    return { node: id, http, entries: await client.quarantine(), failure: null }
-  } catch (thrown) {
-    // TypeError: what the member is said to listen on is no address.
-    if (!(thrown instanceof AnnealClientError || thrown instanceof TypeError)) throw thrown
-    return { node: id, http, entries: null, failure: thrown.message }
-  }
-}
-
-function screen(nodes: readonly NodeQuarantine[], terminal: Terminal): string {
-  const paint = painter(terminal)
-  const rows = [...versionsOf(nodes).values()].map(({ entry, keepers }) => [
-    entry.id,
-    printable(`${entry.bucket}/${entry.key}`),
-    printable(entry.from),
-    printable(keepers.map(({ node }) => node).join(', ')),
-    printable(entry.since),
-    entry.tombstone ? 'deleted' : showSize(entry.bytes)
-  ])
-  const failures = nodes.flatMap(({ node, failure }) =>
-    failure === null ? [] : [`${paint('bad', printable(`${node} does not answer: ${failure}`))}\n`]
+  const replies = await askDataHolders(client, (member) => member.quarantine())
+  const selected = versionsOf(replies).filter(({ id, from }) =>
+    isBulk ? options.from === undefined || options.from === from : ids.includes(id)
   )
-  const nothing = failures.length === 0 ? 'nothing is in quarantine\n' : ''
-  const shown =
-    rows.length === 0
-      ? nothing
-      : table(['id', 'key', 'came from', 'kept by', 'since', 'value'], rows)
-  return [shown, ...failures].join('')
+  const missing = ids.find((id) => !selected.some((version) => version.id === id))
+  if (missing !== undefined) {
+    throw new CliExit(exitCodes.failed, `no reachable node has ${printable(missing)} in quarantine`)
+  }
+  const versions = []
+  const refusals = []
+  for (const { id, holders } of selected) {
+    try {
+      // One holder restores the version and the others drop their copies.
+      for (const [index, holder] of holders.entries()) {
+        if (name === 'restore' && index === 0) await memberClient(holder).restoreQuarantined(id)
+        else await memberClient(holder).dropQuarantined(id).catch(ignoreNotFound)
+      }
+      versions.push({ id, nodes: holders.map((holder) => holder.id) })
+      if (!options.json) await terminal.out(`${done} ${id}\n`)
+    } catch (thrown) {
+      if (!(thrown instanceof AnnealClientError && versionErrors.includes(thrown.code)))
+        throw thrown
+      refusals.push(thrown.message)
+    }
+  }
+  await print({ done, versions }, () => (selected.length === 0 ? `nothing to ${name}\n` : ''))
+  if (refusals.length > 0) throw new CliExit(exitCodes.failed, refusals.join('\n'))
+  const silent = replies.filter(({ answer }) => answer === null).map(({ member }) => member.id)
+  if (silent.length === 0) return
+  const problem = `${silent.join(', ')} did not answer, and may have more to ${name}`
+  throw new CliExit(exitCodes.degraded, `${problem}: ${laterStep}`)
+}
+
+function ignoreNotFound(error: AnnealClientError): void {
+  if (error.code !== 'not_found') throw error
+}
+
+/** Lists each version once, with the members that hold it. */
+function versionsOf(replies: readonly Reply<readonly QuarantineEntry[]>[]): Version[] {
+  const versions = new Map<string, Version>()
+  for (const { member, answer } of replies) {
+    for (const entry of answer ?? []) {
+      const version: Version = versions.get(entry.id) ?? { ...entry, holders: [] }
+      version.holders.push(member)
+      versions.set(entry.id, version)
+    }
+  }
+  return [...versions.values()]
 }

@@ -2,25 +2,26 @@ import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
 import type { ConfigFlags } from '../server/config/sources.ts'
+import { addCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
-import { addExamples } from './common/options.ts'
 import type { Terminal } from './common/terminal.ts'
 
-/** `anneal start`: this process becomes a node. */
 export function registerStart(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('start')
-    .summary('run one node, in the foreground')
-    .description(
-      'Run one node, in the foreground. SIGTERM and SIGINT stop it in order.\n\n' +
-        'Flags win over ANNEAL_* variables, those over the file, the file over the defaults.'
-    )
-    .option('--config <file>', 'settings in YAML')
+  addCommand(program, 'start', {
+    summary: 'run one node in the foreground',
+    details:
+      'SIGTERM and SIGINT stop the node gracefully. Flags override ANNEAL_* variables, which override the configuration file.',
+    examples: [
+      'start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
+      'start --config anneal.yaml --set repair.intervalMs=30000'
+    ]
+  })
+    .option('--config <file>', 'a YAML configuration file')
     .option('--id <id>', 'the name of this node, unique in the cluster')
-    .option('--data <dir>', 'where the data is kept')
-    .option('--http <address>', 'where clients are served, host:port')
-    .option('--peer <address>', 'where other nodes are served, host:port')
-    .option('--seeds <addresses>', 'peer addresses to find the cluster by, separated by commas')
+    .option('--data <dir>', 'the data directory')
+    .option('--http <address>', 'the host:port to listen on for clients')
+    .option('--peer <address>', 'the host:port to listen on for other nodes')
+    .option('--seeds <addresses>', 'comma-separated peer addresses of cluster members')
     .option('--zone <zone>', 'the zone of this node; replicas are spread over zones')
     .option('--region <region>', 'the region of this node')
     .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
@@ -28,26 +29,21 @@ export function registerStart(program: Command, terminal: Terminal): void {
       const { loadConfig } = await import('../server/config/load-config.ts')
       const readFile = (path: string): string => readFileSync(path, 'utf8')
       const config = loadConfig({ flags, env: terminal.env, readFile })
-      // Before anything is written into the data directory.
+      // Check the ports before the node writes to the data directory.
       const { node } = config
       await requireFree(
         [
           { ...parseAddress(node.http), purpose: `HTTP of ${node.id}` },
           { ...parseAddress(node.peer), purpose: `the peers of ${node.id}` }
         ],
-        'stop what uses it, or choose another address with --http or --peer'
+        'free the port, or choose another address with --http or --peer'
       )
       const { runNode } = await import('../server/run-node.ts')
       const { registerDashboard } = await import('../dashboard/routes.ts')
       await runNode(config, registerDashboard)
-      // What grpc-js dials goes on until the kernel gives up on it: half a minute for a machine that is away.
+      // A pending grpc-js connection attempt would keep the process alive for up to half a minute.
       process.exit()
     })
-  addExamples(
-    command,
-    'anneal start --id n1 --data ./n1 --seeds 127.0.0.1:9801,127.0.0.1:9802',
-    'anneal start --config anneal.yaml --set repair.intervalMs=30000'
-  )
 }
 
 function appendTo(written: string, earlier: readonly string[]): readonly string[] {

@@ -1,4 +1,3 @@
-
 export type * from './admin-types.ts'
 export { AnnealClient, type AnnealClientOptions } from './client.ts'
 export { AnnealClientError, type Problem } from './client-error.ts'

@@ -6,7 +6,7 @@ const root = join(import.meta.dirname, '..')
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',
-  'bench/generator/generator-process.ts'
+  'bench/generator/generator-thread.ts'
 ]
 /** classic-level has a native module, and must share the classes of abstract-level with the bundle. */
 const external = ['classic-level', 'abstract-level']

@@ -1,100 +1,93 @@
-import { AnnealClient } from '../../client/index.ts'
-import { differingPartitions, readTrees, type Tree } from './read-trees.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { AnnealClient, TreeStatus } from '../../client/index.ts'
+import { keyName } from '../generator/keys.ts'
+import { sum } from '../generator/statistics.ts'
 
-/** What was compared to say that all replicas hold the same. */
+const sampledKeysMax = 300
+const findingsMax = 10
+const pollMs = 100
+/** Loading or verifying the trees of a large node takes minutes. */
+const timeoutMs = 3_600_000
+
+type Nodes = readonly { readonly id: string; readonly client: AnnealClient }[]
+
+/** The result of comparing all replicas at the end of a benchmark. */
 export interface Proof {
   readonly equal: boolean
   readonly partitions: number
-  /** Rows that each node read again and hashed; tombstones are among them. */
+  /** The rows that each node hashed, including tombstones. */
   readonly rows: number
   readonly sampledKeys: number
-  /** Each a sentence about something that is not equal. */
   readonly findings: readonly string[]
 }
 
-export interface SampledKey {
-  readonly bucket: string
-  readonly key: string
+/** Returns the Merkle trees of all the nodes in one list. */
+export async function readTrees(nodes: Nodes, signal: AbortSignal): Promise<TreeStatus[]> {
+  return (await Promise.all(nodes.map(({ client }) => client.trees({ signal, timeoutMs })))).flat()
 }
 
-const integers = new Intl.NumberFormat('en-US')
-const findingsMax = 10
-const requestsAtOnce = 16
+/** Returns the partitions whose replicas have different trees. */
+export function differingPartitions(trees: readonly TreeStatus[]): number[] {
+  return [...Map.groupBy(trees, (tree) => tree.partition)]
+    .filter(([, replicas]) => new Set(replicas.map(({ root, keys }) => `${root} ${keys}`)).size > 1)
+    .map(([partition]) => partition)
+}
 
-/**
- * Has every node recompute its trees from its rows and compares them, and compares what the nodes say they hold for the
- * keys of a sample, each for itself. Errors: rejects with what a node answered.
- */
+/** Gives acknowledged writes up to `waitMs` to reach the last replica. Returns the partitions that still differ. */
+export async function waitForEqualTrees(nodes: Nodes, waitMs: number, signal: AbortSignal) {
+  const deadline = performance.now() + waitMs
+  for (;;) {
+    const differing = differingPartitions(await readTrees(nodes, signal))
+    if (differing.length === 0 || performance.now() >= deadline) return differing
+    await sleep(pollMs)
+  }
+}
+
+/** Picks keys to compare: `preferred` ones for up to half of the sample, the rest spread evenly. */
+export function sampleKeys(keyCount: number, preferred: readonly number[] = []): string[] {
+  const even = Array.from({ length: sampledKeysMax }, (_, index) =>
+    Math.floor((index * keyCount) / sampledKeysMax)
+  )
+  const chosen = new Set([...preferred.slice(0, sampledKeysMax / 2), ...even])
+  return [...chosen].slice(0, sampledKeysMax).map(keyName)
+}
+
+/** Makes every node recompute its trees from its rows, then compares the trees and the digests of `keys`. */
 export async function proveEqual(
-  urls: readonly string[],
-  sample: readonly SampledKey[],
+  nodes: Nodes,
+  bucket: string,
+  keys: readonly string[],
   signal: AbortSignal
 ): Promise<Proof> {
-  const trees: (readonly Tree[])[] = []
-  // One after the other: together they would only wait for the same disk.
-  for (const url of urls) trees.push(await readTrees(url, true, signal))
-  const findings = [
-    ...differingPartitions(trees).map((partition) => `the roots of partition ${partition} differ`),
-    ...trees.flatMap((ofNode, index) => damages(ofNode, urls[index] ?? '')),
-    ...(await differingKeys(urls, sample, signal))
-  ]
-  return {
-    equal: findings.length === 0,
-    partitions: trees[0]?.length ?? 0,
-    rows: rowsIn(trees[0] ?? []),
-    sampledKeys: sample.length,
-    findings: findings.slice(0, findingsMax)
-  }
-}
-
-/** For people: that all is equal, or what is not. */
-export function describeProof({ equal, partitions, rows, sampledKeys, findings }: Proof): string {
-  const looked =
-    `${partitions} roots over ${integers.format(rows)} keys, recomputed from the rows of every ` +
-    `node, and the digests of ${sampledKeys} keys`
-  if (equal) return `Proof: all replicas hold equal bytes (${looked}).`
-  return [`THE REPLICAS DIFFER (${looked}):`, ...findings.map((text) => `  ${text}`)].join('\n')
-}
-
-export function rowsIn(trees: readonly Tree[]): number {
-  return trees.reduce((sum, tree) => sum + tree.keys, 0)
-}
-
-function damages(trees: readonly Tree[], url: string): readonly string[] {
-  return trees
-    .filter(({ verified }) => verified !== true)
-    .map(({ partition, leaves = [] }) => {
-      const where = `leaves ${leaves.slice(0, findingsMax).join(', ')} of partition ${partition}`
-      return `the tree of ${url} was not what its rows add up to, in ${where}`
-    })
-}
-
-async function differingKeys(
-  urls: readonly string[],
-  sample: readonly SampledKey[],
-  signal: AbortSignal
-): Promise<readonly string[]> {
-  const clients = urls.map((url) => new AnnealClient({ nodes: [url] }))
   const findings: string[] = []
-  for (let from = 0; from < sample.length; from += requestsAtOnce) {
-    signal.throwIfAborted()
-    const keys = sample.slice(from, from + requestsAtOnce)
-    const found = await Promise.all(keys.map((key) => holdingsOf(clients, key)))
-    for (const [index, holdings] of found.entries()) {
-      const isEqual = new Set(holdings).size === 1 && holdings[0]?.startsWith('ok') === true
-      if (!isEqual) findings.push(`of ${keys[index]?.key} the nodes hold: ${holdings.join(', ')}`)
+  const trees: (readonly TreeStatus[])[] = []
+  // One node at a time, because they share a disk.
+  for (const { id, client } of nodes) {
+    const own = await client.trees({ verify: true, signal, timeoutMs })
+    trees.push(own)
+    for (const { partition, leaves = [] } of own.filter((tree) => !tree.verified)) {
+      const where = `leaves ${leaves.slice(0, findingsMax).join(', ')} of partition ${partition}`
+      findings.push(`the tree of ${id} did not match its rows in ${where}`)
     }
   }
-  return findings
-}
-
-/** What each node holds for the key: the state and the digest. */
-async function holdingsOf(
-  clients: readonly AnnealClient[],
-  { bucket, key }: SampledKey
-): Promise<readonly string[]> {
-  const answers = await Promise.all(
-    clients.map((client) => client.key(bucket, key, { local: true }))
-  )
-  return answers.map(({ replicas: [own] }) => `${own?.state ?? 'missing'} ${own?.digest ?? ''}`)
+  for (const partition of differingPartitions(trees.flat())) {
+    findings.push(`the roots of partition ${partition} differ`)
+  }
+  for (const key of keys) {
+    signal.throwIfAborted()
+    const found = await Promise.all(
+      nodes.map((node) => node.client.key(bucket, key, { local: true }))
+    )
+    const held = found.map(({ replicas: [own] }) => `${own?.state} ${own?.digest ?? ''}`)
+    const isEqual = held.every((one) => one === held[0] && one.startsWith('ok'))
+    if (!isEqual) findings.push(`the replicas of ${key} are: ${held.join(', ')}`)
+  }
+  const [first = []] = trees
+  return {
+    equal: findings.length === 0,
+    partitions: first.length,
+    rows: sum(first.map((tree) => tree.keys)),
+    sampledKeys: keys.length,
+    findings: findings.slice(0, findingsMax)
+  }
 }

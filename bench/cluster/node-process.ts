@@ -1,69 +1,103 @@
 import { type ChildProcess, spawn } from 'node:child_process'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { AnnealClient } from '../../client/index.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { packageRoot } from '../../server/process/package-root.ts'
+import { waitFor } from './wait.ts'
 
-const lastWordsCharsMax = 2000
+export const annealProgram = join(packageRoot, 'bin', 'anneal.js')
+
+const outputCharsMax = 2000
+/** Longer than `http.drainMs`, so that only a hung node is killed. */
 const stopTimeoutMs = 10_000
 
-/** One server process, with the end of what it printed kept for the case that it fails. */
+export interface NodeProcessOptions {
+  /** The file that runs as `node PROGRAM start …`. */
+  readonly program: string
+  /** The flags of `anneal start`, by name. */
+  readonly flags: Readonly<Record<'id' | 'data' | 'http' | 'peer' | 'seeds', string>>
+  readonly env: NodeJS.ProcessEnv
+  /** Receives each line of output. Without it, errors quote the last lines. */
+  readonly onLine?: (line: string) => void
+  /** Called if the process ends without `stop`. */
+  readonly onCrash?: (how: string) => void
+}
+
+/** A restartable node in a child process. It stops when this process ends, even by SIGKILL. */
 export class NodeProcess {
   readonly id: string
-  readonly #child: ChildProcess
-  readonly #exited: Promise<void>
+  readonly url: string
+  readonly client: AnnealClient
+  readonly options: NodeProcessOptions
+  #child: ChildProcess | undefined
+  #exited = Promise.resolve()
+  /** How the process ended; null while it runs. */
+  #ending: string | null = 'was not started'
   #output = ''
-  #failure: string | null = null
 
-  /** Runs this program's Node.js with `args`. `environment` is the whole environment of the process. */
-  constructor(id: string, args: readonly string[], environment: NodeJS.ProcessEnv) {
-    this.id = id
-    this.#child = spawn(process.execPath, args, {
-      // The pipe closes when this program is gone, however it ended, and the server then stops.
-      env: { ...environment, ANNEAL_PARENT_PIPE: '1' },
-      stdio: ['pipe', 'pipe', 'pipe']
-    })
-    const exit = Promise.withResolvers<void>()
-    this.#exited = exit.promise
-    this.#child.once('error', (error) => {
-      this.#failure = `could not be started: ${error.message}`
-      exit.resolve()
-    })
-    this.#child.once('exit', (code, signal) => {
-      this.#failure = `ended with ${signal ?? `exit code ${code}`}`
-      exit.resolve()
-    })
-    // Writing to nobody is no error worth ending for: the exit is reported anyway.
-    this.#child.stdin?.on('error', () => {})
-    for (const stream of [this.#child.stdout, this.#child.stderr]) {
-      stream?.setEncoding('utf8').on('data', (text: string) => {
-        this.#output = (this.#output + text).slice(-lastWordsCharsMax)
-      })
-    }
+  constructor(options: NodeProcessOptions) {
+    this.id = options.flags.id
+    this.url = `http://${options.flags.http}`
+    this.client = new AnnealClient({ nodes: [this.url] })
+    this.options = options
   }
 
-  /** 0 when the process could not be started. */
   get pid(): number {
-    return this.#child.pid ?? 0
+    return this.#child?.pid ?? 0
   }
 
-  /** The end of what the process printed, as the end of a sentence. */
-  lastWords(): string {
-    const output = this.#output.trim()
-    return output === '' ? 'it printed nothing' : `the last it printed:\n${output}`
+  get isRunning(): boolean {
+    return this.#ending === null
   }
 
-  /** Errors: throws when the process has ended. */
+  /** Starts the process and waits until the node is ready. */
+  async start(signal: AbortSignal): Promise<void> {
+    signal.throwIfAborted()
+    this.#spawn()
+    await waitFor(`node ${this.id} to become ready`, signal, async () => {
+      this.assertRunning()
+      const timeout = { signal: AbortSignal.timeout(1000) }
+      const response = await fetch(`${this.url}/readyz`, timeout).catch(() => null)
+      await response?.body?.cancel()
+      return response?.ok === true
+    })
+  }
+
   assertRunning(): void {
-    if (this.#failure === null) return
-    throw new Error(`node ${this.id} ${this.#failure}; ${this.lastWords()}`)
+    if (this.isRunning) return
+    const output = this.#output === '' ? '' : `; its last output:${this.#output}`
+    throw new AnnealError('not_ready', `node ${this.id} ${this.#ending}${output}`)
   }
 
-  /** Asks the process to end, waits 10 seconds, then kills it. Resolves when it is gone. */
-  async stop(): Promise<void> {
-    if (this.#failure === null) this.#child.kill('SIGTERM')
-    const force = setTimeout(() => this.kill(), stopTimeoutMs)
+  /** Sends the signal at once and waits for the process to end. */
+  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+    this.#child?.kill(signal)
+    const force = setTimeout(() => this.#child?.kill('SIGKILL'), stopTimeoutMs)
     await this.#exited
     clearTimeout(force)
   }
 
-  kill(): void {
-    if (this.#failure === null) this.#child.kill('SIGKILL')
+  #spawn(): void {
+    const { program, flags, env, onLine, onCrash } = this.options
+    const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, value])
+    const child = spawn(process.execPath, [program, 'start', ...args], {
+      env: { ...env, ANNEAL_PARENT_PIPE: '1' }
+    })
+    const remember = (line: string): void => {
+      this.#output = `${this.#output}\n${line}`.slice(-outputCharsMax)
+    }
+    for (const input of [child.stdout, child.stderr]) {
+      createInterface({ input }).on('line', onLine ?? remember)
+    }
+    this.#child = child
+    this.#ending = null
+    this.#exited = new Promise<string>((resolve) => {
+      child.once('error', (error) => resolve(`could not be started: ${error.message}`))
+      child.once('close', (code, signal) => resolve(`ended with ${signal ?? `exit code ${code}`}`))
+    }).then((how) => {
+      this.#ending = how
+      if (!child.killed) onCrash?.(how)
+    })
   }
 }

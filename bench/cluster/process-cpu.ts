@@ -1,9 +1,6 @@
 import { readFile } from 'node:fs/promises'
 
-/**
- * A tick of /proc/PID/stat: USER_HZ is 100 on every architecture that Node.js runs on under Linux, whatever the kernel's
- * own timer is.
- */
+/** The unit of /proc/PID/stat. USER_HZ is 100 on every architecture that Node.js supports. */
 const microsPerTick = 10_000
 
 /** Fields are numbered from 1 in proc(5); the state, number 3, is the first after the name. */
@@ -11,10 +8,7 @@ const stateField = 3
 const userTimeField = 14
 const systemTimeField = 15
 
-/**
- * User and system time in microseconds that these processes, with all their threads, have used since they started; null
- * where it cannot be told, which is everywhere but on Linux.
- */
+/** Returns the user and system time that the processes have used; null if unknown, as on systems other than Linux. */
 export async function readCpuMicros(pids: readonly number[]): Promise<number | null> {
   if (process.platform !== 'linux' || pids.length === 0) return null
   let sum = 0
@@ -27,9 +21,9 @@ export async function readCpuMicros(pids: readonly number[]): Promise<number | n
   return sum
 }
 
-/** Reads one line of /proc/PID/stat; null when it is not one. */
+/** Parses /proc/PID/stat; null if it is malformed. */
 export function parseCpuMicros(stat: string): number | null {
-  // The name, in brackets, may itself hold brackets and spaces; nothing after its last bracket does.
+  // The process name is in parentheses and may itself contain parentheses and spaces.
   const nameEnd = stat.lastIndexOf(') ')
   if (nameEnd < 0) return null
   const fields = stat.slice(nameEnd + 2).split(' ')

@@ -1,41 +1,25 @@
 import { DecodeError } from '../../core/errors.ts'
 
-/** The head of a response is looked for in this many bytes first; nearly all heads are shorter. */
-const usualHeadBytes = 1024
 const headBytesMax = 64 * 1024
 
 const contentLengthPattern = /\r\ncontent-length:[ \t]*(\d+)/i
 const connectionClosePattern = /\r\nconnection:[ \t]*close/i
 const causalContextPattern = /\r\ncausal-context:[ \t]*([^\r]*)/i
 
-/**
- * Reads one HTTP/1.1 response after the other, arriving in pieces of any size. It understands what a benchmark needs,
- * the status, the length of the body and whether the connection stays open, and counts the body without keeping it.
- * There must be one request outstanding at the most: bytes beyond the response are an error.
- */
+/** Parses HTTP/1.1 responses that arrive in pieces of any size. It counts body bytes without keeping them. */
 export class ResponseReader {
   status = 0
   bodyBytes = 0
-  /** Whether the server will take another request on this connection. */
   keepAlive = true
   #head = ''
   #headComplete = false
   #bodyBytesLeft = 0
 
-  /**
-   * Takes the first `length` of `bytes` and answers whether the response is complete; the next bytes are then those of
-   * another response. Errors: DecodeError for anything that is not a response of known length; the few messages there
-   * are serve as names to count them by.
-   */
+  /** Consumes `length` bytes and returns whether the response is complete. Throws DecodeError if it is malformed. */
   receive(bytes: Buffer, length: number): boolean {
     if (this.#headComplete) return this.#receiveBody(length)
-    const sliced = this.#head === '' ? Math.min(length, usualHeadBytes) : length
-    let head = this.#head + bytes.toString('latin1', 0, sliced)
-    let end = head.indexOf('\r\n\r\n')
-    if (end < 0 && sliced < length) {
-      head = bytes.toString('latin1', 0, length)
-      end = head.indexOf('\r\n\r\n')
-    }
+    const head = this.#head + bytes.toString('latin1', 0, length)
+    const end = head.indexOf('\r\n\r\n')
     if (end < 0) {
       if (head.length > headBytesMax) throw new DecodeError('a response head larger than 64 KiB')
       this.#head = head
@@ -48,12 +32,12 @@ export class ResponseReader {
     return this.#receiveBody(received)
   }
 
-  /** The context that came with the last complete response; empty when there was none. */
+  /** Returns the context of the response; empty if it has none. */
   causalContext(): string {
     return causalContextPattern.exec(this.#head)?.[1] ?? ''
   }
 
-  /** Makes ready for the next response. */
+  /** Prepares for the next response. */
   reset(): void {
     this.#head = ''
     this.#headComplete = false

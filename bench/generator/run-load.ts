@@ -1,139 +1,185 @@
-import { LatencyHistogram, type LatencyHistogramState } from '../histogram.ts'
-import { createOperation, type OperationKind } from '../operation.ts'
-import { createPace } from '../pace.ts'
-import { LoadConnection, type LoadTally } from './connection.ts'
-import { createKeySources, type KeySelection, seedOf } from './keys.ts'
+import { createHistogram } from 'node:perf_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../core/errors.ts'
+import { Connection } from './connection.ts'
+import { createKeySources, type KeySelection, type KeySource, seedOf } from './keys.ts'
 import { RequestWriter } from './request-writer.ts'
+import type { ErrorCounts, Latencies } from './statistics.ts'
 
-const sweepIntervalMs = 250
+const pollMs = 100
+/** A client gives up after this many failed attempts in a row, about five seconds. */
+const connectAttemptsMax = 50
 
-export interface LoadTarget {
-  readonly host: string
-  readonly port: number
-}
-
-/** Everything that decides a run; plain data, so that it can be given to another process. */
 export interface LoadPlan {
-  /** Connections are spread over the targets in turn. */
-  readonly targets: readonly LoadTarget[]
-  readonly operation: OperationKind
+  /** Connections are assigned to these nodes round-robin. */
+  readonly urls: readonly string[]
+  /** `put` is blind. `update` reads, then writes with the context. `create` is an update that accepts any or no value. */
+  readonly operation: 'put' | 'get' | 'update' | 'create'
   readonly bucket: string
   readonly keys: KeySelection
   readonly valueBytes: number
-  /** The connections of this generator: a part, by number, of those of the whole run. */
-  readonly connections: { readonly first: number; readonly count: number }
-  /** No operation begins later; null: until the keys are used up. */
-  readonly durationMs: number | null
-  /** An operation that takes longer is an error, and its connection is replaced. */
-  readonly timeoutMs: number
-  /** Of all connections of this generator together, evenly; as fast as they are answered unless given. */
-  readonly opsPerSecond?: number
+  readonly connections: number
+  /** The number of this thread's first connection within the whole run. */
+  readonly firstConnection?: number
+  /** No operation starts after this time. Default: no limit. */
+  readonly durationMs?: number
+  readonly timeoutMs?: number
+  /** The rate of all connections together. Default: as fast as the nodes respond. */
+  readonly opsPerSecond?: number | undefined
 }
 
-/** What can be asked of a run under way. */
-export interface LoadControls {
-  /** Begins another section: latencies are told for each of them. */
-  mark(): void
-  /** No operation begins any more. */
-  finish(): void
-}
-
-/** Every operation that was begun is in `latency` or in `errors`; plain data like the plan. */
+/** Every operation is counted in `sections` or in `errors`. No operation is retried. */
 export interface LoadResult {
-  /** Of the operations that succeeded. */
-  readonly latency: LatencyHistogramState
-  /** The same for each section, in order; one unless others were begun. */
-  readonly sections: readonly LatencyHistogramState[]
-  readonly errors: ReadonlyMap<string, number>
-  readonly reconnects: number
-  /** From the first request to the last answer. */
-  readonly elapsedMs: number
+  /** Latencies of successful operations, by the section in which they ended. Empty sections are holes. */
+  sections: Latencies[]
+  errors: ErrorCounts
+  reconnects: number
+  /** The time from the first request to the last response. */
+  elapsedMs: number
 }
 
-/**
- * Runs the plan on this thread. The connections are opened before the time begins to count; `onStart` is called when it
- * does.
- */
-export async function runLoad(
-  plan: LoadPlan,
-  onStart: (controls: LoadControls) => void = () => {}
-): Promise<LoadResult> {
-  const tally: LoadTally = {
-    latency: new LatencyHistogram(),
-    errors: new Map(),
-    reconnects: 0,
-    lastAnswerAt: 0
+/** Controls a running load from any thread, through shared memory. */
+export class LoadControl {
+  readonly memory: SharedArrayBuffer
+  readonly #section: Int32Array
+  readonly #finished: Int32Array
+
+  constructor(memory = new SharedArrayBuffer(8)) {
+    this.memory = memory
+    this.#section = new Int32Array(memory, 0, 1)
+    this.#finished = new Int32Array(memory, 4, 1)
   }
-  const sections: LatencyHistogramState[] = []
-  const mark = (): void => {
-    sections.push(tally.latency.state())
-    tally.latency = new LatencyHistogram()
+
+  get section(): number {
+    return Atomics.load(this.#section, 0)
   }
-  const pace = plan.opsPerSecond === undefined ? null : createPace(plan.opsPerSecond)
-  const opening: Promise<void>[] = []
-  const running: Promise<void>[] = []
-  const connections = createKeySources(plan.keys, plan.connections).map((nextKey, index) => {
-    const number = plan.connections.first + index
-    const target = targetOf(plan, number)
-    const ready = Promise.withResolvers<void>()
-    const end = Promise.withResolvers<void>()
-    opening.push(ready.promise)
-    running.push(end.promise)
-    const requests = new RequestWriter({
-      host: hostHeader(target),
-      bucket: plan.bucket,
-      valueBytes: plan.valueBytes,
-      seed: seedOf(plan.keys.kind === 'random' ? plan.keys.seed : 0, number)
-    })
-    return new LoadConnection({
-      ...target,
-      operation: createOperation(plan.operation, requests, plan.valueBytes),
-      nextKey,
-      pace,
-      tally,
-      onReady: ready.resolve,
-      onEnd: end.resolve
-    })
+
+  get isFinished(): boolean {
+    return Atomics.load(this.#finished, 0) === 1
+  }
+
+  /** Starts the next section and returns its index. */
+  mark(): number {
+    return Atomics.add(this.#section, 0, 1) + 1
+  }
+
+  /** Ends the run once the outstanding operations have completed. */
+  finish(): void {
+    Atomics.store(this.#finished, 0, 1)
+  }
+}
+
+interface Client {
+  readonly connect: () => Connection
+  readonly nextKey: KeySource
+  readonly requests: RequestWriter
+  connection: Connection
+}
+
+/** Runs a plan on this thread. The clock starts once all connections are open. */
+export async function runLoad(plan: LoadPlan, control = new LoadControl()): Promise<LoadResult> {
+  const { urls, keys, firstConnection: first = 0, connections: count, timeoutMs = 10_000 } = plan
+  const clients = createKeySources(keys, { first, count }).map((nextKey, index): Client => {
+    const url = new URL(urls[(first + index) % urls.length] ?? '')
+    const seed = seedOf(keys.kind === 'random' ? keys.seed : 0, first + index)
+    const requests = new RequestWriter(url.host, plan.bucket, plan.valueBytes, seed)
+    const connect = () => new Connection(url, timeoutMs)
+    return { connect, nextKey, requests, connection: connect() }
   })
-  const sweeper = setInterval(() => {
-    const startedBefore = performance.now() - plan.timeoutMs
-    for (const connection of connections) connection.sweep(startedBefore)
-  }, sweepIntervalMs)
-  await Promise.all(opening)
+  await Promise.all(clients.map(({ connection }) => connection.ready))
+  const run = new LoadRun(plan, control)
+  await Promise.all(clients.map((client) => run.drive(client)))
+  return run.result
+}
 
-  const startedAt = performance.now()
-  const deadline = startedAt + (plan.durationMs ?? Number.POSITIVE_INFINITY)
-  for (const connection of connections) connection.start(deadline)
-  const finish = (): void => {
-    for (const connection of connections) connection.finish()
+class LoadRun {
+  readonly result: LoadResult = { sections: [], errors: {}, reconnects: 0, elapsedMs: 0 }
+  readonly #startedAt = performance.now()
+  readonly #plan: LoadPlan
+  readonly #control: LoadControl
+  #scheduled = 0
+
+  constructor(plan: LoadPlan, control: LoadControl) {
+    this.#plan = plan
+    this.#control = control
   }
-  onStart({ mark, finish })
-  await Promise.all(running)
-  clearInterval(sweeper)
 
-  mark()
-  return {
-    latency: mergeLatencies(sections),
-    sections,
-    errors: tally.errors,
-    reconnects: tally.reconnects,
-    elapsedMs: Math.max(0, tally.lastAnswerAt - startedAt)
+  /** Runs one operation after another on the client's connection. */
+  async drive(client: Client): Promise<void> {
+    const { opsPerSecond } = this.#plan
+    for (;;) {
+      const dueAt = opsPerSecond === undefined ? null : await this.#untilDue(opsPerSecond)
+      if (!client.connection.isOpen) await this.#reconnect(client)
+      const key = this.#isOver() || !client.connection.isOpen ? -1 : client.nextKey()
+      if (key < 0) return client.connection.close()
+      const startedAt = dueAt ?? performance.now()
+      try {
+        await this.#operate(client, key)
+        this.#record(performance.now() - startedAt)
+      } catch (error) {
+        this.#countError(messageOf(error))
+      }
+      this.result.elapsedMs = performance.now() - this.#startedAt
+    }
   }
-}
 
-export function mergeLatencies(states: readonly LatencyHistogramState[]): LatencyHistogramState {
-  const merged = new LatencyHistogram()
-  for (const state of states) merged.merge(state)
-  return merged.state()
-}
+  async #operate({ connection, requests }: Client, key: number): Promise<void> {
+    const { operation, valueBytes } = this.#plan
+    let context = ''
+    if (operation !== 'put') {
+      const read = await connection.send(requests.get(key))
+      const mustExist = operation !== 'create'
+      if (read.status >= 400 && (mustExist || read.status !== 404))
+        throw new Error(`${read.status}`)
+      if (mustExist && read.status === 200 && read.bodyBytes !== valueBytes) {
+        throw new Error('wrong_length')
+      }
+      if (operation === 'get') return
+      context = read.causalContext()
+    }
+    const { status } = await connection.send(requests.put(key, context))
+    if (status >= 400) throw new Error(`${status}`)
+  }
 
-function targetOf(plan: LoadPlan, connection: number): LoadTarget {
-  const target = plan.targets[connection % plan.targets.length]
-  if (target === undefined) throw new TypeError('a load plan needs at least one target')
-  return target
-}
+  /**
+   * Waits for the next slot and returns the time from which latency counts. An overdue operation counts from when it was
+   * due; otherwise a server pause would hide the operations that it delayed (coordinated omission).
+   */
+  async #untilDue(opsPerSecond: number): Promise<number> {
+    const dueAt = this.#startedAt + (this.#scheduled++ * 1000) / opsPerSecond
+    let now = performance.now()
+    if (dueAt <= now) return dueAt
+    while (now < dueAt && !this.#isOver()) {
+      await sleep(Math.min(Math.ceil(dueAt - now), pollMs))
+      now = performance.now()
+    }
+    return now
+  }
 
-function hostHeader(target: LoadTarget): string {
-  const host = target.host.includes(':') ? `[${target.host}]` : target.host
-  return `${host}:${target.port}`
+  async #reconnect(client: Client): Promise<void> {
+    for (let attempt = 0; attempt < connectAttemptsMax; attempt++) {
+      this.result.reconnects++
+      client.connection = client.connect()
+      await client.connection.ready
+      if (client.connection.isOpen) return
+      this.#countError('connect')
+      if (this.#isOver()) return
+      await sleep(pollMs)
+    }
+  }
+
+  #isOver(): boolean {
+    const { durationMs = Number.POSITIVE_INFINITY } = this.#plan
+    return this.#control.isFinished || performance.now() - this.#startedAt >= durationMs
+  }
+
+  #record(latencyMs: number): void {
+    const { section } = this.#control
+    this.result.sections[section] ??= createHistogram()
+    this.result.sections[section].record(Math.max(1, Math.round(latencyMs * 1000)))
+  }
+
+  #countError(name: string): void {
+    this.result.errors[name] = (this.result.errors[name] ?? 0) + 1
+  }
 }

@@ -1,50 +1,79 @@
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
+import { type Command, Option } from 'commander'
+import type { Watcher } from '../../bench/cluster/cluster.ts'
 import type { Proof } from '../../bench/cluster/compare-replicas.ts'
-import type { Watcher } from '../../bench/load.ts'
-import { machine } from '../../bench/machine.ts'
-import { packageRoot } from '../../server/process/package-root.ts'
+import { annealProgram } from '../../bench/cluster/node-process.ts'
+import { GeneratorPool } from '../../bench/generator/pool.ts'
+import { describeErrors, type ErrorCounts } from '../../bench/generator/statistics.ts'
+import { messageOf } from '../../core/errors.ts'
+import { valueBytesCeiling } from '../../core/limits.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import { json, type Terminal } from '../common/terminal.ts'
-import { untilSignal } from './until-signal.ts'
+import { wholeNumber } from '../common/options.ts'
+import { json, onStopSignal, type Terminal } from '../common/terminal.ts'
 
-interface BenchFlags {
-  readonly data?: string
-  readonly json?: true
+interface Outcome {
+  readonly report: { readonly proof: Proof } | { readonly reports: readonly object[] }
+  readonly text: string
+  readonly errors: ErrorCounts
 }
 
-/** What the flags come to, and where the cluster that is started is to be. */
-export type OnOwnDisk<Flags> = Omit<Flags, keyof BenchFlags> & {
-  readonly directory: string
-  readonly program: string
+/** Adds the options that all benchmarks share. The first durability is the default. */
+export function addBenchOptions(command: Command, durabilities = ['fsync', 'os']): Command {
+  const durability = new Option('--durability <mode>', 'the durability of writes')
+  return command
+    .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
+    .addOption(durability.choices(durabilities).default(durabilities[0]))
+    .option('--value-bytes <n>', 'the size of a value', wholeNumber(0, valueBytesCeiling), 256)
+    .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), 64)
+    .option('--threads <n>', 'load generator threads', wholeNumber(1, 64), 1)
+    .option('--seed <n>', 'the seed for keys and values', wholeNumber(0, 2 ** 31), 1)
+    .option('--json', 'print one JSON document')
 }
 
-/** A benchmark with a cluster of its own, which is proven equal at the end. */
-export interface ProvenBench<Flags, Report> {
-  readonly name: string
-  readonly run: (options: OnOwnDisk<Flags>, watcher: Watcher) => Promise<Report>
-  readonly format: (report: Report) => string
-  /** Whether operations of the users failed. */
-  readonly hasErrors: (report: Report) => boolean
+/** Converts the flags of a command into the options of its benchmark. */
+export function benchOptions<Options>(command: Command): Options {
+  const { data = tmpdir(), json: _, ...flags } = command.opts()
+  return { ...flags, directory: data, program: annealProgram } as Options
 }
 
-/** Runs it and prints what came of it. Errors: CliExit where it fails, the replicas differ, or operations failed. */
-export async function runProvenBench<Flags extends BenchFlags, Report extends { proof: Proof }>(
-  { name, run, format, hasErrors }: ProvenBench<Flags, Report>,
-  flags: Flags,
-  terminal: Terminal
+/** Runs a benchmark and prints its report. Throws CliExit if operations failed or the replicas differ. */
+export async function runBenchmark(
+  command: Command,
+  terminal: Terminal,
+  options: object,
+  run: (generator: GeneratorPool, watcher: Watcher) => Promise<Outcome>
 ): Promise<void> {
-  const { data, json: asJson, ...same } = flags
-  const program = join(packageRoot, 'bin', 'anneal.js')
-  const options = { ...same, directory: data ?? tmpdir(), program }
-  const startedAt = new Date()
-  const report = await untilSignal((signal) => {
-    const progress = (step: string): boolean => process.stderr.write(`${step}\n`)
-    return run(options, { progress, signal })
+  const heading = { benchmark: command.name(), startedAt: new Date(), machine: machine(), options }
+  const interrupt = new AbortController()
+  const { signal } = interrupt
+  const progress = (step: string) => terminal.err(`${step}\n`)
+  const restoreSignals = onStopSignal((name) => {
+    process.exitCode = 128 + constants.signals[name]
+    // A second signal skips the graceful stop. The cluster still cleans up on exit.
+    if (signal.aborted) process.exit()
+    progress(`interrupted by ${name}, cleaning up`)
+    interrupt.abort()
   })
-  if (report === null) return
-  const document = { benchmark: name, startedAt, machine: machine(), options, ...report }
-  await terminal.out(asJson === true ? json(document) : format(report))
-  if (!report.proof.equal) throw new CliExit(exitCodes.failed, 'the replicas are not equal')
-  if (hasErrors(report)) throw new CliExit(exitCodes.failed, 'operations of the load failed')
+  const generator = new GeneratorPool(command.getOptionValue('threads'), signal)
+  try {
+    const { report, text, errors } = await run(generator, { progress, signal })
+    await terminal.out(command.getOptionValue('json') ? json({ ...heading, ...report }) : text)
+    if ('proof' in report && !report.proof.equal) throw new Error('the replicas are not equal')
+    if (Object.keys(errors).length > 0)
+      throw new Error(`requests failed: ${describeErrors(errors)}`)
+  } catch (error) {
+    if (!signal.aborted) throw new CliExit(exitCodes.failed, messageOf(error))
+  } finally {
+    await generator.stop()
+    restoreSignals()
+  }
+}
+
+function machine(): object {
+  return {
+    cpu: cpus()[0]?.model ?? 'unknown',
+    cores: availableParallelism(),
+    system: `${process.platform} ${release()}`,
+    node: process.version
+  }
 }

@@ -3,12 +3,11 @@ import { AnnealClientError } from '../../client/index.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { ConfigError } from '../../server/config/config-error.ts'
 
-/** What the exit codes of every command mean. */
 export const exitCodes = { ok: 0, failed: 1, usage: 2, degraded: 3 } as const
 
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes]
 
-/** Ends a command with an exit code; an empty message where everything has been said already. */
+/** Ends a command with an exit code. The message is empty if the command has already printed the problem. */
 export class CliExit extends Error {
   readonly exitCode: ExitCode
 
@@ -19,11 +18,11 @@ export class CliExit extends Error {
   }
 }
 
-/** Answers that say: the cluster is there, and cannot do this now. */
+/** Statuses of a cluster that is reachable but cannot serve the request now. */
 const degradedStatuses = new Set([503, 504, 507])
 const refusedByClient = new Set(['bad_key', 'bad_parameter'])
 
-/** Turns anything that a command threw into an exit code and a sentence. */
+/** Converts any error of a command into an exit code and a message. */
 export function exitFor(thrown: unknown): CliExit {
   if (thrown instanceof CliExit) return thrown
   if (thrown instanceof CommanderError) return commanderExit(thrown)
@@ -34,13 +33,12 @@ export function exitFor(thrown: unknown): CliExit {
   return new CliExit(exitCodes.failed, unexpected)
 }
 
-/** What Commander throws for --help and --version is no failure. */
+/** Commander also throws for --help and --version, with exit code 0. */
 function commanderExit({ exitCode, message }: CommanderError): CliExit {
   if (exitCode === 0) return new CliExit(exitCodes.ok)
   return new CliExit(exitCodes.usage, message.replace(/^error: /, ''))
 }
 
-/** What only the cluster can tell of an argument, it calls a bad request; what no request can carry, the client refuses. */
 function exitCodeOf({ status, code }: AnnealClientError): ExitCode {
   if (degradedStatuses.has(status)) return exitCodes.degraded
   return status === 400 || refusedByClient.has(code) ? exitCodes.usage : exitCodes.failed

@@ -1,9 +1,6 @@
 import { stripVTControlCharacters } from 'node:util'
 
-/**
- * Text that came from users or other nodes, made harmless for a terminal: control and other invisible characters are
- * escaped, so that no key can move the cursor or forge a line.
- */
+/** Escapes control and invisible characters, so that untrusted text cannot move the cursor or forge a line. */
 export function printable(text: string): string {
   return text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => {
     const code = character.codePointAt(0) ?? 0
@@ -11,7 +8,7 @@ export function printable(text: string): string {
   })
 }
 
-/** Columns as wide as their widest cell, two spaces apart; the cells may be coloured. */
+/** Aligns cells in columns. Cells may contain colour codes. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const lines = [head, ...rows]
   const widths = head.map((_, column) =>
@@ -32,7 +29,7 @@ function visibleLength(cell: string): number {
   return [...stripVTControlCharacters(cell)].length
 }
 
-/** A duration for people: the two largest units. */
+/** Formats a duration with its two largest units. */
 export function showDuration(seconds: number): string {
   const whole = Math.floor(seconds)
   if (whole < 60) return `${whole}s`
@@ -41,7 +38,7 @@ export function showDuration(seconds: number): string {
   return `${Math.floor(whole / 86_400)}d ${Math.floor((whole % 86_400) / 3600)}h`
 }
 
-/** A number of things, with the word for it. */
+/** Formats "1 key" or "2 keys". */
 export function count(number: number, word: string): string {
   return `${number} ${word}${number === 1 ? '' : 's'}`
 }

@@ -3,13 +3,12 @@ import { createConnection } from 'node:net'
 import { type Address, formatAddress } from '../../server/config/address.ts'
 import { CliExit, exitCodes } from './exit.ts'
 
-/** An address that is going to be listened on. */
-export interface PlannedAddress extends Address {
-  /** What it is for, in words: `HTTP of n1`. */
+interface PlannedAddress extends Address {
+  /** For the error message, such as `HTTP of n1`. */
   readonly purpose: string
 }
 
-/** Errors: CliExit that names every address of the list that something else uses already, and says what to do. */
+/** Throws a CliExit that lists every address that cannot be bound. */
 export async function requireFree(
   addresses: readonly PlannedAddress[],
   advice: string
@@ -31,15 +30,15 @@ export async function requireFree(
 const reasons: ReadonlyMap<string, string> = new Map([
   ['EADDRINUSE', 'is in use'],
   ['EADDRNOTAVAIL', 'is not available on this machine'],
-  ['EACCES', 'may only be listened on with more rights']
+  ['EACCES', 'requires more privileges']
 ])
 
-/** Where the connection leads that an address is bound for; it is given up before anybody could answer. */
-const nowhere = 1
+/** The destination port of the probe. The connection is closed before it is established. */
+const probePort = 1
 
 /**
- * Null where the port is free, else the code of the error. The address is bound and not listened on: clients that look for
- * a node which is about to start would be let in for a moment, and their connections reset, with a write on them perhaps.
+ * Returns null if the address is free, otherwise the error code. It binds without listening: a listener would briefly accept
+ * clients of the starting node and reset their connections, perhaps in the middle of a write.
  */
 async function tryToBind({ host, port }: Address): Promise<string | null> {
   try {
@@ -47,8 +46,8 @@ async function tryToBind({ host, port }: Address): Promise<string | null> {
     return await new Promise((resolve) => {
       let code: string | null = null
       const local = { localAddress: address, localPort: port }
-      const socket = createConnection({ host: address, port: nowhere, ...local })
-      // By then it is bound.
+      const socket = createConnection({ host: address, port: probePort, ...local })
+      // The socket is bound by the next tick.
       socket.once('connectionAttempt', () => process.nextTick(() => socket.destroy()))
       socket.once('error', (error: NodeJS.ErrnoException) => {
         if (error.syscall === 'bind') code = error.code ?? error.message

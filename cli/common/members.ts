@@ -1,50 +1,56 @@
-import type { ClusterStatus, MemberStatus, RingStatus } from '../../client/index.ts'
-import { AnnealClient, AnnealClientError } from '../../client/index.ts'
-import type { MemberAnswer } from '../status/report.ts'
+import { AnnealClient, AnnealClientError, type MemberStatus } from '../../client/index.ts'
+import { printable, table } from './format.ts'
+import type { Paint } from './terminal.ts'
 
-const memberTimeoutMs = 2000
-
-/** Asks every member that `entry` knows, all at the same time. */
-export function surveyMembers(entry: ClusterStatus): Promise<readonly MemberAnswer[]> {
-  const members = entry.cluster.members.filter((member) => member.state !== 'removed')
-  return Promise.all(
-    members.map(async (member) => {
-      if (member.id === entry.node.id) return { member, answer: entry }
-      return { member, answer: await askMember(member) }
-    })
-  )
+/** A member's answer, or the reason why there is none. */
+export interface Reply<T> {
+  readonly member: MemberStatus
+  readonly answer: T | null
+  readonly failure: string | null
 }
 
-/** Null where the node cannot say. */
-export async function askRing(client: AnnealClient): Promise<RingStatus | null> {
-  try {
-    return await client.ring()
-  } catch (thrown) {
-    if (thrown instanceof AnnealClientError) return null
-    throw thrown
-  }
+export function memberClient({ http }: { readonly http: string }, timeoutMs = 5000): AnnealClient {
+  return new AnnealClient({ nodes: [http], timeoutMs })
 }
 
-async function askMember(member: MemberStatus): Promise<MemberAnswer['answer']> {
-  try {
-    const client = new AnnealClient({ nodes: [member.http], timeoutMs: memberTimeoutMs })
-    return await client.status()
-  } catch (thrown) {
-    // TypeError: what the member is said to listen on is no address.
-    if (!(thrown instanceof AnnealClientError || thrown instanceof TypeError)) throw thrown
-    return { failure: thrown.message }
-  }
-}
-
-/**
- * What every member says that may keep something for the cluster. One that does not answer and was never let into the ring
- * keeps nothing, and is left out.
- */
-export async function askMembers<T extends { readonly failure: string | null }>(
-  { cluster }: ClusterStatus,
+/** Asks all members in parallel, except removed ones. */
+export function askMembers<T>(
+  members: readonly MemberStatus[],
   ask: (member: MemberStatus) => Promise<T>
-): Promise<T[]> {
-  const members = cluster.members.filter(({ state }) => state !== 'removed')
-  const answers = await Promise.all(members.map(ask))
-  return answers.filter(({ failure }, i) => failure === null || members[i]?.state !== 'joining')
+): Promise<Reply<T>[]> {
+  const askOne = async (member: MemberStatus): Promise<Reply<T>> => {
+    try {
+      return { member, answer: await ask(member), failure: null }
+    } catch (thrown) {
+      // A TypeError means that the member advertises an invalid address.
+      if (!(thrown instanceof AnnealClientError || thrown instanceof TypeError)) throw thrown
+      return { member, answer: null, failure: thrown.message }
+    }
+  }
+  return Promise.all(members.filter(({ state }) => state !== 'removed').map(askOne))
+}
+
+/** Asks the members that may hold data. An unreachable member that never entered the ring holds none and is omitted. */
+export async function askDataHolders<T>(
+  entry: AnnealClient,
+  ask: (client: AnnealClient) => Promise<T>
+): Promise<Reply<T>[]> {
+  const { cluster } = await entry.status()
+  const replies = await askMembers(cluster.members, (member) => ask(memberClient(member)))
+  return replies.filter(({ member, failure }) => failure === null || member.state !== 'joining')
+}
+
+/** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */
+export function replyTable(
+  head: readonly string[],
+  rows: readonly string[][],
+  replies: readonly Reply<unknown>[],
+  paint: Paint
+): string {
+  const failures = replies
+    .filter(({ failure }) => failure !== null)
+    .map(({ member, failure }) => printable(`${member.id} does not answer: ${failure}`))
+    .map((line) => `${paint('bad', line)}\n`)
+  const escaped = rows.map((row) => row.map(printable))
+  return (rows.length === 0 ? '' : table(head, escaped)) + failures.join('')
 }

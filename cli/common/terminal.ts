@@ -1,72 +1,64 @@
+import { buffer } from 'node:stream/consumers'
 import { styleText } from 'node:util'
-import type { Environment } from '../../server/config/sources.ts'
 
-/** What a command may touch of the process around it, so that a test can stand in for a terminal. */
+/** The environment and the standard streams of a command. Tests pass a fake. */
 export interface Terminal {
-  readonly env: Environment
-  /** Whether stdout is a terminal: only then are there colours and a newline behind a raw value. */
+  readonly env: Readonly<NodeJS.ProcessEnv>
+  /** Whether stdout is a terminal. */
   readonly isInteractive: boolean
   readonly stdinIsInteractive: boolean
-  /** Characters on a line, for wrapping help. */
   readonly columns: number
-  /** Writes to stdout; resolves when the bytes were handed over. */
   out(data: string | Uint8Array): Promise<void>
-  /** Writes to stderr. */
   err(text: string): void
   readStdin(): Promise<Uint8Array>
 }
 
-/**
- * What becomes of output that cannot be written. `anneal ring | head` closes the pipe early, which is no failure; anything
- * else is one, but a demo must go on to tidy up.
- */
-function tellOnce(terminal: Pick<Terminal, 'err'>): (error: NodeJS.ErrnoException) => void {
-  let isTold = false
-  return ({ code, message }) => {
-    if (code === 'EPIPE' || isTold) return
-    isTold = true
-    process.exitCode = 1
-    terminal.err(`anneal: what was to be shown could not be written: ${message}\n`)
-  }
-}
-
-/** The terminal of this process. */
 export function processTerminal(): Terminal {
   const { stdin, stdout, stderr } = process
-  const terminal: Terminal = {
+  let isReported = false
+  // EPIPE is normal, as in `anneal ring | head`. Other errors fail the command but let a demo clean up.
+  const onError = ({ code, message }: NodeJS.ErrnoException): void => {
+    if (code === 'EPIPE' || isReported) return
+    isReported = true
+    process.exitCode = 1
+    stderr.write(`anneal: the output could not be written: ${message}\n`)
+  }
+  for (const stream of [stdout, stderr]) stream.on('error', onError)
+  return {
     env: process.env,
     isInteractive: stdout.isTTY === true,
     stdinIsInteractive: stdin.isTTY === true,
-    // Some terminals say that they have none.
+    // Some terminals report 0 columns.
     columns: stdout.columns || 80,
     out: (data) => new Promise((resolve) => stdout.write(data, () => resolve())),
-    err: (text) => {
-      stderr.write(text)
-    },
-    readStdin: async () => {
-      const chunks: Buffer[] = []
-      for await (const chunk of stdin) chunks.push(Buffer.from(chunk))
-      return Buffer.concat(chunks)
-    }
+    err: (text) => void stderr.write(text),
+    readStdin: () => buffer(stdin)
   }
-  const onError = tellOnce(terminal)
-  for (const stream of [stdout, stderr]) stream.on('error', onError)
-  return terminal
 }
 
-export type Tone = 'good' | 'warning' | 'bad' | 'faint'
+/** Handles the signals that ask a process to stop. Returns a function that removes the handler. */
+export function onStopSignal(handler: (signal: NodeJS.Signals) => void): () => void {
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+  for (const signal of signals) process.on(signal, handler)
+  return () => {
+    for (const signal of signals) process.off(signal, handler)
+  }
+}
 
-const formats = { good: 'green', warning: 'yellow', bad: 'red', faint: 'dim' } as const
+const colors = { good: 'green', warning: 'yellow', bad: 'red' } as const
 
-/** Colours for people: none where stdout is no terminal or NO_COLOR is set (https://no-color.org). */
-export function painter(terminal: Terminal): (tone: Tone, text: string) => string {
-  const noColor = terminal.env['NO_COLOR']
-  const isColoured = terminal.isInteractive && (noColor === undefined || noColor === '')
+export type Paint = (tone: keyof typeof colors, text: string) => string
+
+/** Whether to use colours and progress bars. See https://no-color.org. */
+export function isStyled({ isInteractive, env }: Terminal): boolean {
+  return isInteractive && !env['NO_COLOR']
+}
+
+export function painter(terminal: Terminal): Paint {
   return (tone, text) =>
-    isColoured ? styleText(formats[tone], text, { validateStream: false }) : text
+    isStyled(terminal) ? styleText(colors[tone], text, { validateStream: false }) : text
 }
 
-/** One JSON document. */
 export function json(document: unknown): string {
   return `${JSON.stringify(document, null, 2)}\n`
 }

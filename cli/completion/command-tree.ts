@@ -1,62 +1,81 @@
-import type { Argument, Command, Option } from 'commander'
+import type { Command, Option } from 'commander'
 
-/** What comes behind an option: nothing, one of some words, a path, or text of which nothing is known. */
-export type OptionValue =
-  | { readonly kind: 'none' | 'file' | 'directory' | 'text' }
-  | { readonly kind: 'choice'; readonly choices: readonly string[] }
+export interface Candidate {
+  readonly name: string
+  readonly description: string
+}
 
 export interface TreeOption {
-  /** As they are typed: `-h`, `--help`. */
+  /** The spellings of the option, such as `-h` and `--help`. */
   readonly names: readonly string[]
-  readonly value: OptionValue
+  readonly value: 'none' | 'choice' | 'file' | 'directory' | 'text'
+  readonly choices: readonly string[]
   readonly description: string
 }
 
 export interface TreeCommand {
-  /** The words behind `anneal`; none for the program itself. */
-  readonly place: readonly string[]
-  readonly description: string
-  readonly command: Command
-  readonly subcommands: readonly { readonly name: string; readonly description: string }[]
+  /** The words after `anneal`, each with a leading space: ` repair pause`. */
+  readonly path: string
+  /** The subcommands and argument choices that may follow. */
+  readonly words: readonly Candidate[]
   readonly options: readonly TreeOption[]
-  /** The words that its arguments take, where these are limited to some. */
-  readonly argumentChoices: readonly string[]
 }
 
-/** The program and every command below it, each before those below it. */
-export function commandTree(program: Command): readonly TreeCommand[] {
-  return walk(program, [])
-}
-
-function walk(command: Command, place: readonly string[]): readonly TreeCommand[] {
+/** Flattens a command and its descendants, parents first. */
+export function commandTree(command: Command, path = '', topics: Candidate[] = []): TreeCommand[] {
   const help = command.createHelp()
-  const subcommands = help
-    .visibleCommands(command)
-    .map((one) => ({ name: one.name(), description: help.subcommandDescription(one) }))
-  const own: TreeCommand = {
-    place,
-    description: help.subcommandDescription(command),
-    command,
-    subcommands,
-    options: help.visibleOptions(command).map(describeOption),
-    argumentChoices: command.registeredArguments.flatMap(choicesOf)
-  }
-  return [own, ...command.commands.flatMap((one) => walk(one, [...place, one.name()]))]
+  const children = help.visibleCommands(command)
+  const words = children.map((child) => ({
+    name: child.name(),
+    description: help.subcommandDescription(child)
+  }))
+  const choices = command.registeredArguments
+    .flatMap((argument) => argument.argChoices ?? [])
+    .map((name) => ({ name, description: '' }))
+  const options = help.visibleOptions(command).map(describeOption)
+  // `help` takes the names of its sibling commands.
+  const siblings = words.filter(({ name }) => name !== 'help')
+  const descendants = children.flatMap((child) =>
+    commandTree(child, `${path} ${child.name()}`, child.name() === 'help' ? siblings : [])
+  )
+  return [{ path, words: [...words, ...choices, ...topics], options }, ...descendants]
 }
 
 function describeOption(option: Option): TreeOption {
-  const { short, long, description } = option
+  const { short, long, description, argChoices: choices = [] } = option
   const names = [short, long].filter((name) => name !== undefined)
-  return { names, value: kindOfValue(option), description }
+  return { names, value: kindOfValue(option), choices, description }
 }
 
-function kindOfValue(option: Option): OptionValue {
-  if (!option.required && !option.optional) return { kind: 'none' }
-  if (option.argChoices !== undefined) return { kind: 'choice', choices: option.argChoices }
-  if (option.flags.endsWith('<file>')) return { kind: 'file' }
-  return { kind: option.flags.endsWith('<dir>') ? 'directory' : 'text' }
+function kindOfValue(option: Option): TreeOption['value'] {
+  if (!option.required && !option.optional) return 'none'
+  if (option.argChoices !== undefined) return 'choice'
+  if (option.flags.endsWith('<file>')) return 'file'
+  return option.flags.endsWith('<dir>') ? 'directory' : 'text'
 }
 
-function choicesOf(argument: Argument): readonly string[] {
-  return argument.argChoices ?? []
+/** Lists the options that take a value, each with its full path: ` get --r`. */
+export function optionsWithValue(tree: readonly TreeCommand[]) {
+  return tree.flatMap(({ path, options }) =>
+    options
+      .filter(({ value }) => value !== 'none')
+      .flatMap((option) => option.names.map((name) => ({ ...option, path: `${path} ${name}` })))
+  )
+}
+
+/** Quotes a word for bash, zsh and fish. Fish treats backslashes inside quotes specially, so they go outside. */
+export function quote(text: string): string {
+  return `'${text.replaceAll(/['\\]/g, "'\\$&'")}'`
+}
+
+export function patterns(entries: readonly { readonly path: string }[], separator: string): string {
+  return entries.map(({ path }) => quote(path)).join(separator)
+}
+
+/** Writes the branches of a `case` statement, one for each path. */
+export function branches<T extends { readonly path: string }>(
+  entries: readonly T[],
+  body: (entry: T) => string
+): string {
+  return entries.map((entry) => `      ${quote(entry.path)}) ${body(entry)} ;;`).join('\n')
 }

@@ -5,34 +5,32 @@ import { tmpdir, userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { CliExit, type ExitCode, exitCodes, exitFor } from '../common/exit.ts'
-import type { DemoCommand, DemoResult } from './actions.ts'
+import type { DemoCommand } from './actions.ts'
+import type { Say } from './cluster.ts'
 
-/** What a demo answers a command with: lines while it goes on, then one of the others. */
+/** The demo answers a command with any number of lines, then `done` or `failed`. */
 type Answer =
   | { readonly kind: 'line'; readonly text: string }
-  | { readonly kind: 'done'; readonly result: DemoResult }
+  | { readonly kind: 'done'; readonly result: object }
   | { readonly kind: 'failed'; readonly message: string; readonly exitCode: ExitCode }
 
-export type RunCommand = (command: DemoCommand, say: (line: string) => void) => Promise<DemoResult>
+type RunCommand = (command: DemoCommand, say: Say) => Promise<object>
 
-/** Where the demo whose first HTTP port this is takes commands: a socket that only its own user can reach. */
+/** Returns the path of the socket of the demo with this first HTTP port. Only its user can connect. */
 export function controlPath(httpPort: number): string {
   return join(tmpdir(), `anneal-demo-${userInfo().uid}`, `${httpPort}.sock`)
 }
 
-/**
- * Takes commands, one a connection, as JSON lines. Answers with a function that ends this. Errors: rejects where the
- * socket cannot be made, or the directory belongs to somebody else.
- */
-export async function takeCommands(path: string, run: RunCommand): Promise<() => void> {
+/** Accepts one command per connection, as a JSON line. Returns a function that closes the socket. */
+export async function listenForCommands(path: string, run: RunCommand): Promise<() => void> {
   requireOwnDirectory(dirname(path))
-  // One that is left of a demo that was killed: the ports are free, so nobody is behind it.
+  // This demo owns the ports, so an existing socket is left over from a killed one.
   rmSync(path, { force: true })
   const sockets = new Set<Socket>()
   const server = createServer((socket) => {
     sockets.add(socket)
     socket.on('close', () => sockets.delete(socket))
-    // Whoever asked may leave before the end, which changes nothing for the command.
+    // The command continues if the client disconnects.
     const ignore = (): void => {}
     socket.on('error', ignore)
     createInterface({ input: socket })
@@ -60,7 +58,7 @@ async function serve(socket: Socket, line: string, run: RunCommand): Promise<voi
     if (socket.writable) socket.write(`${JSON.stringify(answer)}\n`)
   }
   try {
-    // Only the same program of the same user is on the other end.
+    // Only the same user can connect, so the input is trusted.
     const command = JSON.parse(line) as DemoCommand
     const result = await run(command, (text) => send({ kind: 'line', text }))
     send({ kind: 'done', result })
@@ -71,21 +69,16 @@ async function serve(socket: Socket, line: string, run: RunCommand): Promise<voi
   socket.end()
 }
 
-/** Has a running demo carry out a command. Errors: CliExit where none runs there, or with what it answered. */
-export async function sendCommand(
-  path: string,
-  command: DemoCommand,
-  say: (line: string) => void
-): Promise<DemoResult> {
+/** Runs a command on a running demo. Throws CliExit if there is no demo or the command fails. */
+export async function sendCommand(path: string, command: DemoCommand, say: Say): Promise<object> {
   const socket = createConnection(path)
   await once(socket, 'connect').catch(() => {
-    const advice = 'start one with `anneal demo`; --http-port tells several apart'
-    throw new CliExit(exitCodes.failed, `no demo of yours runs there; ${advice}`)
+    const advice = 'start one with `anneal demo`, or select another with --http-port'
+    throw new CliExit(exitCodes.failed, `you have no demo running on that port; ${advice}`)
   })
   socket.on('error', () => {})
   socket.write(`${JSON.stringify(command)}\n`)
   for await (const line of createInterface({ input: socket })) {
-    // Only the demo, the same program of the same user, can be on the other end.
     const answer = JSON.parse(line) as Answer
     if (answer.kind === 'line') say(answer.text)
     else {
@@ -94,5 +87,5 @@ export async function sendCommand(
       throw new CliExit(answer.exitCode, answer.message)
     }
   }
-  throw new CliExit(exitCodes.failed, 'the demo ended before it had answered')
+  throw new CliExit(exitCodes.failed, 'the demo ended before it answered')
 }

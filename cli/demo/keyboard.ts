@@ -1,22 +1,19 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
+import type { Terminal } from '../common/terminal.ts'
 import type { DemoCommand } from './actions.ts'
 
-/** What a key that was pressed asks for. */
-export type KeyWish =
-  | { readonly kind: 'command'; readonly command: DemoCommand }
-  | { readonly kind: 'help' }
-  | { readonly kind: 'stop' }
+type KeyCommand = DemoCommand | { readonly kind: 'help' } | { readonly kind: 'stop' }
 
 export const divergedKeys = 1000
 
 export const keysHelp = `k kill a node, r revive it, d diverge ${divergedKeys} keys, p repair, q stop`
 
-const wishes: ReadonlyMap<string, KeyWish> = new Map<string, KeyWish>([
-  ['k', { kind: 'command', command: { kind: 'kill', node: null } }],
-  ['r', { kind: 'command', command: { kind: 'revive', node: null } }],
-  ['d', { kind: 'command', command: { kind: 'diverge', node: null, keys: divergedKeys } }],
-  ['p', { kind: 'command', command: { kind: 'repair' } }],
+const bindings = new Map<string, KeyCommand>([
+  ['k', { kind: 'kill', node: null }],
+  ['r', { kind: 'revive', node: null }],
+  ['d', { kind: 'diverge', node: null, keys: divergedKeys }],
+  ['p', { kind: 'repair' }],
   ['?', { kind: 'help' }],
   ['h', { kind: 'help' }],
   ['q', { kind: 'stop' }],
@@ -24,13 +21,8 @@ const wishes: ReadonlyMap<string, KeyWish> = new Map<string, KeyWish>([
   ['\u0004', { kind: 'stop' }]
 ])
 
-/** Null for keys that mean nothing. */
-export function wishOf(key: string): KeyWish | null {
-  return wishes.get(key.toLowerCase()) ?? null
-}
-
-/** What `process.stdin` is where it is a terminal. */
-export interface KeyInput {
+/** The part of `process.stdin` that `readKeys` uses. */
+interface KeyInput {
   setRawMode(isRaw: boolean): unknown
   on(event: 'data', listener: (bytes: Buffer) => void): unknown
   off(event: 'data', listener: (bytes: Buffer) => void): unknown
@@ -38,15 +30,15 @@ export interface KeyInput {
   pause(): unknown
 }
 
-/** Reads single keys; answers with a function that gives the terminal back as it was. */
-export function readKeys(input: KeyInput, onWish: (wish: KeyWish) => void): () => void {
+/** Reads single key presses. Returns a function that restores the terminal. */
+export function readKeys(input: KeyInput, onCommand: (command: KeyCommand) => void): () => void {
   const onData = (bytes: Buffer): void => {
     for (const key of bytes.toString()) {
-      const wish = wishOf(key)
-      if (wish !== null) onWish(wish)
+      const command = bindings.get(key.toLowerCase())
+      if (command !== undefined) onCommand(command)
     }
   }
-  // Ctrl-C then arrives as a key and no longer as a signal.
+  // In raw mode, Ctrl-C arrives as a key instead of a signal.
   input.setRawMode(true)
   input.on('data', onData)
   input.resume()
@@ -57,23 +49,21 @@ export function readKeys(input: KeyInput, onWish: (wish: KeyWish) => void): () =
   }
 }
 
-/**
- * Whether this process may read from its terminal: the system stops one in the background that tries (`npm start &`).
- * Unknown is no.
- */
-export function isInForeground(): boolean {
+/** Whether the demo may read keys. The system suspends a background process (`npm start &`) that tries. */
+export function hasKeyboard(terminal: Terminal): boolean {
+  if (!terminal.stdinIsInteractive || !terminal.isInteractive) return false
   const [group, foreground] = processGroups()
   return group !== undefined && group === foreground
 }
 
-/** The process group of this process, and the one that its terminal listens to. */
+/** Returns the group of this process and the foreground group of its terminal. */
 function processGroups(): readonly (string | undefined)[] {
   if (process.platform !== 'linux') {
     const args = ['-o', 'pgid=,tpgid=', '-p', String(process.pid)]
     return spawnSync('ps', args, { encoding: 'utf8' }).stdout?.trim().split(/\s+/) ?? []
   }
   const stat = readFileSync('/proc/self/stat', 'utf8')
-  // proc(5): behind the name in brackets come state, ppid, pgrp, session, tty_nr and tpgid.
+  // proc(5): the name in parentheses is followed by state, ppid, pgrp, session, tty_nr and tpgid.
   const fields = stat.slice(stat.lastIndexOf(') ') + 2).split(' ')
   return [fields[2], fields[5]]
 }

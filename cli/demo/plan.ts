@@ -1,7 +1,5 @@
 import { join } from 'node:path'
-import type { Environment } from '../../server/config/sources.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import type { DemoNodePlan } from './node.ts'
 
 export interface DemoOptions {
   readonly nodes: number
@@ -11,54 +9,37 @@ export interface DemoOptions {
 }
 
 export const defaultHttpPort = 8801
-const portMax = 65_535
+export const portMax = 65_535
 
-/** The nodes of a demo with ids n1 and on, ports that count up, and a zone each. Errors: CliExit for impossible ports. */
-export function planDemo(
-  options: DemoOptions,
-  directory: string,
-  env: Environment
-): readonly DemoNodePlan[] {
-  const { nodes, httpPort, peerPort } = options
+/** Returns the `anneal start` flags of each node. Throws CliExit if the port ranges overlap or are too high. */
+export function planDemo({ nodes, httpPort, peerPort }: DemoOptions, directory: string) {
   if (Math.max(httpPort, peerPort) + nodes - 1 > portMax) {
-    throw new CliExit(exitCodes.usage, `${nodes} ports from there on would pass ${portMax}`)
+    throw new CliExit(exitCodes.usage, `the ports of ${nodes} nodes would exceed ${portMax}`)
   }
   if (Math.abs(httpPort - peerPort) < nodes) {
     const distance = `at least ${nodes} apart, one port for each node`
     throw new CliExit(exitCodes.usage, `--http-port and --peer-port must be ${distance}`)
   }
-  const numbers = Array.from({ length: nodes }, (_, index) => index)
-  const seeds = numbers.map((index) => `127.0.0.1:${peerPort + index}`).join(',')
-  return numbers.map((index) => {
-    const id = `n${index + 1}`
-    const zone = `z${index + 1}`
-    const data = join(directory, id)
-    const flags = {
-      id,
-      data,
-      http: `127.0.0.1:${httpPort + index}`,
-      peer: `127.0.0.1:${peerPort + index}`,
-      seeds,
-      zone
-    }
-    const named = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, value])
-    const args = ['start', ...named, ...settingsFor(nodes, env)]
-    return { id, zone, httpPort: httpPort + index, peerPort: peerPort + index, data, args }
-  })
+  const peers = Array.from({ length: nodes }, (_, index) => `127.0.0.1:${peerPort + index}`)
+  return peers.map((peer, index) => ({
+    id: `n${index + 1}`,
+    data: join(directory, `n${index + 1}`),
+    http: `127.0.0.1:${httpPort + index}`,
+    peer,
+    seeds: peers.join(','),
+    zone: `z${index + 1}`,
+    set: `cluster.expectedNodes=${nodes}`
+  }))
 }
 
-function settingsFor(nodes: number, env: Environment): readonly string[] {
-  const expected = ['--set', `cluster.expectedNodes=${nodes}`]
-  // Three replicas on fewer nodes would never give a quorum that includes all of them.
-  const isSmall = nodes < 3 && env['ANNEAL_REPLICATION__N'] === undefined
-  return isSmall ? [...expected, '--set', `replication.n=${nodes}`] : expected
+/** Adds the demo's default settings to the user's environment. */
+export function demoEnvironment(nodes: number, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  // With fewer nodes than replicas, the quorum `all` could never be reached.
+  const replicas = nodes < 3 ? { ANNEAL_REPLICATION__N: String(nodes) } : {}
+  return { ANNEAL_LOG__LEVEL: 'warn', ANNEAL_LOG__PRETTY: 'true', ...replicas, ...env }
 }
 
-/** Logs for people, and only what they should know; a user who wants more sets the variables. */
-export function demoEnvironment(env: Environment): Environment {
-  return {
-    ...env,
-    ANNEAL_LOG__LEVEL: env['ANNEAL_LOG__LEVEL'] ?? 'warn',
-    ANNEAL_LOG__PRETTY: env['ANNEAL_LOG__PRETTY'] ?? 'true'
-  }
+/** Returns the option that selects this demo in a command; empty for the default port. */
+export function portOption(httpPort: number): string {
+  return httpPort === defaultHttpPort ? '' : ` --http-port ${httpPort}`
 }

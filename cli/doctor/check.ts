@@ -1,47 +1,44 @@
 import { type ExitCode, exitCodes } from '../common/exit.ts'
 
-/** What was looked at, what was found, and what to do about it. */
+export type Outcome = 'ok' | 'warn' | 'fail'
+
 export interface Check {
   readonly name: string
-  readonly outcome: 'ok' | 'warn' | 'fail'
+  readonly outcome: Outcome
   readonly finding: string
-  /** Empty where all is well. */
+  /** Empty if the outcome is `ok`. */
   readonly advice: string
-  /** Whether it is about the cluster as a whole rather than about this machine. */
+  /** False if the check concerns this machine. */
   readonly isAboutCluster: boolean
 }
 
-/** A check of the cluster as a whole; advice is only for where something is wrong. */
-export function clusterCheck(
-  name: string,
-  outcome: Check['outcome'],
-  finding: string,
-  advice: string
-): Check {
+export function clusterCheck(name: string, outcome: Outcome, finding: string, advice = ''): Check {
   return { name, outcome, finding, advice: outcome === 'ok' ? '' : advice, isAboutCluster: true }
 }
 
-/** Failures of this machine make the exit code 1, else those of the cluster 3; warnings leave it at 0. */
+export function machineCheck(name: string, outcome: Outcome, finding: string, advice = ''): Check {
+  return { ...clusterCheck(name, outcome, finding, advice), isAboutCluster: false }
+}
+
+/** Builds a cluster check from its warnings and failures. `ok` is the finding if there are none. */
+export function checkFrom(
+  name: string,
+  found: { fail?: string[]; warn: string[]; ok: string; advice: string }
+): Check {
+  const { fail = [], warn, ok, advice } = found
+  const finding = [...fail, ...warn].join('; ')
+  if (finding === '') return clusterCheck(name, 'ok', ok)
+  return clusterCheck(name, fail.length > 0 ? 'fail' : 'warn', finding, advice)
+}
+
+/** Returns 1 for a failure on this machine, otherwise 3 for a failure in the cluster. Warnings do not count. */
 export function exitCodeFor(checks: readonly Check[]): ExitCode {
   const failed = checks.filter(({ outcome }) => outcome === 'fail')
   if (failed.length === 0) return exitCodes.ok
   return failed.some((check) => !check.isAboutCluster) ? exitCodes.failed : exitCodes.degraded
 }
 
-/** The limits from which on a figure deserves a warning or is a failure. */
-export interface Thresholds {
-  readonly warn: number
-  readonly fail: number
-}
-
-/** Grades a figure of which less is better. */
-export function gradeAbove(value: number, thresholds: Thresholds): Check['outcome'] {
-  if (value > thresholds.fail) return 'fail'
-  return value > thresholds.warn ? 'warn' : 'ok'
-}
-
-/** Grades a figure of which more is better. */
-export function gradeBelow(value: number, thresholds: Thresholds): Check['outcome'] {
-  if (value < thresholds.fail) return 'fail'
-  return value < thresholds.warn ? 'warn' : 'ok'
+export function grade({ warn, fail }: { warn: boolean; fail: boolean }): Outcome {
+  if (fail) return 'fail'
+  return warn ? 'warn' : 'ok'
 }

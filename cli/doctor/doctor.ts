@@ -1,43 +1,31 @@
 import type { Command } from 'commander'
+import { addCommand, clusterAction } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
-import { addClusterOptions, addExamples, type ClusterOptions, connect } from '../common/options.ts'
-import { json, painter, type Terminal, type Tone } from '../common/terminal.ts'
+import type { Paint, Terminal } from '../common/terminal.ts'
 import { type Check, exitCodeFor } from './check.ts'
 import { checkCluster } from './cluster.ts'
 import { checkMachine } from './machine.ts'
 
-interface DoctorOptions extends ClusterOptions {
-  readonly data: string
-}
+const tones = { ok: 'good', warn: 'warning', fail: 'bad' } as const
 
-const tones: Readonly<Record<Check['outcome'], Tone>> = { ok: 'good', warn: 'warning', fail: 'bad' }
-
-/** `anneal doctor`: what is wrong here, and what to do. */
 export function registerDoctor(program: Command, terminal: Terminal): void {
-  const command = program
-    .command('doctor')
-    .summary('look for trouble, and say what to do')
-    .description(
-      'Look at this machine (Node.js, open files, disk, fsync) and at a cluster (who answers, versions, clocks, disks and limits of the nodes, repair, hints).\n\n' +
-        'The exit code is 1 when something here is wrong or no node answers, 3 when the cluster is degraded.'
-    )
-    .option('--data <dir>', 'the directory whose disk to look at', '.')
-    .action(async (options: DoctorOptions) => {
-      const client = connect(options, terminal)
-      const machine = await checkMachine(options.data)
-      const checks = [...machine, ...(await checkCluster(client))]
-      const exitCode = exitCodeFor(checks)
-      const isJson = options.json === true
-      await terminal.out(isJson ? json({ exitCode, checks }) : screen(checks, terminal))
-      if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
-    })
-  addClusterOptions(command)
-  addExamples(command, 'anneal doctor --data /var/lib/anneal')
+  const command = addCommand(program, 'doctor', {
+    summary: 'diagnose problems and suggest fixes',
+    details:
+      'The command checks this machine (Node.js, open files, disk, fsync) and the cluster (reachability, versions, clocks, disks, limits, repair, hints).\n\n' +
+      'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
+    examples: ['doctor --data /var/lib/anneal']
+  }).option('--data <dir>', 'a directory on the disk to check', '.')
+  clusterAction<{ data: string }>(command, terminal, async ({ client, options, print }) => {
+    const checks = [...(await checkMachine(options.data)), ...(await checkCluster(client))]
+    const exitCode = exitCodeFor(checks)
+    await print({ exitCode, checks }, (paint) => formatChecks(checks, paint))
+    if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
+  })
 }
 
-function screen(checks: readonly Check[], terminal: Terminal): string {
-  const paint = painter(terminal)
+function formatChecks(checks: readonly Check[], paint: Paint): string {
   const rows = checks.map(({ name, outcome, finding }) => [
     paint(tones[outcome], outcome),
     name,
@@ -45,8 +33,7 @@ function screen(checks: readonly Check[], terminal: Terminal): string {
   ])
   const advice = checks
     .filter((check) => check.advice !== '')
-    .map((check) => `${check.name}: ${printable(check.advice)}\n`)
-  const toDo =
-    advice.length === 0 ? '' : `\nWhat to do:\n${advice.map((line) => `  ${line}`).join('')}`
-  return `${table(['', 'check', 'found'], rows)}${toDo}`
+    .map((check) => `  ${check.name}: ${printable(check.advice)}\n`)
+  const toDo = advice.length === 0 ? '' : `\nWhat to do:\n${advice.join('')}`
+  return table(['', 'check', 'found'], rows) + toDo
 }

@@ -1,22 +1,39 @@
-import type { RepairRunStatus } from '../../client/index.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { count, printable, showDuration } from '../common/format.ts'
 
 const barCells = 16
-
+const pollsPerSecond = 5
 const rateWindowMs = 3000
-/** Before that the time left is a guess from a few messages. */
-const settledMs = 3000
+/** Earlier estimates rest on too few messages. */
+const estimateAfterMs = 3000
 
 export interface Progress {
-  /** The share that is done, from 0 to 1. It never falls. */
+  /** The completed fraction, from 0 to 1. It never decreases. */
   readonly fraction: number
   readonly rowsPerSecond: number
 }
 
-/** Follows one repair from its start. Times are monotonic milliseconds. */
+/** Polls a repair until it ends or `signal` aborts, and returns its last status. `isLineDue` is true once a second. */
+export async function followRepair(
+  client: AnnealClient,
+  id: string,
+  signal: AbortSignal,
+  show: (run: RepairRunStatus, progress: Progress, isLineDue: boolean) => void
+): Promise<RepairRunStatus> {
+  const progress = new RepairProgress(performance.now())
+  for (let poll = 1; ; poll++) {
+    const run = await client.repairRun(id)
+    show(run, progress.observe(run, performance.now()), poll % pollsPerSecond === 0)
+    if (run.state !== 'running' || signal.aborted) return run
+    await sleep(1000 / pollsPerSecond)
+  }
+}
+
+/** Derives progress and rate from successive statuses of one repair. Times are monotonic milliseconds. */
 export class RepairProgress {
-  /** When the comparisons under way had begun, as far as that was seen. */
+  /** The approximate start of the running sessions. */
   #sinceMs: number
   #done = 0
   #samples: readonly { readonly atMs: number; readonly rows: number }[] = []
@@ -42,20 +59,19 @@ export class RepairProgress {
   }
 }
 
-/** Of the comparisons under way by time: they end nearly all at once, and how many rows differ is known at the end only. */
+/** Estimates running sessions by time, because their partitions all finish at about the same moment. */
 function fractionOf(run: RepairRunStatus, elapsedMs: number): number {
   const { partitions, underWay, state, etaSeconds } = run
   if (state === 'done' || partitions.total === 0) return 1
-  const isSettled = etaSeconds !== null && elapsedMs >= settledMs
-  const byTime = isSettled ? elapsedMs / (elapsedMs + etaSeconds * 1000) : 0
+  const hasEstimate = etaSeconds !== null && elapsedMs >= estimateAfterMs
+  const byTime = hasEstimate ? elapsedMs / (elapsedMs + etaSeconds * 1000) : 0
   return Math.min(0.99, (partitions.done + underWay * byTime) / partitions.total)
 }
 
-/** One line that says how far a repair is: its share, what it does a second, and how long it takes. */
 export function progressLine(run: RepairRunStatus, { fraction, rowsPerSecond }: Progress): string {
   const { partitions, underWay, etaSeconds: eta } = run
   const atLeast = partitions.done + underWay < partitions.total ? 'at least ' : ''
-  // The most telling first: a narrow terminal cuts off the end.
+  // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(fraction * 100)).padStart(3)} %`,
     ...(eta === null ? [] : [`${atLeast}${showDuration(Math.ceil(eta))} left`]),
@@ -63,19 +79,17 @@ export function progressLine(run: RepairRunStatus, { fraction, rowsPerSecond }: 
     `${partitions.done}/${partitions.total} partitions`,
     count(run.differences, 'difference')
   ]
-  return parts.join('  ')
+  return printable(parts.join('  '))
 }
 
-/** The same with a bar, for one line of a terminal. */
 export function progressBar(run: RepairRunStatus, progress: Progress, columns: number): string {
   const filled = Math.round(progress.fraction * barCells)
   const bar = `${'#'.repeat(filled)}${'.'.repeat(barCells - filled)}`
   return `[${bar}] ${progressLine(run, progress)}`.slice(0, Math.max(columns - 1, 1))
 }
 
-/** What was done, once it is over. */
 export function runSummary(run: RepairRunStatus): string {
-  const ended = run.finishedAt === null ? Date.parse(run.startedAt) : Date.parse(run.finishedAt)
+  const ended = Date.parse(run.finishedAt ?? run.startedAt)
   const seconds = Math.max(0, (ended - Date.parse(run.startedAt)) / 1000)
   const compared = `${run.partitions.done} of ${run.partitions.total} partitions compared`
   const found = count(run.differences, 'difference')

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
+import { createHistogram } from 'node:perf_hooks'
 import { test } from 'node:test'
 import { formatHintsReport, type MeasuredHints, summarizeHints } from '../../bench/hints-report.ts'
-import { LatencyHistogram } from '../../bench/histogram.ts'
 
 function phaseOf(name: string, ...latenciesMs: number[]) {
-  const latency = new LatencyHistogram()
+  const latency = createHistogram()
   for (const ms of latenciesMs) latency.record(ms * 1000)
-  return { name, latency: latency.state() }
+  return { name, latency }
 }
 
 const measured: MeasuredHints = {
@@ -33,7 +33,7 @@ test('stretches of one name are one, which names the worst of them', () => {
 
 test('the table has what users noticed and what was proven', () => {
   const text = formatHintsReport(summarizeHints(measured))
-  assert.match(text, /handed over a second +2,000\n/)
+  assert.match(text, /delivered per second +2,000\n/)
   assert.match(text, / {2}down +2 +0\.10 +0\.20 +0\.20\n {2}draining +3 +0\.10 +0\.25 +0\.25\n/)
   assert.match(text, /errors +none\n\nProof: all replicas hold equal bytes/)
 })

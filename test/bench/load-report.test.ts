@@ -1,30 +1,27 @@
 import assert from 'node:assert/strict'
+import { createHistogram } from 'node:perf_hooks'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { LatencyHistogram } from '../../bench/histogram.ts'
-import {
-  describeErrors,
-  formatReports,
-  spread,
-  summarizeRun,
-  summarizeWorkload
-} from '../../bench/load-report.ts'
+import { spread } from '../../bench/figures.ts'
+import { describeErrors } from '../../bench/generator/statistics.ts'
+import { formatWorkload, summarizeRun, summarizeWorkload } from '../../bench/load-report.ts'
 
 function resultOf(latenciesMs: readonly number[], errors: [string, number][] = []) {
-  const latency = new LatencyHistogram()
+  const latency = createHistogram()
   for (const ms of latenciesMs) latency.record(ms * 1000)
   return {
-    latency: latency.state(),
-    sections: [latency.state()],
-    errors: new Map(errors),
+    sections: [latency],
+    errors: Object.fromEntries(errors),
     reconnects: 0,
-    elapsedMs: 2000,
-    cpuMicros: 400
+    elapsedMs: 2000
   }
 }
 
 test('a run has rates, latencies and costs of what succeeded', () => {
-  const run = summarizeRun(resultOf([0.1, 0.1, 0.1, 0.2], [['503', 9]]), 8000)
+  const run = summarizeRun(resultOf([0.1, 0.1, 0.1, 0.2], [['503', 9]]), {
+    server: 8000,
+    generator: 400
+  })
   assert.equal(run.operations, 4)
   assert.equal(run.opsPerSecond, 2)
   assert.equal(run.p50Ms, 0.1)
@@ -35,7 +32,7 @@ test('a run has rates, latencies and costs of what succeeded', () => {
 })
 
 test('a run without a success has no cost for each', () => {
-  const run = summarizeRun(resultOf([], [['connect', 3]]), 8000)
+  const run = summarizeRun(resultOf([], [['connect', 3]]), { server: 8000, generator: 400 })
   assert.equal(run.opsPerSecond, 0)
   assert.equal(run.serverCpuMicrosPerOp, null)
 })
@@ -43,7 +40,7 @@ test('a run without a success has no cost for each', () => {
 test('the median has as many values below as above', () => {
   fc.assert(
     fc.property(fc.array(fc.integer(), { minLength: 1, maxLength: 9 }), (values) => {
-      const { median, min, max } = spread(values)
+      const { median, min, max } = spread(values) ?? assert.fail()
       const below = values.filter((value) => value < median).length
       const above = values.filter((value) => value > median).length
       assert.ok(below <= values.length / 2 && above <= values.length / 2)
@@ -51,15 +48,18 @@ test('the median has as many values below as above', () => {
       assert.equal(max, Math.max(...values))
     })
   )
-  assert.equal(spread([1, 2, 10, 30]).median, 6)
+  assert.equal(spread([1, 2, 10, 30])?.median, 6)
 })
 
 test('the table shows medians with their range, and all errors', () => {
   const runs = [3, 1, 2].map((count) =>
-    summarizeRun(resultOf(Array(count * 2000).fill(1.5), [['503', 1]]), 1e6)
+    summarizeRun(resultOf(Array(count * 2000).fill(1.5), [['503', 1]]), {
+      server: 1e6,
+      generator: 400
+    })
   )
   const report = { ...summarizeWorkload('put', runs), durability: 'fsync' }
-  const text = formatReports([report])
+  const text = formatWorkload(report)
   assert.match(text, /^put, durability fsync +median +min +max\n/)
   assert.match(text, /operations per second +2,000 +1,000 +3,000\n/)
   assert.match(text, /p99 latency, ms +1\.50 +1\.50 +1\.50\n/)
@@ -68,12 +68,14 @@ test('the table shows medians with their range, and all errors', () => {
 })
 
 test('an unknown cost is said to be unknown', () => {
-  const text = formatReports([summarizeWorkload('get', [summarizeRun(resultOf([1]), null)])])
-  assert.match(text, /CPU of the servers was not measured/)
+  const text = formatWorkload(
+    summarizeWorkload('get', [summarizeRun(resultOf([1]), { server: null, generator: 400 })])
+  )
+  assert.match(text, /server CPU was not measured/)
   assert.match(text, /errors +none\n/)
 })
 
 test('errors are listed by their frequency', () => {
   const errors = Object.entries({ closed: 2, 503: 7 })
-  assert.equal(describeErrors(new Map(errors)), '7 x 503, 2 x closed')
+  assert.equal(describeErrors(Object.fromEntries(errors)), '7 x 503, 2 x closed')
 })

@@ -78,7 +78,7 @@ test('a node that is not there is named', async () => {
   const { stderr, code } = await bench('--node', url, ...quick)
   await stub.listen()
   assert.equal(code, 1)
-  assert.ok(stderr.includes(`${url}/buckets/bench-put cannot be reached`))
+  assert.ok(stderr.includes(`${url} cannot be reached`))
 })
 
 test('a signal ends the benchmark, with the exit code of the signal', async () => {
@@ -94,7 +94,7 @@ test('options that make no sense are refused with what would', async () => {
   const cases: [string[], RegExp][] = [
     [['--runs', '0'], /from 1 to 100/],
     [['--connections', '2.5'], /whole number/],
-    [['--workloads', 'put,delete'], /Known are put, get, update, not: delete/],
+    [['--workloads', 'put,delete'], /It takes put, get, update, not: delete/],
     [['--node', 'https://127.0.0.1:1'], /plain http/],
     [['--node', 'http://127.0.0.1:1', '--durability', 'os'], /cannot be used with/]
   ]

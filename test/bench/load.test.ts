@@ -4,10 +4,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { GeneratorPool } from '../../bench/generator/pool.ts'
 import { runLoadBenchmark } from '../../bench/load.ts'
 
 test('each durability has a cluster of its own, and reads are measured once', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))
+  const { signal } = new AbortController()
+  const generator = new GeneratorPool(1, signal)
   try {
     const steps: string[] = []
     const reports = await runLoadBenchmark(
@@ -27,10 +30,10 @@ test('each durability has a cluster of its own, and reads are measured once', as
         connections: 1,
         keys: 20,
         valueBytes: 10,
-        threads: 1,
         seed: 1
       },
-      { progress: (step) => steps.push(step), signal: new AbortController().signal }
+      generator,
+      { progress: (step) => steps.push(step), signal }
     )
     assert.deepEqual(
       reports.map((report) => [report.workload, report.durability, report.errors]),
@@ -45,6 +48,7 @@ test('each durability has a cluster of its own, and reads are measured once', as
     assert.equal(steps.filter((step) => step.startsWith('starting 3 nodes')).length, 2)
     assert.deepEqual(await readdir(directory), [])
   } finally {
+    await generator.stop()
     await rm(directory, { recursive: true })
   }
 })

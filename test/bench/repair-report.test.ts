@@ -29,8 +29,8 @@ test('a scenario has medians of what was measured, and ratios of each run', () =
     runOf({ seconds: 0.25, rowsShipped: 1500 }),
     runOf({ seconds: 1, indexBytes: 300_000 })
   ])
-  assert.equal(report.seconds.median, 0.5)
-  assert.equal(report.rowsPerSecond.median, 2000)
+  assert.equal(report.seconds?.median, 0.5)
+  assert.equal(report.rowsPerSecond?.median, 2000)
   assert.deepEqual(report.rowsShippedOverNeeded, { median: 1, min: 1, max: 1.5 })
   assert.deepEqual(report.allBytesOverRowBytes, { median: 1.25, min: 1.25, max: 1.75 })
   assert.deepEqual(report.indexBytesPerRow, { median: 100, min: 100, max: 300 })
@@ -43,7 +43,7 @@ test('where there was nothing to ship there are no ratios', () => {
   assert.equal(report.rowsShippedOverNeeded, null)
   assert.equal(report.allBytesOverRowBytes, null)
   const text = formatRepairReport({ fillSeconds: 1, scenarios: [report], proof: equalProof })
-  assert.match(text, /shipped \/ had to be +-\n/)
+  assert.match(text, /shipped \/ needed +-\n/)
 })
 
 test('what users noticed is shown where there were any, and errors are added up', () => {

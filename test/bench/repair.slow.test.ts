@@ -48,8 +48,8 @@ test('every scenario is repaired exactly, proven and reported, and nothing is le
 test('scenarios that cannot be are refused before anything starts', async () => {
   const tooMany = await runBench('repair', '--keys', '10', '--scenarios', '3,11')
   assert.equal(tooMany.code, 2)
-  assert.match(tooMany.stderr, /11 keys cannot be stale where there are 10/)
+  assert.match(tooMany.stderr, /scenario 11 exceeds --keys 10/)
   const unknown = await runBench('repair', '--scenarios', '3,most')
   assert.equal(unknown.code, 2)
-  assert.match(unknown.stderr, /unlike: most/)
+  assert.match(unknown.stderr, /not: most/)
 })

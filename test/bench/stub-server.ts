@@ -60,9 +60,8 @@ export class StubServer {
     body: Buffer
   ): void {
     if (request.method === 'PUT') this.buckets.set(path, JSON.parse(body.toString()))
-    const properties = this.buckets.get(path)
-    if (properties === undefined) response.statusCode = 404
-    response.end(JSON.stringify(properties ?? {}))
+    const defaults = { conflict: 'siblings', ttl: null, r: null, w: null }
+    response.end(JSON.stringify({ ...defaults, ...this.buckets.get(path) }))
   }
 
   #serveData(request: IncomingMessage, response: ServerResponse, path: string, body: Buffer): void {

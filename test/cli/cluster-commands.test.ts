@@ -88,13 +88,13 @@ test('status is degraded by partitions without a replica, and says where to look
 test('status is degraded by members that disagree on the ring', async (t) => {
   const { exitCode, stdout } = await status(await startCluster(t, [{}, { epoch: 'e2' }]))
   assert.equal(exitCode, 3)
-  assert.match(stdout, /do not agree on the ring yet: e1 \(n1\), e2 \(n2\)/)
+  assert.match(stdout, /ring epoch mismatch: e1 \(n1\), e2 \(n2\)/)
 })
 
 test('status notes a mix of versions without calling it degraded', async (t) => {
   const { exitCode, stdout } = await status(await startCluster(t, [{}, { version: '1.1.0' }]))
   assert.equal(exitCode, 0)
-  assert.match(stdout, /note: several versions run: 1\.0\.0, 1\.1\.0/)
+  assert.match(stdout, /note: mixed versions: 1\.0\.0, 1\.1\.0/)
   assert.match(stdout, /\nn2 .* 1\.1\.0 /)
 })
 
@@ -149,5 +149,5 @@ test('a node that answers with nonsense is told from an Anneal node', async (t) 
   const node = await startFakeNode(t, (_, response) => response.end('<html>hello</html>'))
   const { exitCode, stderr } = await run(['status', '--node', node.url])
   assert.equal(exitCode, 1)
-  assert.match(stderr, /something an Anneal node would not say: <html>/)
+  assert.match(stderr, /not an Anneal response: <html>/)
 })

@@ -65,7 +65,7 @@ test('siblings are listed, counted, and settled by the next put', async () => {
   assert.equal(lengthOf(siblings), 2)
   const settled = await anneal(n2, 'put', 'cli', 'twice', 'both')
   assert.equal(settled.exitCode, 0)
-  assert.match(settled.stderr, /settled 2/)
+  assert.match(settled.stderr, /replaced 2/)
   assert.equal((await anneal(n1, 'get', 'cli', 'twice')).stdout, 'both')
 })
 
@@ -113,7 +113,7 @@ test('mistakes end with a sentence and the exit code for their kind', async () =
     [['put', 'cli', '', 'v'], 2, /key is empty/],
     [['get', '..', 'k'], 2, /"\.\." cannot be part of a URL/],
     [['put', 'cli', '.', 'v'], 2, /"\." cannot be part of a URL/],
-    [['put', 'cli', 'k', 'v', '--content-type', 'a\nb'], 2, /no header/],
+    [['put', 'cli', 'k', 'v', '--content-type', 'a\nb'], 2, /invalid character in header/],
     [['put', 'cli', 'k', 'v', '--blind', '--context', 'x'], 2, /exclude/],
     [['frobnicate'], 2, /unknown command/],
     [['status', '--node', 'http://127.0.0.1:9'], 1, /cannot be reached/],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { nodeUrls } from '../../cli/common/options.ts'
+import { nodeUrls } from '../../cli/common/command.ts'
 import { sendMissing, sendProblem, sendSiblings, sendValue, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 
@@ -153,7 +153,7 @@ test('put onto siblings settles them and says so', async (t) => {
     node.url
   ])
   assert.equal(exitCode, 0)
-  assert.match(stderr, /settled 2 values/)
+  assert.match(stderr, /replaced 2 siblings/)
   const written = { context: 'c3', etag: 'e3', expires: null }
   const expected = { bucket: 'b', key: 'k', ...written, siblingsSettled: 2 }
   assert.deepEqual(JSON.parse(stdout), expected)

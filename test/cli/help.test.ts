@@ -1,16 +1,19 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Command } from 'commander'
-import { commandTree, type TreeCommand } from '../../cli/completion/command-tree.ts'
 import { createProgram } from '../../cli/program.ts'
 import { run } from './fake-terminal.ts'
 import { blankTerminal } from './reference.ts'
 
-const tree = commandTree(await createProgram([], blankTerminal))
-
-function nameOf({ place }: TreeCommand): string {
-  return ['anneal', ...place].join(' ')
+/** Lists a command and its descendants, each with the words that select it. */
+function flatten(command: Command, place: string[]): { command: Command; place: string[] }[] {
+  return [
+    { command, place },
+    ...command.commands.flatMap((one) => flatten(one, [...place, one.name()]))
+  ]
 }
+
+const tree = flatten(createProgram(blankTerminal), [])
 
 /** The words of a line as a shell would pass them on: quotes taken away, and everything from a redirection on. */
 function wordsOf(line: string): readonly string[] {
@@ -22,7 +25,7 @@ function wordsOf(line: string): readonly string[] {
 
 /** Parses a command line with everything that checks it, and does nothing of what it says. Errors: rejects. */
 async function parse(args: readonly string[]): Promise<readonly string[]> {
-  const program = await createProgram(args, blankTerminal)
+  const program = createProgram(blankTerminal)
   let reached: readonly string[] = []
   const idle = (command: Command, place: readonly string[]): void => {
     if (
@@ -51,15 +54,15 @@ test('there are commands to be looked at', () => {
 })
 
 for (const one of tree) {
-  const name = nameOf(one)
+  const name = ['anneal', ...one.place].join(' ')
   test(`${name} --help describes every option and has examples that parse`, async () => {
     const { exitCode, stdout, stderr } = await run([...one.place, '--help'])
     assert.deepEqual([exitCode, stderr], [0, ''])
     assert.ok(stdout.startsWith(`Usage: ${name}`))
-    assert.notEqual(one.description, '')
-    for (const { names, description } of one.options) {
+    assert.notEqual(one.command.description(), '')
+    for (const { flags: names, description } of one.command.options) {
       assert.notEqual(description.trim(), '', `${name} ${names} says what it does`)
-      const line = stdout.split('\n').find((text) => text.includes(`  ${names.join(', ')}`))
+      const line = stdout.split('\n').find((text) => text.includes(`  ${names}`))
       const start = description.split(' ').slice(0, 2).join(' ')
       assert.ok(line?.includes(start) === true, `${names} is described: ${stdout}`)
     }
@@ -111,7 +114,7 @@ test('options of a group are understood before and behind its subcommands', asyn
     assert.equal(JSON.parse(stdout).error.code, 'unreachable')
   }
   const demo = await run(['demo', 'kill', '--http-port', '7'])
-  assert.match(demo.stderr, /no demo of yours runs there/)
+  assert.match(demo.stderr, /no demo running on that port/)
 })
 
 test('help knows subcommands, and says so where there is no such command', async () => {

@@ -6,11 +6,11 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { test } from 'node:test'
-import { findFreePorts } from '../../bench/free-ports.ts'
 import { printable, showDuration, table } from '../../cli/common/format.ts'
-import { planDemo } from '../../cli/demo/plan.ts'
+import { demoEnvironment, planDemo } from '../../cli/demo/plan.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sources as program } from '../house/program.ts'
+import { freePorts } from '../support/free-ports.ts'
 import { run } from './fake-terminal.ts'
 
 const commands = [
@@ -131,7 +131,7 @@ test('demo says once where its data cannot be kept, and comes to an end', async 
   const file = join(await mkdtemp(join(tmpdir(), 'anneal-program-')), 'file')
   t.after(() => rm(dirname(file), { recursive: true }))
   writeFileSync(file, '')
-  const [http, peer] = await findFreePorts(2)
+  const [http, peer] = await freePorts(2)
   const ports = ['--nodes', '1', '--http-port', String(http), '--peer-port', String(peer)]
   const { exitCode, stderr } = await run(['demo', ...ports, '--data', ''])
   assert.equal(exitCode, 2)
@@ -140,27 +140,30 @@ test('demo says once where its data cannot be kept, and comes to an end', async 
   for (const data of [file, ...(existsSync('/proc/self') ? ['/proc/none'] : [])]) {
     const ended = await runProcess(process.execPath, [program, 'demo', '--data', data, ...ports])
     assert.equal(ended.exitCode, 1, ended.stderr)
-    assert.match(ended.stderr, /^anneal: no data can be kept in .*; choose another .*--data\n$/)
+    assert.match(ended.stderr, /^anneal: cannot store data in .*; choose another .*--data\n$/)
   }
 })
 
 test('demo plans nodes that know each other and expect each other', () => {
-  const plans = planDemo({ nodes: 3, httpPort: 8801, peerPort: 9801 }, '/d', {})
+  const plans = planDemo({ nodes: 3, httpPort: 8801, peerPort: 9801 }, '/d')
   assert.deepEqual(
     plans.map(({ id }) => id),
     ['n1', 'n2', 'n3']
   )
   const seeds = '127.0.0.1:9801,127.0.0.1:9802,127.0.0.1:9803'
-  assert.deepEqual(plans[1]?.args, [
-    ...['start', '--id', 'n2', '--data', join('/d', 'n2'), '--http', '127.0.0.1:8802'],
-    ...['--peer', '127.0.0.1:9802', '--seeds', seeds, '--zone', 'z2'],
-    ...['--set', 'cluster.expectedNodes=3']
-  ])
-  const [alone] = planDemo({ nodes: 1, httpPort: 1, peerPort: 2 }, '/d', {})
-  assert.deepEqual(alone?.args.slice(-2), ['--set', 'replication.n=1'])
-  const chosen = { ANNEAL_REPLICATION__N: '2' }
-  const [given] = planDemo({ nodes: 1, httpPort: 1, peerPort: 2 }, '/d', chosen)
-  assert.deepEqual(given?.args.slice(-1), ['cluster.expectedNodes=1'])
+  assert.deepEqual(plans[1], {
+    id: 'n2',
+    data: join('/d', 'n2'),
+    http: '127.0.0.1:8802',
+    peer: '127.0.0.1:9802',
+    seeds,
+    zone: 'z2',
+    set: 'cluster.expectedNodes=3'
+  })
+  const replicas = 'ANNEAL_REPLICATION__N'
+  assert.equal(demoEnvironment(3, {})[replicas], undefined)
+  assert.equal(demoEnvironment(1, {})[replicas], '1')
+  assert.equal(demoEnvironment(1, { [replicas]: '2' })[replicas], '2')
 })
 
 test('tables align by what is seen, and escape what should not be', () => {

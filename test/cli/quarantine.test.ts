@@ -78,7 +78,7 @@ test('a member that does not answer may have more, which is said', async (t) => 
   assert.match(stderr, /n3 did not answer.* repeat this once all are up/)
   assert.equal(exitCode, 3)
   const restored = await run(['quarantine', 'restore', 'a', '--node', url])
-  assert.match(restored.stderr, /n3 did not answer.* drop there what is restored by now/)
+  assert.match(restored.stderr, /n3 did not answer.* drop their copies of the restored versions/)
 })
 
 test('each version is restored once, and dropped wherever else it is', async (t) => {

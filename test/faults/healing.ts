@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Tree } from '../../bench/cluster/read-trees.ts'
+import type { TreeStatus } from '../../client/index.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
 
@@ -57,7 +57,7 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
       last = describeDifference(await Promise.all(nodes.map((node) => treesOf(node, false))))
       if (last === '') {
         // One after the other: which of them notices must not depend on who is asked first.
-        const trees: (readonly Tree[])[] = []
+        const trees: (readonly TreeStatus[])[] = []
         for (const node of nodes) trees.push(await treesOf(node, true))
         leavesFound += trees.flat().reduce((sum, { leaves = [] }) => sum + leaves.length, 0)
         const isVerified = trees.flat().every(({ verified }) => verified === true)
@@ -129,7 +129,7 @@ function exchangesEnded(reading: MetricsReading, peer: string): number {
 }
 
 /** Empty where the same partitions have the same roots everywhere. */
-function describeDifference(all: readonly (readonly Tree[])[]): string {
+function describeDifference(all: readonly (readonly TreeStatus[])[]): string {
   const [first = [], ...others] = all
   const rootOf = new Map(first.map(({ partition, root }) => [partition, root]))
   const wrong = new Set<number>()

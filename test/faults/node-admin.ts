@@ -1,4 +1,4 @@
-import type { Tree } from '../../bench/cluster/read-trees.ts'
+import type { TreeStatus } from '../../client/index.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 
 const timeoutMs = 20_000
@@ -23,7 +23,7 @@ export interface ReplicaSeen {
   readonly versions: readonly { readonly tombstone: boolean }[]
 }
 
-export function treesOf(node: ServerProcess, verify: boolean): Promise<readonly Tree[]> {
+export function treesOf(node: ServerProcess, verify: boolean): Promise<readonly TreeStatus[]> {
   return answerOf(node, `/admin/trees${verify ? '?verify=true' : ''}`)
 }
 

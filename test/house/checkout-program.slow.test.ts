@@ -64,13 +64,13 @@ test('a checkout runs what its sources say, bundled once for each change', () =>
   help()
   assert.equal(statSync(bundle).mtimeMs, mtimeMs)
 
-  replaceInSource('Run a whole cluster', 'Run a changed cluster')
+  replaceInSource('run a whole cluster', 'run a changed cluster')
   assert.match(help(), /Run a changed cluster/)
   assert.ok(statSync(bundle).mtimeMs > mtimeMs)
 })
 
 test('where the bundler is not installed the sources run', () => {
   rmSync(join(checkout, 'node_modules/esbuild'))
-  replaceInSource('Run a changed cluster', 'Run an unbundled cluster')
+  replaceInSource('run a changed cluster', 'run an unbundled cluster')
   assert.match(help(), /Run an unbundled cluster/)
 })

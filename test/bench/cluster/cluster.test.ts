@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { type ClusterOptions, startCluster } from '../../../bench/cluster/cluster.ts'
+import { type Cluster, withCluster } from '../../../bench/cluster/cluster.ts'
 
 const program = fileURLToPath(new URL('../stub-node.ts', import.meta.url))
 
@@ -25,11 +25,18 @@ afterEach(async () => {
   await rm(directory, { recursive: true })
 })
 
-function optionsOf(signal = new AbortController().signal): ClusterOptions {
-  return { program, nodes: 3, durability: 'os', directory, signal }
+const { signal: never } = new AbortController()
+
+/** Runs `work` on stub nodes and returns the stopped cluster. */
+function run(work: (cluster: Cluster) => Promise<void>, signal = never): Promise<Cluster> {
+  const watcher = { progress: () => {}, signal }
+  return withCluster({ program, durability: 'os', directory }, watcher, async (cluster) => {
+    await work(cluster)
+    return cluster
+  })
 }
 
-function isRunning(pid: number): boolean {
+function isRunning({ pid }: { pid: number }): boolean {
   try {
     return process.kill(pid, 0)
   } catch {
@@ -42,61 +49,52 @@ async function until(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await sleep(5)
 }
 
-test('the nodes are processes of their own that answer, and stopping leaves nothing', async () => {
-  const cluster = await startCluster(optionsOf())
-  try {
-    assert.equal(new Set(cluster.urls).size, 3)
-    for (const url of cluster.urls) assert.equal((await fetch(`${url}/readyz`)).status, 200)
-    assert.ok(cluster.pids.every(isRunning))
+test('the nodes run as separate processes, and stopping leaves nothing behind', async () => {
+  const stopped = await run(async (cluster) => {
+    assert.equal(new Set(cluster.map(({ url }) => url)).size, 3)
+    for (const { url } of cluster) assert.equal((await fetch(`${url}/readyz`)).status, 200)
+    assert.ok(cluster.every(isRunning))
     assert.equal((await readdir(directory)).length, 1)
-    cluster.assertRunning()
-  } finally {
-    await cluster.stop()
-  }
-  assert.ok(!cluster.pids.some(isRunning))
+  })
+  assert.ok(!stopped.some(isRunning))
   assert.deepEqual(await readdir(directory), [])
-  assert.throws(() => cluster.assertRunning(), /node n1 ended with exit code 0/)
+  assert.throws(() => stopped[0].assertRunning(), /node n1 ended with exit code 0/)
 })
 
-test('one node is stopped and started again, with its data or without', async () => {
-  const cluster = await startCluster(optionsOf())
-  try {
-    const [parent = ''] = await readdir(directory)
-    const data = join(directory, parent, 'n2')
-    await writeFile(join(data, 'row'), 'kept')
-    const before = [...cluster.pids]
-    await cluster.stopNode(1)
-    await assert.rejects(fetch(`${cluster.urls[1]}/readyz`))
-    assert.ok(isRunning(before[0] ?? 0) && isRunning(before[2] ?? 0))
-    await cluster.startNode(1, 'kept')
-    assert.equal((await fetch(`${cluster.urls[1]}/readyz`)).status, 200)
-    assert.deepEqual(await readdir(data), ['row'])
-    assert.notEqual(cluster.pids[1], before[1])
-    await cluster.stopNode(1)
-    await cluster.startNode(1, 'removed')
-    assert.deepEqual(await readdir(data), [])
-    cluster.assertRunning()
-  } finally {
-    await cluster.stop()
-  }
-  assert.ok(!cluster.pids.some(isRunning))
+test('one node stops and restarts with its data', async () => {
+  const stopped = await run(async ([first, node, third]) => {
+    const { pid, url, options } = node
+    await writeFile(join(options.flags.data, 'row'), 'kept')
+    await node.stop()
+    await assert.rejects(fetch(`${url}/readyz`))
+    assert.ok(isRunning(first) && isRunning(third))
+    await node.start(never)
+    assert.equal((await fetch(`${url}/readyz`)).status, 200)
+    assert.deepEqual(await readdir(options.flags.data), ['row'])
+    assert.notEqual(node.pid, pid)
+    node.assertRunning()
+  })
+  assert.ok(!stopped.some(isRunning))
 })
 
 test('a node that gives up is named with what it said, and the others do not stay', async () => {
   process.env['STUB_FAILS'] = 'n2'
-  await assert.rejects(startCluster(optionsOf()), (error) => {
-    assert.ok(error instanceof Error)
-    assert.match(error.message, /node n2 ended with exit code 1/)
-    assert.match(error.message, /the disk of n2 is on fire/)
-    return true
-  })
+  await assert.rejects(
+    run(async () => {}),
+    (error) => {
+      assert.ok(error instanceof Error)
+      assert.match(error.message, /node n2 ended with exit code 1/)
+      assert.match(error.message, /the disk of n2 is on fire/)
+      return true
+    }
+  )
   assert.deepEqual(await readdir(directory), [])
 })
 
 test('an interrupted start rejects with the reason and leaves nothing', async () => {
   process.env['STUB_HANGS'] = 'n3'
   const abort = new AbortController()
-  const starting = startCluster(optionsOf(abort.signal))
+  const starting = run(async () => {}, abort.signal)
   const rejected = assert.rejects(starting, /interrupted/)
   const started = async (): Promise<boolean> =>
     (await readdir(directory, { recursive: true })).some((path) => path.endsWith('n3'))

@@ -4,17 +4,16 @@ import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { test } from 'node:test'
 import { proveEqual } from '../../../bench/cluster/compare-replicas.ts'
-import type { Tree } from '../../../bench/cluster/read-trees.ts'
+import { AnnealClient, type TreeStatus } from '../../../client/index.ts'
 
 interface Replica {
-  readonly trees: readonly Tree[]
+  readonly trees: readonly TreeStatus[]
   readonly state: string
   readonly digest: string | null
 }
 
-const tree: Tree = { partition: 0, keys: 7, root: 'aa', verified: true }
+const tree: TreeStatus = { partition: 0, keys: 7, root: 'aa', verified: true }
 const good: Replica = { trees: [tree, { ...tree, partition: 1 }], state: 'ok', digest: 'd1' }
-const sample = [{ bucket: 'b', key: 'k' }]
 const { signal } = new AbortController()
 
 /** Proves over nodes that hold these; every node must have been asked to recompute, and for itself alone. */
@@ -25,7 +24,8 @@ async function prove(...replicas: Replica[]) {
     const urls = servers.map(
       (server) => `http://127.0.0.1:${(server.address() as AddressInfo).port}`
     )
-    const proof = await proveEqual(urls, sample, signal)
+    const nodes = urls.map((url) => ({ id: url, client: new AnnealClient({ nodes: [url] }) }))
+    const proof = await proveEqual(nodes, 'b', ['k'], signal)
     for (const path of ['/admin/trees?verify=true', '/admin/keys/b/k?local=true']) {
       assert.equal(asked.filter((url) => url === path).length, replicas.length)
     }
@@ -69,8 +69,8 @@ test('a root, a count of keys, a digest or a key that is not the same is found',
       },
       /partition 0 differ/
     ],
-    [{ ...good, digest: 'd2' }, /of k the nodes hold: ok d1, ok d2/],
-    [{ ...good, state: 'missing', digest: null }, /of k the nodes hold: ok d1, missing/]
+    [{ ...good, digest: 'd2' }, /the replicas of k are: ok d1, ok d2/],
+    [{ ...good, state: 'missing', digest: null }, /the replicas of k are: ok d1, missing/]
   ]
   for (const [other, finding] of cases) {
     const proof = await prove(good, other)

@@ -1,8 +1,11 @@
-import { startCluster } from '../../../bench/cluster/cluster.ts'
+import { once } from 'node:events'
+import { withCluster } from '../../../bench/cluster/cluster.ts'
 
-/** Starts the program given as a cluster, prints its URLs, and exits without stopping it when its input ends. */
+// Starts a cluster, prints its URLs, and exits without stopping it when stdin ends.
 const [program = '', directory = ''] = process.argv.slice(2)
-const { signal } = new AbortController()
-const cluster = await startCluster({ program, nodes: 3, durability: 'os', directory, signal })
-process.stdout.write(`${JSON.stringify(cluster.urls)}\n`)
-process.stdin.on('end', () => process.exit(0)).resume()
+const watcher = { progress: () => {}, signal: new AbortController().signal }
+await withCluster({ program, durability: 'os', directory }, watcher, async (cluster) => {
+  process.stdout.write(`${JSON.stringify(cluster.map(({ url }) => url))}\n`)
+  await once(process.stdin.resume(), 'end')
+  process.exit(0)
+})

@@ -3,12 +3,12 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { test } from 'node:test'
 import {
-  type LoadControls,
+  LoadControl,
   type LoadPlan,
   type LoadResult,
   runLoad
 } from '../../../bench/generator/run-load.ts'
-import { LatencyHistogram } from '../../../bench/histogram.ts'
+import { mergeLatencies } from '../../../bench/generator/statistics.ts'
 import { StubServer } from '../stub-server.ts'
 
 const connections = 4
@@ -25,22 +25,19 @@ async function withStub(body: (stub: StubServer) => Promise<void>): Promise<void
 
 function planOf(port: number, changes: Partial<LoadPlan> = {}): LoadPlan {
   return {
-    targets: [{ host: '127.0.0.1', port }],
+    urls: [`http://127.0.0.1:${port}`],
     operation: 'put',
     bucket: 'b c',
     keys: { kind: 'each', from: 0, to: 500 },
     valueBytes: 100,
-    connections: { first: 0, count: connections },
-    durationMs: null,
+    connections,
     timeoutMs: 60_000,
     ...changes
   }
 }
 
 function succeeded(result: LoadResult): number {
-  const latency = new LatencyHistogram()
-  latency.merge(result.latency)
-  return latency.count
+  return mergeLatencies(result.sections).count
 }
 
 test('each key is written once, over connections that are kept', () =>
@@ -48,7 +45,7 @@ test('each key is written once, over connections that are kept', () =>
     const result = await runLoad(planOf(stub.port))
     assert.equal(succeeded(result), 500)
     assert.equal(stub.count('PUT'), 500)
-    assert.deepEqual(result.errors, new Map())
+    assert.deepEqual(result.errors, {})
     assert.equal(result.reconnects, 0)
     assert.equal(stub.pathsBySocket.size, connections)
     assert.equal(stub.values.size, 500)
@@ -72,14 +69,13 @@ test('every operation that began before the time was up is answered and counted'
     )
     assert.ok(succeeded(result) >= connections)
     assert.equal(succeeded(result), stub.count('GET'))
-    assert.deepEqual(result.errors, new Map())
+    assert.deepEqual(result.errors, {})
   }))
 
 test('connections are spread over the targets by their numbers', () =>
   withStub((one) =>
     withStub(async (other) => {
-      const targets = [one, other].map((stub) => ({ host: '127.0.0.1', port: stub.port }))
-      await runLoad(planOf(0, { targets, connections: { first: 3, count: 3 } }))
+      await runLoad(planOf(0, { urls: [one.url, other.url], firstConnection: 3, connections: 3 }))
       assert.equal(one.pathsBySocket.size, 1)
       assert.equal(other.pathsBySocket.size, 2)
     })
@@ -111,7 +107,7 @@ test('answers of 400 and above are errors by their status, and no latencies', ()
     }
     const result = await runLoad(planOf(stub.port))
     assert.equal(succeeded(result), 400)
-    assert.deepEqual(result.errors, new Map(Object.entries({ 409: 50, 503: 50 })))
+    assert.deepEqual(result.errors, { 409: 50, 503: 50 })
     assert.equal(stub.pathsBySocket.size, connections)
   }))
 
@@ -126,7 +122,7 @@ test('siblings are an answer; a missing key or a value of another length is an e
       return response.headersSent
     }
     const result = await runLoad(planOf(stub.port, { operation: 'get' }))
-    assert.deepEqual(result.errors, new Map(Object.entries({ 404: 1, wrong_length: 50 })))
+    assert.deepEqual(result.errors, { 404: 1, wrong_length: 50 })
     assert.equal(succeeded(result), 449)
   }))
 
@@ -143,7 +139,7 @@ test('a connection closed instead of an answer is an error, and another one goes
     const result = await runLoad(planOf(stub.port))
     assert.equal(stub.count('PUT'), 500)
     assert.equal(succeeded(result), 480)
-    assert.deepEqual(result.errors, new Map(Object.entries({ closed: 20 })))
+    assert.deepEqual(result.errors, { closed: 20 })
     assert.equal(result.reconnects, 20)
   }))
 
@@ -155,7 +151,7 @@ test('a server that closes after every answer loses no operation', () =>
     }
     const result = await runLoad(planOf(stub.port, { keys: { kind: 'each', from: 0, to: 40 } }))
     assert.equal(succeeded(result), 40)
-    assert.deepEqual(result.errors, new Map())
+    assert.deepEqual(result.errors, {})
     assert.equal(result.reconnects, 40)
   }))
 
@@ -164,7 +160,7 @@ test('an operation without an answer ends with its time limit', () =>
     stub.intercept = (_request, _response, count) => count === 1
     const keys = { kind: 'each', from: 0, to: 20 } as const
     const result = await runLoad(planOf(stub.port, { keys, timeoutMs: 1000 }))
-    assert.deepEqual(result.errors, new Map(Object.entries({ timeout: 1 })))
+    assert.deepEqual(result.errors, { timeout: 1 })
     assert.equal(succeeded(result), 19)
   }))
 
@@ -175,7 +171,7 @@ test('an unreachable server is an error and ends with the run', async () => {
   await once(server.close(), 'close')
   const result = await runLoad(planOf(port, { durationMs: 50 }))
   assert.equal(succeeded(result), 0)
-  assert.deepEqual([...result.errors.keys()], ['connect'])
+  assert.deepEqual(Object.keys(result.errors), ['connect'])
 })
 
 test('what is no HTTP is an error of its own', async () => {
@@ -186,32 +182,39 @@ test('what is no HTTP is an error of its own', async () => {
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
   const result = await runLoad(planOf(port, { keys: { kind: 'each', from: 0, to: 8 } }))
-  assert.deepEqual(
-    result.errors,
-    new Map(Object.entries({ 'malformed: not a final HTTP/1.1 response': 8 }))
-  )
+  assert.deepEqual(result.errors, { 'malformed: not a final HTTP/1.1 response': 8 })
   await once(server.close(), 'close')
 })
 
 test('latencies are told for each section, and a run without end ends when it is told to', () =>
   withStub(async (stub) => {
-    let controls: LoadControls | null = null
+    const control = new LoadControl()
     stub.intercept = (_request, _response, count) => {
-      if (count === 100 || count === 250) controls?.mark()
-      if (count === 300) controls?.finish()
+      if (count === 100 || count === 250) control.mark()
+      if (count === 300) control.finish()
       return false
     }
     const endless = planOf(stub.port, { keys: { kind: 'random', count: 50, seed: 1 } })
-    const result = await runLoad(endless, (started) => {
-      controls = started
-    })
-    const counts = result.sections.map((section) => succeeded({ ...result, latency: section }))
+    const result = await runLoad(endless, control)
+    const counts = result.sections.map((section) => section.count)
     assert.equal(counts.length, 3)
     // What is under way at a mark is counted where it ends.
     assert.ok(Math.abs((counts[0] ?? 0) - 100) <= connections, String(counts))
     assert.ok(Math.abs((counts[1] ?? 0) - 150) <= connections, String(counts))
     assert.equal(stub.count('PUT'), succeeded(result))
     assert.ok(stub.count('PUT') <= 300 + connections)
+  }))
+
+test('operations that a slow response delays count from when they were due', () =>
+  withStub(async (stub) => {
+    stub.intercept = (_request, response, count) => {
+      if (count === 1) setTimeout(() => response.writeHead(204).end(), 200)
+      return count === 1
+    }
+    const keys = { kind: 'each', from: 0, to: 20 } as const
+    const result = await runLoad(planOf(stub.port, { keys, connections: 1, opsPerSecond: 1000 }))
+    assert.equal(succeeded(result), 20)
+    assert.ok(mergeLatencies(result.sections).min >= 175_000)
   }))
 
 test('a load with a rate takes the time that it takes, and does all of it', () =>

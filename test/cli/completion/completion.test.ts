@@ -102,16 +102,17 @@ test('bash completes a value behind an equals sign', async (t) => {
   const complete = await shellWithScript(t, 'bash')
   if (complete === null) return t.skip('there is no bash here')
   assert.deepEqual(complete('anneal put b k --w=q'), ['quorum'])
-  assert.deepEqual(complete('anneal bench load --durability='), ['fsync', 'os', 'both'])
+  assert.deepEqual(complete('anneal bench load --durability='), ['both', 'fsync', 'os'])
 })
 
 for (const shell of ['bash', 'zsh', 'fish'] as const) {
   test(`${shell} is told every option of every command`, async (t) => {
     const { stdout } = await run(['completion', shell])
     const complete = await shellWithScript(t, shell)
-    const tree = commandTree(await createProgram([], blankTerminal))
+    const tree = commandTree(createProgram(blankTerminal))
     assert.ok(tree.length > 20)
-    for (const { place, options } of tree) {
+    for (const { path, options } of tree) {
+      const place = path.split(' ').slice(1)
       // A shell that is not here cannot be asked, but its script must at least know the place.
       assert.ok(place.length === 0 || stdout.includes(`' ${place.join(' ')}'`), place.join(' '))
       const found = complete?.(`anneal ${[...place, '-'].join(' ')}`) ?? []

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { CliExit, exitCodes } from '../../../cli/common/exit.ts'
 import type { DemoCommand } from '../../../cli/demo/actions.ts'
-import { controlPath, sendCommand, takeCommands } from '../../../cli/demo/control-socket.ts'
+import { controlPath, listenForCommands, sendCommand } from '../../../cli/demo/control-socket.ts'
 
 const kill: DemoCommand = { kind: 'kill', node: 'n2' }
 
@@ -19,7 +19,7 @@ async function freshPath(t: TestContext): Promise<string> {
 test('a command arrives as it was sent; its lines and its result come back', async (t) => {
   const path = await freshPath(t)
   const received: DemoCommand[] = []
-  const end = await takeCommands(path, async (command, say) => {
+  const end = await listenForCommands(path, async (command, say) => {
     received.push(command)
     say('one')
     say('two')
@@ -35,7 +35,7 @@ test('a command arrives as it was sent; its lines and its result come back', asy
 
 test('what cannot be done is told with its exit code', async (t) => {
   const path = await freshPath(t)
-  const end = await takeCommands(path, () => {
+  const end = await listenForCommands(path, () => {
     throw new CliExit(exitCodes.usage, 'there is no n2')
   })
   t.after(end)
@@ -49,20 +49,20 @@ test('where no demo runs, that is said; a socket that one has left behind is in 
   const path = await freshPath(t)
   await assert.rejects(
     sendCommand(path, kill, () => {}),
-    /no demo of yours runs there/
+    /no demo running on that port/
   )
   await mkdir(dirname(path), { mode: 0o700 })
   await writeFile(path, '')
   await assert.rejects(
     sendCommand(path, kill, () => {}),
-    /no demo of yours runs there/
+    /no demo running on that port/
   )
-  const end = await takeCommands(path, () => Promise.resolve({ killed: 'n2' }))
+  const end = await listenForCommands(path, () => Promise.resolve({ killed: 'n2' }))
   assert.deepEqual(await sendCommand(path, kill, () => {}), { killed: 'n2' })
   end()
   await assert.rejects(
     sendCommand(path, kill, () => {}),
-    /no demo of yours runs there/
+    /no demo running on that port/
   )
 })
 
@@ -71,7 +71,7 @@ test('a directory that others can reach is refused', async (t) => {
   await mkdir(dirname(path))
   await chmod(dirname(path), 0o755)
   const run = () => Promise.resolve({ killed: 'n2' })
-  await assert.rejects(takeCommands(path, run), /can be reached by other users/)
+  await assert.rejects(listenForCommands(path, run), /can be reached by other users/)
 })
 
 test('whoever leaves before the end, or talks nonsense, does no harm', async (t) => {
@@ -79,7 +79,7 @@ test('whoever leaves before the end, or talks nonsense, does no harm', async (t)
   const begun = Promise.withResolvers<void>()
   const go = Promise.withResolvers<void>()
   let runs = 0
-  const end = await takeCommands(path, async (_command, say) => {
+  const end = await listenForCommands(path, async (_command, say) => {
     runs++
     begun.resolve()
     await go.promise

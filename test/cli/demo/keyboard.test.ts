@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { test } from 'node:test'
-import { type KeyWish, readKeys, wishOf } from '../../../cli/demo/keyboard.ts'
+import { readKeys } from '../../../cli/demo/keyboard.ts'
 
 class FakeInput extends EventEmitter {
   isRaw = false
@@ -26,37 +26,24 @@ class FakeInput extends EventEmitter {
   }
 }
 
-test('keys ask for commands, in any case; others mean nothing', () => {
-  const command = (key: string): unknown => {
-    const wish = wishOf(key)
-    return wish?.kind === 'command' ? wish.command.kind : wish?.kind
-  }
-  assert.deepEqual(
-    ['k', 'R', 'd', 'p', '?', 'q', '\u0003', '\u0004', 'x', '\n', '\u001b'].map(command),
-    [
-      'kill',
-      'revive',
-      'diverge',
-      'repair',
-      'help',
-      'stop',
-      'stop',
-      'stop',
-      ...Array(3).fill(undefined)
-    ]
-  )
+test('keys map to commands in either case, and other keys are ignored', () => {
+  const input = new FakeInput()
+  const kinds: string[] = []
+  readKeys(input, ({ kind }) => kinds.push(kind))
+  input.press('kRdp?q\u0003\u0004x\n\u001b')
+  assert.deepEqual(kinds, ['kill', 'revive', 'diverge', 'repair', 'help', 'stop', 'stop', 'stop'])
 })
 
 test('keys are read one by one, and the terminal is given back', () => {
   const input = new FakeInput()
-  const wishes: KeyWish['kind'][] = []
-  const giveBack = readKeys(input, ({ kind }) => wishes.push(kind))
+  const kinds: string[] = []
+  const restore = readKeys(input, ({ kind }) => kinds.push(kind))
   assert.deepEqual([input.isRaw, input.isRead], [true, true])
   input.press('k')
   input.press('z?\u0003')
-  assert.deepEqual(wishes, ['command', 'help', 'stop'])
-  giveBack()
+  assert.deepEqual(kinds, ['kill', 'help', 'stop'])
+  restore()
   assert.deepEqual([input.isRaw, input.isRead], [false, false])
   input.press('k')
-  assert.equal(wishes.length, 3)
+  assert.equal(kinds.length, 3)
 })

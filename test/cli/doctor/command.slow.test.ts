@@ -37,7 +37,7 @@ test('doctor finds in a real cluster that nodes refuse writes, that repair is di
   assert.equal(sound.of('repair').outcome, 'warn')
   assert.match(sound.of('repair').finding, /n1.*disabled/)
   assert.equal(sound.of('repair age').outcome, 'warn')
-  assert.match(sound.of('repair age').finding, /n1 was never found equal in \d+ partitions/)
+  assert.match(sound.of('repair age').finding, /n1 never verified \d+ partitions/)
   assert.equal(sound.exitCode, 3)
 
   await cluster.node(3).end('SIGKILL')

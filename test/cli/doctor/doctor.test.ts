@@ -164,7 +164,7 @@ test('full disk here: a warning near the limit, a failure where a node would ref
   assert.equal((await disk(0.5 * gibi))?.outcome, 'warn')
   const full = await disk(0.1 * gibi)
   assert.equal(full?.outcome, 'fail')
-  assert.match(full?.advice ?? '', /refuses values below 256 MiB; make room/)
+  assert.match(full?.advice ?? '', /refuses values below 256 MiB; free space/)
 })
 
 test('full disk of a node: near the limit, below it, and where the node says that it refuses values', async (t) => {
@@ -176,7 +176,7 @@ test('full disk of a node: near the limit, below it, and where the node says tha
   const refused = await disks(figures(20 * gibi, 100 * gibi, 1))
   assert.equal(refused.outcome, 'fail')
   assert.match(refused.finding, /n2 refuses values: 20\.0 GiB free/)
-  assert.match((await disks([])).finding, /n2 does not tell its free disk space/)
+  assert.match((await disks([])).finding, /n2 does not report its free disk space/)
 })
 
 test('slow fsync: the median decides between a warning and a failure', async (t) => {
@@ -203,7 +203,7 @@ test('doctor fails with 1 where the directory is not there, and says what to do'
   const outcome = await run(args)
   assert.equal(outcome.exitCode, 1)
   assert.match(outcome.stdout, /fail +fsync/)
-  assert.match(outcome.stdout, /name a directory with --data that exists/)
+  assert.match(outcome.stdout, /must exist and be writable; choose another directory with --data/)
 })
 
 test('unreachable peers: a member that does not answer is a failure of the cluster', async (t) => {
@@ -253,15 +253,15 @@ test('stale repair: old comparisons, none at all, and repair that is held back',
     'repair age'
   )
   assert.equal(old.outcome, 'warn')
-  assert.match(old.finding, /n2 was last found equal everywhere 1h 6m ago/)
+  assert.match(old.finding, /n2 was last verified 1h 6m ago/)
 
   const untouched = { ...sound, repair: { background, summary: never } }
   const young = (await examine(t, [untouched]))('repair age')
   assert.equal(young.outcome, 'ok')
-  assert.match(young.finding, /n1 started lately and did not compare everything yet/)
+  assert.match(young.finding, /n1 started recently; verification is not complete yet/)
   const grown = (await examine(t, [{ ...untouched, uptimeSeconds: 3600 }]))('repair age')
   assert.equal(grown.outcome, 'warn')
-  assert.match(grown.finding, /n1 was never found equal in 512 partitions/)
+  assert.match(grown.finding, /n1 never verified 512 partitions/)
 
   const held = await examine(t, [{ ...sound, repair: { background: paused, summary: never } }])
   assert.equal(held('repair age').outcome, 'warn', 'however young: it will not get there')

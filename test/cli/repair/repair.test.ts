@@ -183,7 +183,7 @@ test('repair pause, status and cancel', async (t) => {
   const status = await run(['repair', 'status', '--node', node.url])
   assert.match(
     status.stdout,
-    /every partition was found equal within the last 41s; 30 equal, 2 waiting/
+    /every partition was verified within the last 41s; 30 equal, 2 waiting/
   )
   assert.match(status.stdout, /n2 +up +16 +1 +next round in 12 s/)
   assert.match(status.stdout, /n3 is down\\u\{1b\}\[2J/)
@@ -231,7 +231,7 @@ test('a command that fails says with --json why, in one document', async (t) => 
     })
   })
   for (const [args, exitCode, code, detail] of [
-    [['quarantine', 'drop', '00'], 1, 'failed', 'no node that answers has 00 in quarantine'],
+    [['quarantine', 'drop', '00'], 1, 'failed', 'no reachable node has 00 in quarantine'],
     [
       ['put', 'b', 'k', 'v', '--blind', '--context', 'c'],
       2,

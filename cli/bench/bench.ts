@@ -1,0 +1,16 @@
+import type { Command } from 'commander'
+import { addCommand } from '../common/command.ts'
+import type { Terminal } from '../common/terminal.ts'
+import { registerHintsBench } from './hints.ts'
+import { registerLoadBench } from './load.ts'
+import { registerRepairBench } from './repair.ts'
+
+export function registerBench(program: Command, terminal: Terminal): void {
+  const bench = addCommand(program, 'bench', {
+    summary: 'run a benchmark',
+    examples: ['bench load', 'bench repair --keys 100000 --runs 1', 'bench hints']
+  })
+  registerLoadBench(bench, terminal)
+  registerRepairBench(bench, terminal)
+  registerHintsBench(bench, terminal)
+}

@@ -1,0 +1,81 @@
+import type { Command } from 'commander'
+import { AnnealClient } from '../../client/index.ts'
+import { CliExit, exitCodes } from './exit.ts'
+import { json, type Paint, painter, type Terminal } from './terminal.ts'
+
+export const defaultNode = 'http://127.0.0.1:8801'
+
+interface Help {
+  /** The line in the list of commands. As a sentence, it also starts the command's own help. */
+  readonly summary: string
+  readonly details?: string
+  /** Command lines without the leading `anneal`. */
+  readonly examples: readonly string[]
+}
+
+export function addCommand(parent: Command, name: string, help: Help): Command {
+  const { summary, details = '', examples } = help
+  const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`
+  const heading = examples.length === 1 ? '\nExample:' : '\nExamples:'
+  return parent
+    .command(name)
+    .summary(summary)
+    .description(`${sentence}\n\n${details}`.trim())
+    .addHelpText('after', [heading, ...examples].join('\n  $ anneal '))
+}
+
+export function addKeyArguments(command: Command): Command {
+  return command.argument('<bucket>', 'the bucket name').argument('<key>', 'the key, any text')
+}
+
+interface ClusterOptions {
+  readonly node?: string
+  readonly json?: boolean
+}
+
+/** The context of a command that talks to a cluster. */
+export interface Invocation<Options = object> {
+  readonly client: AnnealClient
+  readonly options: Options & ClusterOptions
+  readonly terminal: Terminal
+  /** Prints the document if `--json` is set, otherwise the text. */
+  print(document: unknown, text: (paint: Paint) => string): Promise<void>
+}
+
+/** Adds `--node` and `--json` to a command and sets its action. */
+export function clusterAction<Options>(
+  command: Command,
+  terminal: Terminal,
+  action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>
+): void {
+  command
+    .option('--node <url>', `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`)
+    .option('--json', 'print one JSON document')
+    .action(() => {
+      const options = optionsWithParent<Options & ClusterOptions>(command)
+      const client = connect(nodeUrls(options, terminal))
+      const print: Invocation['print'] = (document, text) =>
+        terminal.out(options.json ? json(document) : text(painter(terminal)))
+      return action({ client, options, terminal, print }, ...command.args)
+    })
+}
+
+/** Merges the options of a command and its parent, so that `repair --json status` equals `repair status --json`. */
+export function optionsWithParent<T extends object>(command: Command): T {
+  const own = Object.entries(command.opts())
+  const given = own.filter(([name]) => command.getOptionValueSource(name) === 'cli')
+  return { ...command.optsWithGlobals<T>(), ...Object.fromEntries(given) }
+}
+
+export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'>): string[] {
+  return (node ?? (env['ANNEAL_NODE'] || defaultNode)).split(',').map((url) => url.trim())
+}
+
+function connect(nodes: readonly string[]): AnnealClient {
+  try {
+    return new AnnealClient({ nodes })
+  } catch {
+    const problem = `${JSON.stringify(nodes.join(','))} is not the URL of a node`
+    throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)
+  }
+}
