@@ -2,14 +2,11 @@ import type { Clock } from '../../core/ports.ts'
 
 interface Said {
   readonly nowMs: number
-  /** Monotonic, of this node. */
+  /** This node's monotonic time. */
   readonly heardMs: number
 }
 
-/**
- * What the clocks of other nodes say, as far as they have told. What is done away with because of its age is gone for good, so
- * one clock that is ahead must not decide it.
- */
+/** Estimates the wall clocks of peers. Collection is final, so one fast clock must not decide it. */
 export class PeerClocks {
   readonly #clock: Clock
   readonly #said = new Map<string, Said>()
@@ -22,12 +19,12 @@ export class PeerClocks {
     this.#said.set(peer, { nowMs, heardMs: this.#clock.monotonic() })
   }
 
-  /** The earliest of this node's clock and theirs, wall-clock time; 0 before all of them have told. */
+  /** The earliest time on this node and the peers; 0 until all their clocks are known. */
   earliestOf(peers: readonly string[]): number {
     return peers.every((peer) => this.#said.has(peer)) ? this.earliestHeard(peers) : 0
   }
 
-  /** As `earliestOf`, by those that have told. */
+  /** Like `earliestOf`, but ignores unknown clocks. */
   earliestHeard(peers: readonly string[]): number {
     const known = peers.flatMap((peer) => this.#said.get(peer) ?? [])
     const passedMs = this.#clock.monotonic()

@@ -3,7 +3,7 @@ import type { Timers } from '../../core/ports.ts'
 export interface FirstHearingOptions {
   readonly selfId: string
   readonly replicasOf: (partition: number) => readonly string[]
-  /** Members other than this node that it can reach, or has not tried to reach yet. */
+  /** Whether the peer is up or has not been tried yet. */
   readonly isReachable: (id: string) => boolean
   readonly timers: Timers
 }
@@ -11,8 +11,8 @@ export interface FirstHearingOptions {
 const waitMs = 1000
 
 /**
- * Which peers have named their watermarks since this node started. A data directory does not know that it is an old copy:
- * only peers can tell. Until all that can be reached have, reads of the partitions shared with them wait.
+ * Delays reads after startup until the reachable replicas have sent their watermarks. Only they can reveal that this
+ * node's data directory is an old copy.
  */
 export class FirstHearing {
   readonly #options: FirstHearingOptions
@@ -33,7 +33,7 @@ export class FirstHearing {
     return this.#heard.has(peer)
   }
 
-  /** Whether a replica of the partition has yet to be heard. `asking`: a node that is reached, since it asks. */
+  /** Whether a reachable replica has yet to be heard. The `asking` peer counts as reachable. */
   isDue(partition: number, asking: string | null = null): boolean {
     const { selfId, replicasOf, isReachable } = this.#options
     for (const id of replicasOf(partition)) {
@@ -43,7 +43,7 @@ export class FirstHearing {
     return false
   }
 
-  /** Null where nobody is waited for. Resolves once all were heard, or after a second. */
+  /** Resolves when the gate opens, or after a second. Null if it is open already. */
   settled(partition: number, asking: string | null = null): Promise<void> | null {
     if (!this.isDue(partition, asking)) return null
     const { timers } = this.#options

@@ -10,30 +10,30 @@ export interface WatermarkSources {
   readonly cluster: Pick<ClusterState, 'ring'>
 }
 
-/** Two replicas that keep watermarks from rising, and in how many partitions. */
+/** Two replicas that hold watermarks up. */
 export interface HoldingPair {
   readonly nodes: readonly [string, string]
-  /** They have proven nothing yet. */
+  /** Partitions in which they have no proof. */
   readonly unproven: number
-  /** They have not proven all that was written since. */
+  /** Partitions in which their proof is older than the reports. */
   readonly notUpToDate: number
 }
 
 export interface WatermarkReport {
-  /** Those that this node holds. */
+  /** Partitions that this node replicates. */
   readonly partitions: number
   readonly unproven: number
   readonly heldUp: number
-  /** Peers have proven more than this node can answer for. */
+  /** Partitions in which this node's disk is older than the peers' watermarks. */
   readonly behind: number
-  /** For how long, at the most, the watermark that waits longest has been held up; null: none is. */
+  /** An upper bound of the longest holdup; null if there is none. */
   readonly oldestSeconds: number | null
   readonly pairs: readonly HoldingPair[]
-  /** Members that no report was ever heard of. */
+  /** Members that have never reported. */
   readonly membersUnheard: readonly string[]
 }
 
-/** How far watermarks have risen, and what holds them up. */
+/** Summarizes what keeps the watermarks from rising. */
 export function watermarkReport(sources: WatermarkSources): WatermarkReport {
   const { watermarks } = sources.arriving
   const { partitions } = sources.repair.trees

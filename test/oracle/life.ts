@@ -14,15 +14,15 @@ import { entriesMax, type Generated, ReplicaNode } from './replica-node.ts'
 import { type SeededRandom, seededRandom } from './seeded-random.ts'
 import { type Knowledge, nothingKnown, TrueHistory, type Verdict } from './true-history.ts'
 
-/** What can befall nodes besides pauses and clean restarts, and messages besides loss, delay and repetition. */
+/** Faults in addition to pauses, clean restarts, and lost, late or repeated messages. */
 export interface Faults {
-  /** A node, or all of them at once, lose what their disks had not synced. */
+  /** One node or all nodes lose their unsynced writes. */
   readonly crash?: boolean
   /** The first replica loses its row without noticing. */
   readonly forget?: boolean
-  /** The row of the first replica turns into what it was some time ago, without its noticing. */
+  /** The row of the first replica silently reverts to an older state. */
   readonly turnOld?: boolean
-  /** A bit of what the first replica stores flips. */
+  /** A bit flips on the first replica's disk. */
   readonly damage?: boolean
   /** The last replica comes back with an old copy of its disk, taken while it ran. */
   readonly oldDisk?: boolean
@@ -39,14 +39,14 @@ export interface LifeOptions {
 }
 
 export interface Outcome extends Verdict {
-  /** Lives without writes, or without acknowledged ones, would prove nothing. */
+  /** A life without acknowledged writes would prove nothing. */
   readonly writes: number
   readonly acknowledged: number
 }
 
 /**
- * One key lives through random faults on three replicas and two fallbacks, is healed, and is judged against the true
- * history of its writes. The same seed gives the same life, to the last message.
+ * Runs one key through random faults on three replicas and two fallbacks, heals the cluster, and checks the result
+ * against the true history. The seed determines every message.
  */
 export async function life(seed: number, options: LifeOptions = {}): Promise<Outcome> {
   const history = new TrueHistory(options.mode ?? 'siblings')
@@ -121,7 +121,7 @@ class Life {
     for (const node of this.#nodes) if (this.#random.below(3) === 0) await node.settle()
   }
 
-  /** Faults end, everything is delivered, every pair of replicas exchanges what it holds. */
+  /** Ends the faults, delivers all messages and repairs every pair of replicas. */
   async heal(): Promise<void> {
     for (const node of this.#nodes) node.up = true
     for (const fallback of this.#fallbacks) {
@@ -132,7 +132,7 @@ class Life {
       for (const a of this.#replicas) for (const b of this.#replicas) this.#exchange(a, b)
       for (const node of this.#nodes) await node.settle()
     }
-    // What counts is what a node still has when it starts again.
+    // Only data that survives a restart counts.
     for (const replica of this.#replicas) await replica.restart()
   }
 
@@ -144,7 +144,7 @@ class Life {
     if (this.#keepsTwoCopies) this.#history.ended(this.#replicas.flatMap((node) => node.held()))
   }
 
-  /** Whether the faults leave alone one of any two copies that were called durable. */
+  /** Whether one of any two durable copies survives the faults. */
   get #keepsTwoCopies(): boolean {
     const { crash, forget, turnOld, damage, oldDisk, cleanOldDisk } = this.#faults
     if (crash === true && this.#durability === 'os') return false
@@ -162,7 +162,7 @@ class Life {
     return chosen
   }
 
-  /** A put or a delete, blind or with a context, on a replica or a fallback that stands in for one. */
+  /** A put or delete, blind or with a context, on a replica or a fallback. */
   #write(): void {
     const coordinator = this.#any(this.#random.below(5) === 0 ? this.#fallbacks : this.#replicas)
     if (!coordinator.up) return
@@ -175,7 +175,7 @@ class Life {
       if (!this.#replicas.includes(node) || confirmed.has(node)) return
       confirmed.add(node)
       if (confirmed.size === quorum) this.#answer(generated, known)
-      // What one node has confirmed may be lost with it. What its writer does next must not take anything else along.
+      // A write on one node may be lost. The writer's next write must not lose other data then.
       if (confirmed.size === 2) this.#history.acknowledge(generated.id)
     }
     void generated.confirmed.then(confirm(coordinator))
@@ -219,7 +219,7 @@ class Life {
     })
   }
 
-  /** The coordinator does not know what the writer has seen, and asks those that it can reach. */
+  /** Reads the key from the reachable replicas, for a coordinator that lacks the writer's context. */
   #fetch(coordinator: ReplicaNode): void {
     for (const replica of this.#replicas) {
       const object = replica.up && replica !== coordinator ? replica.message() : null
@@ -227,7 +227,7 @@ class Life {
     }
   }
 
-  /** The write is acknowledged, and the writer goes on with the context of the answer. */
+  /** Acknowledges the write. The writer continues with the returned context. */
   #answer(generated: Generated, known: Knowledge): void {
     const timeMs = Math.max(generated.contextTimeMs, known.timeMs)
     this.#learn({ ...this.#contextAfter(generated), timeMs, seen: generated.seen })
@@ -261,14 +261,14 @@ class Life {
     if (this.#contexts.length > contextsKept) this.#contexts.shift()
   }
 
-  /** At once, late, both, or never. */
+  /** Delivers a message at once, late, both, or never. */
   #send(message: Message): void {
     if (this.#random.below(3) > 0 && message.to.up) this.#deliver(message)
     else if (this.#random.below(2) === 0) this.#inFlight.push(message)
     if (this.#random.below(12) === 0) this.#inFlight.push(message)
   }
 
-  /** A message that was held up arrives, and perhaps not for the last time. */
+  /** Delivers a delayed message, and sometimes keeps it to deliver it again. */
   #deliverLate(): void {
     if (this.#inFlight.length === 0) return
     const at = this.#random.below(this.#inFlight.length)
@@ -282,7 +282,7 @@ class Life {
     if (confirmed !== null) void confirmed.then(onConfirmed)
   }
 
-  /** The fallback lets its row go once a replica vouches for it. */
+  /** The fallback deletes its row once a replica has acknowledged it. */
   #handOff(fallback: ReplicaNode, replica: ReplicaNode): void {
     const object = fallback.up && replica.up ? fallback.message() : null
     if (object === null) return
@@ -313,7 +313,7 @@ class Life {
     else if (dice >= 58 && turnOld === true) await first.turnOld()
   }
 
-  /** Null, and noted, where one dot turned out to stand for two payloads, or comes after others that should be later. */
+  /** Records the error and returns null if a dot has two payloads or is out of order. */
   #unlessRepeated<T>(act: () => T): T | null {
     try {
       return act()

@@ -4,7 +4,7 @@ import { lives, soundKinds } from './lives.ts'
 
 const livesOfEachKind = 10
 
-describe('nothing goes wrong in any life', () => {
+describe('the version scheme is safe in every life', () => {
   for (const kind of soundKinds) {
     test(kind.name, async () => {
       const { tally, badSeeds } = await lives(kind, 1, livesOfEachKind)

@@ -5,7 +5,7 @@ import { brokenKinds, isBad } from './lives.ts'
 
 const livesUntilNoticed = 400
 
-describe('a life notices', () => {
+describe('the oracle detects', () => {
   for (const kind of brokenKinds) {
     test(kind.name, async () => {
       for (let seed = 1; seed <= livesUntilNoticed; seed++) {

@@ -8,7 +8,7 @@ export interface Kind extends LifeOptions {
 
 const everyFault = { crash: true, forget: true, damage: true, oldDisk: true }
 
-/** The circumstances under which nothing may go wrong, each in buckets of both kinds. */
+/** The faults that the scheme must survive, in both conflict modes. */
 export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMap((mode) => [
   { name: `${mode}: lost and late messages, pauses, restarts`, mode },
   { name: `${mode}: old disks come back`, mode, faults: { oldDisk: true } },
@@ -26,7 +26,7 @@ export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMa
   }
 ])
 
-/** Schemes in which one rule is broken, under the circumstances in which that rule is needed. */
+/** Schemes with one broken rule, each with the faults that expose it. */
 export const brokenKinds: readonly Kind[] = [
   mutant('only the new version is replicated', { replicate: 'minted' }, {}),
   mutant('the incarnation survives a crash', { afterCrash: 'keep' }, { durability: 'os' }),
@@ -52,7 +52,7 @@ function mutant(name: string, rules: Partial<Rules>, options: LifeOptions): Kind
 
 export type Tally = { -readonly [What in keyof Outcome]: number }
 
-/** Lives `count` lives, from `firstSeed` on; sums what they came to, and keeps the seeds of those that went wrong. */
+/** Runs `count` lives, sums their results and collects the failing seeds. */
 export async function lives(
   kind: LifeOptions,
   firstSeed: number,
@@ -81,7 +81,7 @@ export function isBad(outcome: Verdict): boolean {
   return (Object.keys(noTrouble) as (keyof Verdict)[]).some((what) => outcome[what] > 0)
 }
 
-// As a script: `lives.ts [LIVES] [FIRST SEED]` lives that many lives of each kind; fails where the scheme was wrong.
+// Usage: `node lives.ts [LIVES] [FIRST SEED]`. Exits with 1 if the sound scheme fails.
 if (process.argv[1] === import.meta.filename) {
   const count = Number(process.argv[2] ?? 1000)
   const firstSeed = Number(process.argv[3] ?? 1)

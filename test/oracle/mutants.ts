@@ -3,22 +3,19 @@ import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import { type Actor, epochOf, makeActor } from '../../storage/versions/version-vector.ts'
 import { newRow } from '../storage/open-store.ts'
 
-/**
- * The rules of the version scheme that can be broken on purpose, each of which would lose writes. They show that the
- * oracle notices: one that finds nothing wrong in a broken scheme says nothing about a sound one.
- */
+/** Rules of the version scheme that tests break on purpose, to show that the oracle detects lost writes. */
 export interface Rules {
-  /** `merged`: other replicas are sent all that the coordinator holds. `minted`: the new version alone. */
+  /** Whether the coordinator sends its merged row or only the new version. */
   readonly replicate: 'merged' | 'minted'
-  /** What a node does with its incarnation when it comes back from a crash. */
+  /** The incarnation after a crash. */
   readonly afterCrash: 'renew' | 'keep' | 'rewind'
-  /** When the actor of a row goes on. */
+  /** When a row keeps its actor. */
   readonly epochs: 'sound' | 'foreign' | 'forgetful' | 'single'
-  /** The context answered to a writer: what it has seen, the past of its version, or all that the row holds. */
+  /** The context returned to a writer: the writes it saw, its version's causal context, or the whole row. */
   readonly answer: 'seen' | 'past' | 'row'
-  /** Whether a context of heads is only written with on rows that know them. */
+  /** Whether a context of heads requires a row that knows them. */
   readonly heads: 'completed' | 'taken'
-  /** Whether the time of what a writer had seen comes back with its context. */
+  /** Whether a context carries the latest time that its writer saw. */
   readonly contextTime: 'kept' | 'dropped'
   /** When a replica confirms a write. */
   readonly confirm: 'durable' | 'staged'
@@ -41,7 +38,7 @@ type Mint = (
   ...[key, row, unseen]: Parameters<DotGenerator['generateDot']>
 ) => ReturnType<DotGenerator['generateDot']>
 
-/** The minter that a coordinator is given, with its rule for what a dot goes on with broken where `epochs` says so. */
+/** Wraps a dot generator to break its choice of actor as `epochs` says. */
 export function dotGeneratorUnder(
   rules: Rules,
   dotGenerator: DotGenerator,
@@ -51,8 +48,8 @@ export function dotGeneratorUnder(
     case 'sound':
       return dotGenerator
     case 'foreign':
-      // A row that came back from elsewhere goes on with the actor that this node used before it let the row go. What is
-      // remembered of the row would prevent it.
+      // A row that returns from another node keeps its former actor. Using another key bypasses the recent dots, which
+      // would prevent that.
       return generatingBy(dotGenerator, (sound, _key, row, unseen) => {
         const localActor = row.localActor ?? lastActor
         if (localActor === null) return sound.generateDot(otherKey, row, unseen)
@@ -60,7 +57,7 @@ export function dotGeneratorUnder(
         return sound.generateDot(otherKey, { ...row, localActor, context }, unseen)
       })
     case 'forgetful':
-      // Nothing is remembered of the row but what it says itself.
+      // Ignores the recent dots of the row.
       return generatingBy(dotGenerator, (sound, _key, row, unseen) =>
         sound.generateDot(otherKey, row, unseen)
       )

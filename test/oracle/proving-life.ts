@@ -39,24 +39,24 @@ export interface ProvingOptions {
   readonly mode?: ConflictMode
   readonly durability?: 'fsync' | 'os'
   readonly steps?: number
-  /** For how long what is dead is kept whatever is proven. */
+  /** The minimum age of a collected version. */
   readonly graceMs?: number
-  /** How long values live at the most that do not live for ever; 0: there are none. */
+  /** The longest time to live; 0 if values never expire. */
   readonly ttlMsMax?: number
 }
 
-/** What went wrong in a life, and, in the last two, what was done. */
+/** Counts the violations of a life. The last two fields count normal events. */
 export interface ProvingOutcome {
-  /** Versions dropped although no writer of what was kept had seen them. */
+  /** Dropped versions that no surviving version's writer had seen. */
   lies: number
-  /** Values in quarantine that nobody ever overwrote, where no fault can have lost them. */
+  /** Quarantined values that were never superseded, in lives that lose no copies. */
   buried: number
-  /** Versions that a collected tombstone had buried and that are alive at the end. */
+  /** Live versions that a collected tombstone had superseded. */
   resurrected: number
-  /** Acknowledged values that are neither alive nor overwritten by anything. */
+  /** Acknowledged values that are neither live nor superseded. */
   lost: number
   diverged: number
-  /** Everything is proven at the end, so that none is left. */
+  /** Tombstones that remain after healing. */
   tombstonesLeft: number
   collected: number
   quarantined: number
@@ -77,8 +77,8 @@ const ignorant: Knowledge = { vector: new Map(), timeMs: 0, seen: new Set() }
 const contextsKept = 12
 
 /**
- * One key on three replicas and two fallbacks: writes, deletes, lost and late messages, pauses, faults, exchanges that
- * prove watermarks, and collection; then everything heals, and what is left is judged against what writers had seen.
+ * Runs one key on three replicas and two fallbacks through writes, deletes, faults, anti-entropy sessions and
+ * collection. Then heals the cluster and checks the result against the true history.
  */
 export async function provingLife(
   seed: number,
@@ -159,9 +159,9 @@ class Running {
 
   async heal(): Promise<void> {
     for (const node of this.#nodes) node.up = true
-    // A hint that is refused is tried again after the exchanges that let it be judged.
+    // Later rounds retry the hints that were refused.
     for (let round = 0; round < 4; round++) {
-      // The last two come when whatever expires has done so, and everything dead is old enough.
+      // Before the last two rounds, all values with a TTL expire and the grace period ends.
       if (round === 2) this.#nowMs += this.#ttlMsMax + this.#graceMs
       for (const fallback of this.#fallbacks) {
         for (const replica of this.#replicas) await this.#handOff(fallback, replica)
@@ -175,7 +175,7 @@ class Running {
     }
   }
 
-  /** Whatever a replica let go must have been seen by the writer of something beside it, or be gone by proof. */
+  /** Checks that each dropped version was superseded or collectable. */
   #checkDrops(node: ProvingNode, union: Versions, quarantined: readonly Dot[]): void {
     const kept = new Set(node.held().map(nameOf))
     const aside = new Set(quarantined.map(formatDot))
@@ -219,7 +219,7 @@ class Running {
     }
   }
 
-  /** Whether the faults leave alone one of any two copies that were called durable. */
+  /** Whether one of any two durable copies survives the faults. */
   get #keepsTwoCopies(): boolean {
     return this.#durability === 'fsync' || this.#faults.crash !== true
   }
@@ -243,13 +243,13 @@ class Running {
     return written !== undefined && !isLive(written.version, this.#nowMs)
   }
 
-  /** Overwritten by a write whose tombstone was collected, or by that tombstone. */
+  /** Whether the version was collected, or superseded by a collected one. */
   #isGone(name: string): boolean {
     if (this.#collected.has(name)) return true
     return [...this.#collected].some((gone) => this.#written.get(gone)?.seen.has(name) === true)
   }
 
-  /** In `lww`, any later write overwrites: one that is held, or a tombstone that was collected. */
+  /** In `lww` mode, any later write supersedes, whether it is held or collected. */
   #isSurpassed(name: string, held: Versions): boolean {
     if (this.#written.get(name)?.version.tombstone === true) return true
     if (this.#mode !== 'lww') return false
@@ -322,7 +322,7 @@ class Running {
     if (this.#contexts.length > contextsKept) this.#contexts.shift()
   }
 
-  /** All that somebody knows who is shown these versions. */
+  /** The writes that a reader of these versions has seen, directly or not. */
   #seenIn(versions: Versions): Set<string> {
     const seen = new Set<string>()
     for (const version of versions) {
@@ -366,7 +366,7 @@ class Running {
       if (!after.has(nameOf(version))) this.#collected.add(nameOf(version))
   }
 
-  /** An exchange of two replicas as the protocol has it: reports, differences both ways, sync, proof, join. */
+  /** Models an anti-entropy session: reports, differences in both directions, sync, proof, join. */
   async #session(a: ProvingNode, b: ProvingNode): Promise<void> {
     if (a === b || !a.up || !b.up) return
     await a.gossip.refresh()
@@ -397,14 +397,14 @@ class Running {
   async #exchange(a: ProvingNode, b: ProvingNode): Promise<void> {
     const [ofA, ofB] = [this.#lackedBy(b, a), this.#lackedBy(a, b)]
     if (ofA.length > 0) await b.receive(ofA, a)
-    // What the other side has set aside meanwhile is not shipped any more.
+    // Skips versions that were quarantined in the meantime.
     const still = new Set(b.held().map(nameOf))
     const rest = ofB.filter((version) => still.has(nameOf(version)))
     if (rest.length > 0) await a.receive(rest, b)
     await this.#settle()
   }
 
-  /** What `b` holds and `a` neither holds nor has overwritten, without what counts as absent. */
+  /** The versions of `b` that `a` neither holds nor supersedes, except collectable ones. */
   #lackedBy(a: ProvingNode, b: ProvingNode): Versions {
     const held = a.held()
     return this.#present(b, a).filter((version) => !isKnown(held, version, this.#mode))

@@ -5,7 +5,7 @@ import { soundProvingKinds, wentWrong } from './proving-lives.ts'
 
 const livesOfEachKind = 15
 
-describe('nothing that is proven goes wrong in any life', () => {
+describe('watermarks and collection are safe in every life', () => {
   for (const kind of soundProvingKinds) {
     test(kind.name, async () => {
       let collected = 0

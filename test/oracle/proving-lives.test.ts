@@ -3,7 +3,7 @@ import { describe, test } from 'node:test'
 import { provingLife } from './proving-life.ts'
 import { brokenProvingKinds, wentWrong } from './proving-lives.ts'
 
-describe('a life notices what is done', () => {
+describe('the oracle detects a life', () => {
   for (const { noticedBy, rules: broken, ...sound } of brokenProvingKinds) {
     if (noticedBy === null || broken === undefined) continue
     test(sound.name, async () => {

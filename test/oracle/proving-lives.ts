@@ -10,7 +10,7 @@ export interface ProvingKind extends ProvingOptions {
   readonly name: string
 }
 
-/** The circumstances under which nothing may go wrong. */
+/** The faults that the scheme must survive. */
 export const soundProvingKinds: readonly ProvingKind[] = (['siblings', 'lww'] as const).flatMap(
   (mode) => [
     { name: `${mode}: lost and late messages, pauses, fallbacks`, mode },
@@ -36,7 +36,7 @@ export const soundProvingKinds: readonly ProvingKind[] = (['siblings', 'lww'] as
 
 interface Need {
   readonly faults: ProvingFaults
-  /** The seed of a life that goes wrong without the rule; null: rarer than one in thousands, since others make up for it. */
+  /** A seed that fails without the rule; null if other rules almost always compensate. */
   readonly noticedBy: number | null
 }
 
@@ -54,7 +54,7 @@ export interface BrokenKind extends ProvingKind {
   readonly noticedBy: number | null
 }
 
-/** One rule dropped, under the circumstances in which it is needed. */
+/** Schemes with one dropped rule, each with the faults that expose it. */
 export const brokenProvingKinds: readonly BrokenKind[] = (
   Object.keys(soundProving) as (keyof ProvingRules)[]
 ).map((rule) => ({
@@ -68,7 +68,7 @@ export function wentWrong(outcome: ProvingOutcome): boolean {
   return lies > 0 || buried > 0 || resurrected > 0 || lost > 0 || diverged > 0 || tombstonesLeft > 0
 }
 
-// As a script: `proving-lives.ts [LIVES] [FIRST SEED]`; fails where the scheme was wrong.
+// Usage: `node proving-lives.ts [LIVES] [FIRST SEED]`. Exits with 1 if the sound scheme fails.
 if (process.argv[1] === import.meta.filename) {
   const count = Number(process.argv[2] ?? 1000)
   const first = Number(process.argv[3] ?? 1)

@@ -29,7 +29,7 @@ import { newRow } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 
-/** The rules of watermarks; each can be dropped, and then lives go wrong. */
+/** The watermark rules that tests can drop. */
 export interface ProvingRules {
   readonly checkWatermarkOnArrival: boolean
   readonly consultBeforeQuarantine: boolean
@@ -50,7 +50,7 @@ export const soundProving: ProvingRules = {
   collectOnlyBelowWatermark: true
 }
 
-/** What the nodes of one life share. */
+/** The state that the nodes of one life share. */
 export interface ProvingLife {
   readonly rules: ProvingRules
   readonly mode: ConflictMode
@@ -61,11 +61,11 @@ export interface ProvingLife {
   readonly nodeOf: (id: string) => ProvingNode
   readonly nowMs: () => number
   readonly graceMs: number
-  /** What a node held, what arrived, and what was set aside of it; the node tells what it holds now. */
+  /** Called after an ingest. `union` lists the previously held and the incoming versions. */
   readonly onReceived: (node: ProvingNode, union: Versions, quarantined: readonly Dot[]) => void
 }
 
-/** The one key, in the one partition, of a life. */
+/** A life has one key in one partition. */
 export const key = makeObjectKey(Buffer.alloc(8, 7), Buffer.from('bucket'), Buffer.from('key'))
 export const partition = 0
 
@@ -73,7 +73,7 @@ const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 const quarantineBytesMax = 1 << 30
 
-/** What runs between two starts. */
+/** The parts that a restart replaces. */
 interface Session {
   readonly disk: SimulatedDisk
   readonly store: Store
@@ -84,7 +84,7 @@ interface Session {
   readonly gossip: ReportGossip
 }
 
-/** A replica, or a fallback whose row stands for its hints: the real code over a disk that can fail. */
+/** Runs the real code on a simulated disk. On a fallback, the row models its hints. */
 export class ProvingNode {
   readonly id: string
   readonly #life: ProvingLife
@@ -106,7 +106,6 @@ export class ProvingNode {
     return this.#life.replicaIds.includes(this.id)
   }
 
-  /** A tombstone that may go here. */
   collects(version: Version): boolean {
     return this.watermarks.collectable(partition, version, this.#life.nowMs())
   }
@@ -159,7 +158,7 @@ export class ProvingNode {
     return outcome.kind !== 'refused'
   }
 
-  /** The mutant: of a row that cannot be judged as a whole, what can be. */
+  /** Mutant: ingests a refused row version by version. */
   async #receiveParts(arriving: Versions, sender: ProvingNode | null): Promise<void> {
     if (arriving.length < 2) return
     for (const version of arriving) await this.receive([version], sender)
@@ -318,7 +317,7 @@ function gossipOf(
   })
 }
 
-/** The mutant: nothing that arrives is ever at or below the watermark. */
+/** Mutant: hides the watermark from ingest. */
 function unwatched(watermarks: Watermarks): Watermarks {
   return new Proxy(watermarks, {
     get(target, property) {

@@ -27,19 +27,19 @@ export interface NodeOptions {
   readonly history: TrueHistory
 }
 
-/** A write as its coordinator leaves it. */
+/** A write that its coordinator has applied. */
 export interface Generated extends AppliedWrite {
   readonly id: WriteId
-  /** What the writer has been shown from now on, its own write included. */
+  /** The writes that the writer has seen, including this one. */
   readonly seen: ReadonlySet<WriteId>
-  /** Resolves once this node may vouch for the write. */
+  /** Resolves when this node may acknowledge the write. */
   readonly confirmed: Promise<void>
 }
 
 /** The one key of a life. */
 const key = makeObjectKey(Buffer.alloc(8, 7), Buffer.from('bucket'), Buffer.from('key'))
 const damagedValuesMax = 100
-/** Of contexts. So few that many of them have the heads alone. */
+/** The context size limit. It is low so that many contexts consist of heads. */
 export const entriesMax = 4
 const valueRows = Buffer.from('v')
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
@@ -50,13 +50,13 @@ interface Session {
   readonly turn: Turn
 }
 
-/** What the store wants done at the end of the turn, which is at once where that has come. */
+/** The store's end-of-tick callbacks. While the tick is ending, they run at once. */
 interface Turn {
   readonly waiting: (() => void)[]
   isEnding: boolean
 }
 
-/** One node of a life: the real store over a disk that can fail, and the few things that a server does with it. */
+/** Runs the real store on a simulated disk, with a minimal server around it. */
 export class ReplicaNode {
   readonly #options: NodeOptions
   #session: Session
@@ -75,7 +75,7 @@ export class ReplicaNode {
     return new ReplicaNode(options, await openSession(options, new Map()))
   }
 
-  /** Mints a version on the row; `seen` is what the writer has been shown. Null: the row does not know its context. */
+  /** Applies a write whose writer has seen `seen`. Returns null if the row does not know its context. */
   coordinate(write: Write, seen: ReadonlySet<WriteId>, nowMs: number): Generated | null {
     try {
       return this.#coordinate(write, seen, nowMs)
@@ -113,7 +113,7 @@ export class ReplicaNode {
     return { ...result, confirmed: this.#confirmed(durable) }
   }
 
-  /** Takes what another node sent; resolves once this node may vouch for all of it. */
+  /** Merges an object from a peer. Resolves when this node may acknowledge it. */
   receive(object: Uint8Array): Promise<void> {
     const { mode, history } = this.#options
     const { store } = this.#session
@@ -129,7 +129,7 @@ export class ReplicaNode {
     return this.#confirmed(durable)
   }
 
-  /** What the node holds, all values included; damage is found here, and set aside. */
+  /** Reads the row with its values, and drops damaged parts. */
   held(): Versions {
     const { store } = this.#session
     for (let damaged = 0; damaged < damagedValuesMax; damaged++) {
@@ -147,13 +147,13 @@ export class ReplicaNode {
     throw new Error('what was found damaged does not count as missing')
   }
 
-  /** The bytes that go to other nodes; null where there is nothing to tell. */
+  /** The encoded row; null if it is empty. */
   message(): Buffer | null {
     const held = this.held()
     return held.length === 0 ? null : encodeObject(held, 'whole')
   }
 
-  /** Lets the row go, unless it has changed since it was told to others as `message`. */
+  /** Deletes the row unless it has changed since `message` was sent. */
   letGo(message: Buffer): void {
     const now = this.message()
     if (now === null || !equalBytes(now, message)) return
@@ -161,19 +161,18 @@ export class ReplicaNode {
     this.#session.store.mutate(key, () => ({ next: gone, result: null }))
   }
 
-  /** Ends the turn, and everything staged is written. */
+  /** Ends the tick and writes everything that is staged. */
   async settle(): Promise<void> {
     const { turn, store } = this.#session
     while (turn.waiting.length > 0) {
       for (const callback of turn.waiting.splice(0)) callback()
-      // The store goes on by itself where it sweeps up after damage, and is not drained before that is written, too.
+      // Cleanup after damage stages further batches, and `drained` waits for those too.
       turn.isEnding = true
       await store.drained()
       turn.isEnding = false
     }
   }
 
-  /** The operating system writes out what it holds. */
   syncDisk(): void {
     this.#session.disk.sync()
   }
@@ -201,12 +200,12 @@ export class ReplicaNode {
     await this.#reopen(disk.image)
   }
 
-  /** Keeps a copy of the disk as it is now, while the node runs. */
+  /** Copies the disk while the node runs. */
   copyDisk(): void {
     this.#oldDisk ??= this.#session.disk.image
   }
 
-  /** The copy that was kept takes the place of the disk. */
+  /** Restarts the node on the copy. */
   async returnOldDisk(): Promise<void> {
     const image = this.#oldDisk
     this.#oldDisk = null
@@ -220,13 +219,13 @@ export class ReplicaNode {
     if (image !== null) await this.#reopen(image)
   }
 
-  /** The row vanishes from the disk, and nobody notices. */
+  /** Silently deletes the row from the disk. */
   async forget(): Promise<void> {
     await this.settle()
     await this.#session.disk.tamper(key.row, () => null)
   }
 
-  /** The row turns into what it was at the last call but one, and nobody notices; the first call only looks. */
+  /** Silently reverts the row to its state at the previous call. */
   async turnOld(): Promise<void> {
     await this.settle()
     const { disk } = this.#session
@@ -235,7 +234,7 @@ export class ReplicaNode {
     if (old !== null) await disk.tamper(key.row, () => old)
   }
 
-  /** A bit flips in the row, or in the values that are kept apart from it. */
+  /** Flips a bit in the row or in its large values. */
   async damage(): Promise<void> {
     await this.settle()
     const { random } = this.#options
@@ -251,7 +250,7 @@ export class ReplicaNode {
     return this.#options.rules.confirm === 'staged' ? Promise.resolve() : durable
   }
 
-  /** A node that keeps its incarnation against the rules draws the same bytes again. */
+  /** With `kept`, the node draws that incarnation again, against the rules. */
   async #reopen(image: DiskImage, kept?: string): Promise<void> {
     const bytes = () => Buffer.from(kept ?? '', 'latin1')
     const random = kept === undefined ? this.#options.random : { ...this.#options.random, bytes }

@@ -1,12 +1,12 @@
 import type { RandomSource } from '../../core/ports.ts'
 
-/** Randomness that is the same for the same seed, so that whatever it led to can be led to again. */
+/** A deterministic random source. */
 export interface SeededRandom extends RandomSource {
   /** An integer in [0, limit). */
   below(limit: number): number
 }
 
-/** Xorshift with 32 bits of state (Marsaglia 2003): weak, quick, and all that choosing between events needs. */
+/** Xorshift with 32 bits of state (Marsaglia 2003): weak, but enough to choose events. */
 export function seededRandom(seed: number): SeededRandom {
   let state = Math.imul(seed, 2654435761) >>> 0 || 1
   const next = (): number => {

@@ -3,12 +3,12 @@ import { asBuffer } from '../../core/bytes.ts'
 import { adaptLevel } from '../../storage/leveldb/level.ts'
 import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 
-/** The rows that lie on a disk, by their keys as strings of characters below 256. */
+/** The rows of a disk, by their keys in Latin-1. */
 export type DiskImage = ReadonlyMap<string, Buffer>
 
 /**
- * A database in memory that knows which of its batches have been synced. A crash leaves the synced rows and a
- * beginning of the unsynced batches, as the log of a real one does.
+ * An in-memory database that tracks syncs. A crash keeps the synced rows and a prefix of the unsynced batches, like a
+ * write-ahead log.
  */
 export class SimulatedDisk implements Database {
   readonly #database: Database
@@ -60,7 +60,7 @@ export class SimulatedDisk implements Database {
     return this.#database.close()
   }
 
-  /** What a copy of the disk would hold that was taken now. */
+  /** A copy of the current contents. */
   get image(): DiskImage {
     return new Map(this.#synced)
   }
@@ -69,23 +69,22 @@ export class SimulatedDisk implements Database {
     return this.#unsynced.length
   }
 
-  /** The operating system writes out what it was handed. */
   sync(): void {
     this.#apply(this.#unsynced.length)
   }
 
-  /** From now on batches may reach the platter but nobody is told: the moment before a crash. */
+  /** From now on, batches may reach the disk but are never acknowledged. */
   losePower(): void {
     this.#losingPower = true
   }
 
-  /** What is left when the power fails and `batches` of the unsynced ones had been written out by then. */
+  /** The contents after a power failure that keeps `batches` of the unsynced batches. */
   crash(batches: number): DiskImage {
     this.#apply(batches)
     return this.image
   }
 
-  /** Makes something else of the rows under a prefix, behind the back of whoever uses the database. */
+  /** Silently changes or deletes the rows under a prefix. */
   async tamper(prefix: Buffer, change: (value: Buffer) => Buffer | null): Promise<void> {
     this.sync()
     for (const [key, value] of this.#synced) {

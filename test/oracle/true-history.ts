@@ -5,32 +5,32 @@ import { compareDots, covers, formatDot } from '../../storage/versions/version-v
 /** The number of a write in a life. */
 export type WriteId = number
 
-/** What a client may hand back with a write, and what it has really been shown. */
+/** A client's context, and the writes that it has really seen. */
 export interface Knowledge extends CausalContext {
   readonly timeMs: number
   readonly seen: ReadonlySet<WriteId>
 }
 
-/** Everything that went wrong in a life; a sound scheme leaves all of it at zero. */
+/** Counts the violations of a life. A sound scheme has none. */
 export interface Verdict {
-  /** Versions dropped although no version beside them had been written by somebody who had seen them. */
+  /** Dropped versions that no surviving version's writer had seen. */
   lies: number
   /** Versions kept beside, or instead of, one whose writer had seen them. */
   revivals: number
-  /** Version vectors that cover a write which their owner had never been shown. */
+  /** Version vectors that cover a write that their owner never saw. */
   falseClaims: number
-  /** Dots minted twice, or met with another payload. */
+  /** Dots that were generated twice or have two payloads. */
   repeatedDots: number
-  /** Acknowledged writes that neither survived nor were overwritten by what survived. */
+  /** Acknowledged writes that neither survived nor were superseded. */
   lost: number
-  /** One where the life ended with replicas of different bytes. */
+  /** 1 if the replicas differ at the end. */
   diverged: number
 }
 
 interface Written {
   readonly id: WriteId
   readonly version: Version
-  /** All that the writer had been shown, directly or through what it was shown. */
+  /** The writes that the writer had seen, directly or not. */
   readonly seen: ReadonlySet<WriteId>
 }
 
@@ -42,8 +42,8 @@ export const nothingKnown: Knowledge = {
 }
 
 /**
- * The oracle: for each version, by its dot, the writes that its writer had really been shown. Replicas know version
- * vectors; this knows the truth that the vectors stand for (causal histories, Schwarz and Mattern 1994).
+ * Records the writes that each writer had really seen. Version vectors approximate these causal histories (Schwarz and
+ * Mattern 1994).
  */
 export class TrueHistory {
   readonly verdict: Verdict = {
@@ -72,8 +72,8 @@ export class TrueHistory {
   }
 
   /**
-   * Notes a write that was minted, and holds every vector in existence against it. `row`: all that its coordinator holds
-   * now. What one of these has replaced its past may cover, too; where the latest write wins, earlier ones do not matter.
+   * Records a write and checks all vectors against it. Its causal context may also cover writes that a version in the
+   * coordinator's `row` supersedes, and in `lww` mode any earlier write.
    */
   generated(version: Version, seen: ReadonlySet<WriteId>, row: Versions): WriteId {
     const dot = formatDot(version.dot)
@@ -96,7 +96,7 @@ export class TrueHistory {
     return id
   }
 
-  /** All that somebody knows who is shown these versions. */
+  /** The writes that a reader of these versions has seen, directly or not. */
   seenIn(versions: Versions): Set<WriteId> {
     const seen = new Set<WriteId>()
     for (const version of versions) {
@@ -108,8 +108,8 @@ export class TrueHistory {
   }
 
   /**
-   * Whether a context says what its owner has been shown, and no more; of heads alone, what these had seen is said, too. Where
-   * the latest write wins, it makes no difference for earlier ones: those are to give way in any case.
+   * Checks that a context covers exactly the writes that its owner saw. Heads imply their histories. In `lww` mode,
+   * earlier writes do not matter.
    */
   handedOut({ context, headsOnly, timeMs, seen }: Knowledge): void {
     const named = [...this.#byId.values()].filter(({ version }) => covers(context, version.dot))
@@ -126,7 +126,7 @@ export class TrueHistory {
     return this.#mode === 'lww' && timeMs < later.timeMs
   }
 
-  /** Judges what a replica made of what it held and what arrived. */
+  /** Checks the result of a merge. */
   merged(before: Versions, arrived: Versions, after: Versions): void {
     const union = new Map([...before, ...arrived].map((v) => [formatDot(v.dot), this.#of(v)]))
     const kept = new Set(after.map((v) => formatDot(v.dot)))
@@ -153,7 +153,7 @@ export class TrueHistory {
     this.#acknowledged.add(id)
   }
 
-  /** Judges the end of a life, when everything was delivered and every pair has exchanged what it held. */
+  /** Checks the versions that remain after healing. */
   ended(alive: Versions): void {
     const survivors = alive.map((version) => this.#of(version))
     for (const id of this.#acknowledged) {

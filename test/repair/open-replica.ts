@@ -13,10 +13,10 @@ import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { openStore } from '../storage/open-store.ts'
 
-/** What replicas would say of any one version; a replica that is not named is down. */
+/** Each peer's vote on any version. A peer without an entry is down. */
 type Answers = Map<string, { readonly vote: Vote; readonly floor: WatermarkVector }>
 
-/** One replica, n1, of one partition; what n2 and n3 would answer is given. */
+/** Replica n1 of one partition, with scripted answers of n2 and n3. */
 export interface OpenedReplica {
   readonly store: Store
   readonly watermarks: Watermarks
@@ -28,7 +28,7 @@ export interface OpenedReplica {
   readonly settle: () => Promise<void>
 }
 
-/** Of a replica that has not come back from anywhere. */
+/** A gate that never delays reads. */
 export const nobodyReachable = new FirstHearing({
   selfId: 'n1',
   replicasOf: () => [],
@@ -40,7 +40,7 @@ export const noReports = () => new KnownReports(new IncarnationArchives(() => {}
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
-/** Asks on behalf of n1; whom it has asked is added to `asked`. */
+/** Creates the peer check of n1. It appends each peer that it asks to `asked`. */
 export function consult(replicas: readonly string[], answers: Answers, asked: string[]): PeerCheck {
   return new PeerCheck({
     selfId: 'n1',

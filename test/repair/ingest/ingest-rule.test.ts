@@ -39,29 +39,29 @@ const lww: IngestRules = { ...siblings, mode: 'lww' }
 const judged = (what: Version, conclusion: Conclusion) =>
   new Map([[formatDot(what.dot), conclusion]])
 
-describe('what arrives', () => {
-  test('is taken at once where it is new, or where nothing is proven', () => {
+describe('an incoming version', () => {
+  test('is accepted at once if it is above the watermark', () => {
     assert.equal(decideIngest([], [version(6)], siblings).kind, 'take')
     assert.equal(decideIngest([], [version(3)], { ...siblings, watermark: new Map() }).kind, 'take')
   })
 
-  test('is in doubt where it was here once, and nothing here tells of it', () => {
+  test('needs a peer check if it is proven but unknown to the row', () => {
     const arrival = decideIngest([version(4)], [version(3), version(6)], siblings)
     assert.deepEqual(arrival, { kind: 'consult', suspects: [version(3)] })
   })
 
-  test('is known where it is held, or overwritten by what is held', () => {
+  test('is known if the row holds or supersedes it', () => {
     const over = version(4, { causalContext: new Map([[actor, 3]]) })
     assert.equal(decideIngest([version(3)], [version(3)], siblings).kind, 'take')
     assert.equal(decideIngest([over], [version(3)], siblings).kind, 'take')
   })
 
-  test('has lost against a later write where the latest wins, and raises no alarm', () => {
+  test('loses to a later write in lww mode without an alarm', () => {
     assert.equal(decideIngest([version(4)], [version(3)], lww).kind, 'take')
     assert.equal(decideIngest([version(3)], [version(4)], lww).kind, 'consult')
   })
 
-  test('is taken whole or not at all', () => {
+  test('is accepted only with its whole object', () => {
     const both = [version(3), version(6)]
     const refused = decideIngest([], both, siblings, judged(version(3), 'refuse'))
     assert.equal(refused.kind, 'refuse')
@@ -71,7 +71,7 @@ describe('what arrives', () => {
     assert.deepEqual(parted, { kind: 'take', versions: [version(6)], quarantined: [version(3)] })
   })
 
-  test('is in doubt only where it lives, for a node that has found damage', () => {
+  test('needs a peer check in a damaged partition only if it is live', () => {
     const doubting = { ...siblings, inDoubt: true }
     const buried = version(3, { tombstone: true, value: null, size: 0 })
     const taken = decideIngest([], [buried], doubting)
@@ -79,7 +79,7 @@ describe('what arrives', () => {
     assert.equal(decideIngest([], [version(3)], doubting).kind, 'consult')
   })
 
-  test('is taken by a node that has found damage, unless all others know better than its sender', () => {
+  test('is accepted in a damaged partition unless all other replicas outvote its sender', () => {
     assert.equal(concludeInDoubt(['lacks'], 'claims'), 'quarantine')
     assert.equal(concludeInDoubt(['lacks', 'unsure'], 'claims'), 'quarantine')
     assert.equal(concludeInDoubt(['lacks'], 'has'), 'take')
@@ -89,7 +89,7 @@ describe('what arrives', () => {
     assert.equal(concludeInDoubt([], 'claims'), 'take')
   })
 
-  test('is let go, if it is a late delete with nothing left to bury', () => {
+  test('is dropped if it is a late tombstone that supersedes nothing', () => {
     const spent = version(3, { tombstone: true, value: null, size: 0 })
     const taken = decideIngest([version(4)], [spent], siblings)
     assert.deepEqual(taken, { kind: 'take', versions: [], quarantined: [] })
@@ -99,7 +99,7 @@ describe('what arrives', () => {
     assert.equal(decideIngest([], [unproven], siblings).kind, 'consult')
   })
 
-  test('is taken, if it is a delete that the others keep for a while yet', () => {
+  test('is accepted if it is a tombstone within its grace period', () => {
     const young = version(3, { tombstone: true, value: null, size: 0, timeMs: nowMs - 99 })
     const rules = { ...siblings, graceMs: 100 }
     const taken = decideIngest([version(4)], [young], rules)
@@ -108,7 +108,7 @@ describe('what arrives', () => {
     assert.deepEqual(old, { kind: 'take', versions: [], quarantined: [] })
   })
 
-  test('is asked about, if it has expired lately, and set aside where nobody has it, lest it be offered again', () => {
+  test('is quarantined if it expired recently and no replica holds it', () => {
     const expired = version(3, { expiresAtMs: nowMs - 99 })
     const rules = { ...siblings, graceMs: 100 }
     assert.equal(decideIngest([], [expired], rules).kind, 'consult')
@@ -125,10 +125,10 @@ describe('what arrives', () => {
   })
 })
 
-describe('the other replicas', () => {
+describe('votes', () => {
   const votes = fc.array(fc.constantFrom<Vote>('has', 'lacks', 'unknown'), { maxLength: 4 })
 
-  test('are believed: one that has it is enough, and only all that lack it are', () => {
+  test('one holder accepts a version, and quarantine needs all replicas', () => {
     fc.assert(
       fc.property(votes, (all) => {
         const expected = all.includes('has')
@@ -142,7 +142,7 @@ describe('the other replicas', () => {
     )
   })
 
-  test('are not enough where they cannot answer for it, unless all but the receiver hold it', () => {
+  test('holders with a low floor count only if all peers hold the version', () => {
     assert.equal(conclude(['claims', 'lacks'], null), 'refuse')
     assert.equal(conclude(['claims'], 'lacks'), 'refuse')
     assert.equal(conclude(['claims'], 'unknown'), 'refuse')
@@ -150,7 +150,7 @@ describe('the other replicas', () => {
     assert.equal(conclude(['claims', 'claims'], null), 'take')
   })
 
-  test('speak for nobody where they may have lost it themselves', () => {
+  test('a replica that may have lost the version does not count', () => {
     assert.equal(conclude(['unsure'], 'has'), 'take')
     assert.equal(conclude(['unsure', 'unsure'], 'has'), 'take')
     assert.equal(conclude(['unsure'], 'claims'), 'quarantine', 'an old disk brings nothing back')
@@ -161,7 +161,7 @@ describe('the other replicas', () => {
     assert.equal(conclude(['unsure', 'has'], null), 'take')
   })
 
-  test('are none where there are two replicas: then the sender has to answer for itself', () => {
+  test('with two replicas, the floor of the sender decides', () => {
     assert.equal(conclude([], 'has'), 'take')
     assert.equal(conclude([], 'claims'), 'quarantine')
     assert.equal(conclude([], 'lacks'), 'quarantine', 'an old hint brings nothing back')
@@ -169,7 +169,7 @@ describe('the other replicas', () => {
     assert.equal(conclude([], null), 'refuse')
   })
 
-  test('say what they hold, and that they lack only what they once had', () => {
+  test('a replica votes "lacks" only at or below its watermark', () => {
     const held = [version(4)]
     assert.equal(voteOn(version(4).dot, held, watermark, false, 'siblings'), 'has')
     assert.equal(voteOn(version(3).dot, held, watermark, false, 'siblings'), 'lacks')
@@ -178,7 +178,7 @@ describe('the other replicas', () => {
     assert.equal(voteOn(version(4).dot, held, watermark, true, 'siblings'), 'has')
   })
 
-  test('speak against nobody for what they have overwritten, until all have what took its place', () => {
+  test('a replica is unsure until its superseding write is proven', () => {
     const causalContext = new Map([[actor, 3]])
     const says = (held: Version, mode: ConflictMode = 'siblings') =>
       voteOn(version(3).dot, [held], watermark, false, mode)

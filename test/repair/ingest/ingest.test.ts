@@ -33,7 +33,7 @@ async function writtenElsewhere(...values: (string | null)[]): Promise<Versions>
   return versions
 }
 
-/** All replicas are known to have had all that the versions' writers ever wrote. */
+/** Raises the watermark above all writes of these versions' incarnations. */
 function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
   const incarnations = versions.map(({ dot }) => incarnationOf(dot.actor))
   const table: ReportTable = new Map(
@@ -45,7 +45,7 @@ function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
   return table
 }
 
-describe('a version that comes up again', () => {
+describe('a proven version that the replica lacks', () => {
   const prepared = async () => {
     const replica = await openReplica(await memoryDatabase())
     const versions = await writtenElsewhere('ghost')
@@ -54,7 +54,7 @@ describe('a version that comes up again', () => {
     return { replica, versions, floor }
   }
 
-  test('is set aside where the others lack it too, and the sender is told', async () => {
+  test('is quarantined if the other replicas lack it too, and the sender is told', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
     const outcome = await replica.ingest.receive(key, versions, 'n2')
@@ -66,7 +66,7 @@ describe('a version that comes up again', () => {
     assert.equal(replica.ingest.counters.resurrections, 1)
   })
 
-  test('is one alarm, however often its sender brings it', async () => {
+  test('raises one alarm however often it arrives', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
     for (let i = 0; i < 3; i++) {
@@ -76,7 +76,7 @@ describe('a version that comes up again', () => {
     assert.equal(replica.ingest.counters.resurrections, 1)
   })
 
-  test('is taken where another replica has it: it was lost here', async () => {
+  test('is recovered if another replica holds it', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'has', floor })
     assert.deepEqual(await replica.ingest.receive(key, versions, 'n2'), { kind: 'taken' })
@@ -84,7 +84,7 @@ describe('a version that comes up again', () => {
     assert.equal(replica.ingest.counters.regained, 1)
   })
 
-  test('is not taken on the word of a replica whose disk is older', async () => {
+  test('is not accepted on the vote of a replica with an old disk', async () => {
     const { replica, versions } = await prepared()
     replica.answers.set('n3', { vote: 'has', floor: new Map() })
     const outcome = await replica.ingest.receive(key, versions, 'n2')
@@ -92,14 +92,14 @@ describe('a version that comes up again', () => {
     assert.equal(replica.store.read(key), null)
   })
 
-  test('is refused while not all can be asked', async () => {
+  test('is refused while a replica is unreachable', async () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'lacks', floor })
     assert.equal((await replica.ingest.receive(key, versions, null)).kind, 'refused')
     assert.equal(replica.quarantine.count, 0)
   })
 
-  test('is refused, and kept by the sender, where the quarantine is full', async () => {
+  test('is refused and stays with the sender if the quarantine is full', async () => {
     const replica = await openReplica(await memoryDatabase(), 10)
     const versions = await writtenElsewhere('ghost')
     prove(replica, versions)
@@ -109,12 +109,12 @@ describe('a version that comes up again', () => {
     assert.match(outcome.kind === 'refused' ? outcome.reason : '', /quarantine is full/)
   })
 
-  test('is set aside again where the quarantine is full and has it already', async () => {
+  test('counts as quarantined if the full quarantine has it already', async () => {
     const replica = await openReplica(await memoryDatabase(), 400)
     const versions = await writtenElsewhere('ghost')
     prove(replica, versions)
     replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
-    // The sender may have ended before it heard the first answer.
+    // The sender may have crashed before it got the first answer.
     for (let i = 0; i < 2; i++) {
       const outcome = await replica.ingest.receive(key, versions, 'n2')
       assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
@@ -134,7 +134,7 @@ describe('a version that comes up again', () => {
   })
 })
 
-describe('the row of an object that arrives in bytes', () => {
+describe('the row of an encoded object', () => {
   const rowOf = async (objects: readonly Versions[], inBytes: boolean): Promise<Row | null> => {
     const { ingest, store, settle } = await openReplica(await memoryDatabase())
     for (const versions of objects) {
@@ -145,7 +145,7 @@ describe('the row of an object that arrives in bytes', () => {
     return store.read(key)
   }
 
-  test('is the one that its versions give, whatever was held before', async () => {
+  test('equals the encoding of the merged versions', async () => {
     const arrivals = fc.tuple(causalHistories('siblings'), fc.nat(), fc.nat())
     const law = fc.asyncProperty(arrivals, async ([history, one, other]) => {
       const objects = statesOf(history, [one, other]).filter((object) => object.length > 0)
@@ -156,7 +156,7 @@ describe('the row of an object that arrives in bytes', () => {
     await fc.assert(law, { numRuns: 200 })
   })
 
-  test('keeps a large value apart', async () => {
+  test('stores a large value separately', async () => {
     const versions = await writtenElsewhere('v'.repeat(inlineValueBytesMax + 1), 'small')
     const row = await rowOf([versions], true)
     assert.deepEqual(row, await rowOf([versions], false))
@@ -180,15 +180,15 @@ describe('a node that is asked about a version that it lacks', () => {
     return true
   }
 
-  test('says so where its rows are what they should be', async () => {
+  test('votes "lacks" if its rows match the tree', async () => {
     assert.deepEqual(await asked(async () => true), ['lacks'])
   })
 
-  test('is unsure where it may have lost them in a crash', async () => {
+  test('votes "unsure" if it may have lost rows in a crash', async () => {
     assert.deepEqual(await asked(async () => false), ['unsure'])
   })
 
-  test('does not know where rows turn out to have gone behind its back, or cannot be read', async () => {
+  test('votes "unknown" if rows have vanished or are unreadable', async () => {
     assert.deepEqual(await asked(forgetting), ['unknown'])
     assert.deepEqual(await asked(() => Promise.reject(new Error('an unreadable table'))), [
       'unknown'
@@ -196,8 +196,8 @@ describe('a node that is asked about a version that it lacks', () => {
   })
 })
 
-describe('a node that starts again', () => {
-  test('has not regained what it forgot over damage', async () => {
+describe('a restarted node', () => {
+  test('does not regain a watermark that damage voided', async () => {
     const database = await memoryDatabase()
     const before = await openReplica(database)
     prove(before, await writtenElsewhere('value'))
@@ -208,7 +208,7 @@ describe('a node that starts again', () => {
     assert.equal(watermarks.floor(0).size, 0)
   })
 
-  test('still answers for what it was about to have proven, once that was synced', async () => {
+  test('keeps its synced prepared proofs', async () => {
     const database = await memoryDatabase()
     const before = await openReplica(database)
     const table: ReportTable = new Map([['incarnat', { member: 'n9', upTo: 7, lower: new Map() }]])
@@ -221,7 +221,7 @@ describe('a node that starts again', () => {
     assert.equal(watermarks.vector(0).size, 0)
   })
 
-  test('still knows what was proven, and what is in quarantine', async () => {
+  test('keeps its proofs and its quarantine', async () => {
     const database = await memoryDatabase()
     const before = await openReplica(database)
     const versions = await writtenElsewhere('ghost')
@@ -275,7 +275,7 @@ describe('collection', () => {
     assert.deepEqual([collection.counts.held, collection.counts.collected], [0, 1])
   })
 
-  test('goes on where part of the index cannot be read', async () => {
+  test('continues if part of the index is unreadable', async () => {
     const database = await memoryDatabase()
     const isIndex = (place: Buffer) => place[0] === 't'.charCodeAt(0)
     const { replica, collection } = await open({
@@ -297,9 +297,7 @@ describe('collection', () => {
     assert.notEqual(replica.store.dotGenerator.incarnation, incarnation, 'it may have minted there')
   })
 
-  test('counts a row once, also where the disk is too slow for the one after it', async ({
-    mock
-  }) => {
+  test('counts a row once even if the next one meets backpressure', async ({ mock }) => {
     const { replica, collection } = await open()
     for (const name of ['one', 'two', 'three']) {
       await replica.ingest.receive(keyOf(name), await writtenElsewhere(null), null)
@@ -314,7 +312,7 @@ describe('collection', () => {
     assert.deepEqual([collection.counts.held, collection.counts.waitingForGrace], [3, 3])
   })
 
-  test('a row goes with its last version', async () => {
+  test('deletes a row with its last version', async () => {
     const { replica, collection } = await open()
     const versions = await writtenElsewhere(null)
     await replica.ingest.receive(key, versions, null)

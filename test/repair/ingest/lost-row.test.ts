@@ -22,12 +22,12 @@ async function valuesIn(cluster: SimCluster): Promise<string[]> {
   return siblings.map(({ value }) => String(value)).sort()
 }
 
-/** As where rows of every partition were found damaged. */
+/** Marks every partition as damaged. */
 function findDamage({ arriving }: Node): void {
   for (let partition = 0; partition < 8; partition++) arriving.watermarks.forget(partition)
 }
 
-it('a write is taken by a replica that has lost the row unnoticed, while another one is down', async () => {
+it('a replica that silently lost a row accepts a write while another one is down', async () => {
   const cluster = await startCluster(3, 'hints.enabled=false')
   const [, second, third] = cluster.nodes
   assert.ok(second && third)
@@ -41,7 +41,7 @@ it('a write is taken by a replica that has lost the row unnoticed, while another
   assert.deepEqual(await valuesIn(cluster), ['one', 'two'])
 })
 
-it('a value is not let go by a replica that has lost it unnoticed, for another one that has found damage', async () => {
+it('a silently lost row and a damaged replica do not outvote the last copy', async () => {
   const cluster = await startCluster(2, 'replication.n=2')
   await write(cluster, 'one')
   await cluster.time.advance(20_000)
@@ -51,7 +51,7 @@ it('a value is not let go by a replica that has lost it unnoticed, for another o
   assert.deepEqual(await valuesIn(cluster), ['one', 'two'])
 })
 
-it('a value is not let go by a replica that has crashed and lost it, for another one that has found damage', async () => {
+it('a row lost in a crash and a damaged replica do not outvote the last copy', async () => {
   const cluster = await startCluster(2, 'replication.n=2')
   const [, second] = cluster.nodes
   assert.ok(second)

@@ -16,7 +16,7 @@ import {
 } from '../../storage/open-store.ts'
 import { noReports } from '../open-replica.ts'
 
-test('a sweep goes on where the partition that it is in the middle of is taken from the node', async () => {
+test('a sweep continues if its current partition leaves the node', async () => {
   const { store, settle } = await openStore(await memoryDatabase())
   for (let i = 0; i < 100; i++) put(store, keyOf(`key ${i}`), writeOf(null))
   await settle()
@@ -28,7 +28,7 @@ test('a sweep goes on where the partition that it is in the middle of is taken f
   assert.equal(collection.counts.held, 0)
 })
 
-test('nothing stays in the index of a tombstone whose row has vanished', async () => {
+test('the index entry of a vanished row is deleted', async () => {
   const database = await memoryDatabase()
   const { store, settle } = await openStore(database)
   for (const name of ['there', 'vanished']) put(store, keyOf(name), writeOf(null))
@@ -44,7 +44,7 @@ test('nothing stays in the index of a tombstone whose row has vanished', async (
   )
 })
 
-test('an expiring value that was damaged is in the index again once it is whole', async () => {
+test('a damaged expiring value returns to the index when it is repaired', async () => {
   const database = await memoryDatabase()
   const { store, settle } = await openStore(database)
   const key = keyOf('key')
@@ -66,7 +66,7 @@ test('an expiring value that was damaged is in the index again once it is whole'
   assert.deepEqual(valuesOf(store, key), [])
 })
 
-test('what an expired value had replaced does not come back once that one is collected', async () => {
+test('collecting an expired value does not resurrect the value that it superseded', async () => {
   const key = keyOf('key')
   const [a, b, c] = [await open(), await open(), await open()]
   const { version: old } = put(b, key, writeOf('old')).result
@@ -81,7 +81,7 @@ test('what an expired value had replaced does not come back once that one is col
   })
   await collection.collectSome(Infinity)
   assert.deepEqual(valuesOf(a, key), ['first', 'last'])
-  // Somebody who was shown these two merges them, and a late copy of what `brief` had replaced reaches another replica.
+  // A client merges these two. Then a late copy of the value that `brief` superseded reaches another replica.
   const shown = (a.read(key)?.versions ?? []).map(seen)
   const context = new Map(shown.flatMap((vector) => [...vector]))
   const merged = put(a, key, writeOf('merged', { context }), 64, nowMs)
@@ -102,7 +102,7 @@ function seen({
   return new Map([[dot.actor, dot.counter]])
 }
 
-/** Of a node that is the only replica of everything, and keeps what is dead unless it is told otherwise. */
+/** The collection of a sole replica. By default, nothing is collectable. */
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
     store,

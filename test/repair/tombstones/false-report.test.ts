@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
-it('writes outlive a peer that reports more of their node than it has written', async () => {
+it('writes survive a false report that their incarnation has ended', async () => {
   const settings = ['repair.intervalMs=1000']
   const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
   assert.equal(await cluster.start(), true)

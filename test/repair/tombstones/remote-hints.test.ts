@@ -34,8 +34,8 @@ const hintedDots: fc.Arbitrary<HintedDots> = fc
   )
   .map((dots) => new Map(Object.entries(dots).map(([p, counters]) => [+p, new Map(counters)])))
 
-describe('writes under way', () => {
-  it('have the least counter that has begun and not ended, in whatever order they end', () => {
+describe('writes in flight', () => {
+  it('bound the report by their least counter, in whatever order they end', () => {
     const steps = fc.array(fc.tuple(fc.boolean(), fc.nat(300)), { maxLength: 600 })
     fc.assert(
       fc.property(steps, (steps) => {
@@ -44,7 +44,7 @@ describe('writes under way', () => {
         let counter = 0
         for (const [begins, which] of steps) {
           if (begins) {
-            // Counters may be left out: a write that fails at once has none under way.
+            // A write that fails at once leaves a gap in the counters.
             counter += 1 + (which % 3)
             open.push(counter)
             writes.begun(dotOf(counter))
@@ -62,8 +62,8 @@ describe('writes under way', () => {
   })
 })
 
-describe('hints elsewhere', () => {
-  it('make a node vouch for less until the write has found its places', () => {
+describe('remote hints', () => {
+  it('are possible until the write has ended', () => {
     const elsewhere = new HintsElsewhere()
     for (const counter of [1, 2, 3]) elsewhere.begun(dotOf(counter))
     elsewhere.ended(dotOf(1))
@@ -93,7 +93,7 @@ describe('hints elsewhere', () => {
     assert.equal(least(), null)
   })
 
-  it('count where they were handed over while the holder was being asked', () => {
+  it('count if they were sent during a question to the holder', () => {
     const elsewhere = new HintsElsewhere()
     const answer = elsewhere.ask('b', [present])
     elsewhere.kept('b', 7, dotOf(5))
@@ -102,7 +102,7 @@ describe('hints elsewhere', () => {
     assert.equal(leastAt(elsewhere.least(['b']), 7), 5)
   })
 
-  it('of members that have been removed count no more', () => {
+  it('of removed members do not count', () => {
     const elsewhere = new HintsElsewhere()
     elsewhere.kept('b', 7, dotOf(5))
     assert.equal(leastAt(elsewhere.least(['c']), 7), null)
@@ -121,7 +121,7 @@ describe('hints elsewhere', () => {
     assert.equal(elsewhere.isKnownOf(present, ['b', 'c']), true)
   })
 
-  it('of two sources have the lesser number wherever both have one', () => {
+  it('of two sources merge to the lesser counters', () => {
     fc.assert(
       fc.property(hintedDots, hintedDots, (a, b) => {
         const met = meetHintedDots(a, b)
@@ -137,8 +137,8 @@ describe('hints elsewhere', () => {
   })
 })
 
-describe('what peers say of their hints', () => {
-  it('comes back as it was said, and "nothing" is not "not known yet"', () => {
+describe('the encoding of hinted dots', () => {
+  it('round-trips, and distinguishes "none" from "unknown"', () => {
     fc.assert(
       fc.property(hintedDots, (dots) => {
         assert.deepEqual(decodeHintedDots(encodeHintedDots(dots)), dots)
@@ -150,7 +150,7 @@ describe('what peers say of their hints', () => {
     assert.deepEqual(decodeAbout(encodeIds(incarnations)), new Set(incarnations))
   })
 
-  it('is refused with a DecodeError where it makes no sense', () => {
+  it('rejects malformed input with a DecodeError', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (noise) => {
         for (const decode of [decodeHintedDots, decodeAbout]) {

@@ -17,7 +17,7 @@ interface Node {
   readonly asked: ReportRequest[]
 }
 
-/** A node that knows nothing yet; `peer` answers what it asks, as it came from the wire. */
+/** Creates an empty node whose requests go to `peer`. */
 function openNode(selfId: string, peer: () => Node): Node {
   const asked: ReportRequest[] = []
   const watermarks = new Watermarks({
@@ -55,7 +55,7 @@ function openNode(selfId: string, peer: () => Node): Node {
   return { watermarks, hearing, exchange, asked }
 }
 
-test('a node that has come back hears the watermarks of a peer in one exchange, however many differ', async () => {
+test('one round of gossip fetches all watermarks of a peer, however many differ', async () => {
   const back: Node = openNode('n1', () => peer)
   const peer: Node = openNode('n2', () => back)
   const numbers = Array.from({ length: partitions }, (_, partition) => partition)

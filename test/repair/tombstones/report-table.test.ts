@@ -44,7 +44,7 @@ const numberAt = (table: ReportTable, incarnation: string, partition: number): n
   return report === undefined ? 0 : reportedAt(report, partition)
 }
 
-describe('tables of reports', () => {
+describe('report tables', () => {
   test('merging is commutative, associative and idempotent, down to the bytes', () => {
     fc.assert(
       fc.property(tables, tables, tables, (a, b, c) => {
@@ -60,7 +60,7 @@ describe('tables of reports', () => {
     )
   })
 
-  test('of two numbers the greater stands, partition by partition', () => {
+  test('the greater counter wins in each partition', () => {
     fc.assert(
       fc.property(tables, tables, (a, b) => {
         const merged = merge(a, b)
@@ -79,7 +79,7 @@ describe('tables of reports', () => {
     )
   })
 
-  test('the bytes of a table, which are kept with it, hold on to no other memory', () => {
+  test('cached encodings retain no larger buffers', () => {
     const live = { member: 'n1', upTo: 7, lower: new Map() }
     const settled = { member: 'n1', upTo: ended, lower: new Map() }
     const table = new Map([
@@ -91,7 +91,7 @@ describe('tables of reports', () => {
     }
   })
 
-  test('bytes come back as the table that they were, and no other bytes are taken', () => {
+  test('the encoding round-trips and is canonical', () => {
     fc.assert(
       fc.property(tables, fc.uint8Array({ maxLength: 60 }), (table, noise) => {
         const decoded = unpackTable(packTable(table))

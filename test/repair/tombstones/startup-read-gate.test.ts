@@ -28,8 +28,8 @@ function openHearing(): Opened {
   return { hearing, reachable, timers }
 }
 
-describe('the first hearing of peers', () => {
-  it('is due of the replicas that can be reached, and of nobody else', () => {
+describe('the startup read gate', () => {
+  it('waits only for reachable replicas', () => {
     const { hearing, reachable } = openHearing()
     assert.equal(hearing.isDue(0), false, 'nobody can be reached')
     reachable.add('b')
@@ -39,7 +39,7 @@ describe('the first hearing of peers', () => {
     assert.equal(hearing.isDue(0), false)
   })
 
-  it('is due of who asks, since it is there', () => {
+  it('counts the asking peer as reachable', () => {
     const { hearing } = openHearing()
     assert.equal(hearing.isDue(0, 'c'), true)
     assert.equal(hearing.isDue(0, 'd'), false, 'it has no copy of what it asks for')
@@ -47,7 +47,7 @@ describe('the first hearing of peers', () => {
     assert.equal(hearing.isDue(0, 'c'), false)
   })
 
-  it('lets a read wait for all who are due, and for no longer than the timer', async () => {
+  it('delays a read until all replicas are heard or the timeout passes', async () => {
     const { hearing, reachable, timers } = openHearing()
     assert.equal(hearing.settled(0), null)
     reachable.add('b').add('c')

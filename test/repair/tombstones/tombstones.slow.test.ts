@@ -44,7 +44,7 @@ const collectedBy = ({ node }: { readonly node: Node | null }) =>
 const allCollected = (cluster: SimCluster) =>
   cluster.nodes.every((node) => collectedBy(node) === keys.length)
 
-/** Whether something that was written is not proven yet. */
+/** Whether a reported write is still unproven. */
 function isHeldUp({ repair, arriving }: Node): boolean {
   return repair.trees.partitions.some((partition) => {
     const { pairsWithoutProof, pairsNotUpToDate } = arriving.watermarks.holdup(partition)
@@ -55,7 +55,7 @@ function isHeldUp({ repair, arriving }: Node): boolean {
 const rootsOf = ({ node }: { readonly node: Node | null }) =>
   node?.repair.trees.partitions.map((partition) => toHex(node.repair.trees.root(partition)))
 
-/** What any node would tell of the keys. */
+/** The distinct states that the nodes return for the keys. */
 async function statesOf(cluster: SimCluster): Promise<string[]> {
   const states: string[] = []
   for (let index = 0; index < 3; index++) {
@@ -107,7 +107,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('keep no old disk from being brought level that has what would have expired since', async () => {
+  it('do not block the repair of an old disk that holds expired values', async () => {
     const cluster = await startCluster(6, 60_000)
     await writeAll(cluster, 200)
     await cluster.time.advance(20_000)
@@ -126,7 +126,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('bury also what a node with an old disk is asked for as soon as it is there', async () => {
+  it('hold for reads from a node that has just returned with an old disk', async () => {
     const cluster = await startCluster(3)
     await writeAll(cluster)
     const [, , third] = cluster.nodes
@@ -155,7 +155,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('are not taken back in what a node with an old disk lists', async () => {
+  it('hold for listings from a node with an old disk', async () => {
     const cluster = await startCluster(3)
     await writeAll(cluster)
     await cluster.time.advance(20_000)
@@ -204,7 +204,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('are not missed, once they are gone, by readers that had seen them', async () => {
+  it('do not make a context stale by being collected', async () => {
     const cluster = new SimCluster({ seed: 4, nodes: 5, settings: settings() })
     assert.equal(await cluster.start(), true)
     const node = cluster.nodeAt(0)
@@ -221,7 +221,7 @@ describe('tombstones in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(isGone, patienceMs), true)
     for (const index of cluster.nodes.keys()) assert.equal((await read(index)).state, 'none')
 
-    // A replica that cannot be asked may be the one that has what was seen.
+    // An unreachable replica may hold the version that the reader saw.
     const holder = cluster.nodes.find((each) => collectedBy(each) === 1)
     holder?.crash()
     await cluster.time.advance(10_000)
@@ -230,7 +230,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const each of cluster.nodes) if (each !== holder) await cluster.settle(each.stop())
   })
 
-  it('bring nothing back where a disk from before the delete returns', async () => {
+  it('hold after collection if a disk from before the delete returns', async () => {
     const cluster = await startCluster(2)
     await writeAll(cluster)
     await cluster.time.advance(20_000)
@@ -258,9 +258,9 @@ describe('tombstones in a simulated cluster', () => {
     const [one] = aside
     assert.ok(one)
     const { quarantine } = cluster.nodeAt(2)
-    // Two who ask at the same time bring it back once.
+    // Two concurrent requests restore it once.
     await cluster.settle(Promise.all([one, one].map(({ id }) => quarantine.restore(id))))
-    // So do nodes that have both set it aside, one after the other.
+    // So do consecutive requests to two nodes that both quarantined it.
     const others = cluster.nodes.flatMap(({ node }) =>
       node?.arriving.quarantine.get(one.id) ? [node.quarantine] : []
     )
@@ -275,7 +275,7 @@ describe('tombstones in a simulated cluster', () => {
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
-  it('give back a value also where the same is there for a shorter time', async () => {
+  it('allow restoring a value although an equal one with an earlier expiry exists', async () => {
     const cluster = await startCluster(7)
     const { data, quarantine } = cluster.nodeAt(0)
     const value = Buffer.from('a')

@@ -24,7 +24,7 @@ function node(selfId: string) {
   return { watermarks, facts: new WatermarkFacts(watermarks) }
 }
 
-/** Everything that `from` has to tell `to` goes over, and is asked for only where it is not known. */
+/** Offers the facts of `from` to `to`, and transfers the unknown ones. */
 function tell(
   from: ReturnType<typeof node>,
   to: ReturnType<typeof node>,
@@ -41,7 +41,7 @@ function tell(
   return { offers, unknown }
 }
 
-test('an exchange that outlasts what is remembered of its reports proves nothing, and says so', () => {
+test('a session whose table was evicted fails to prepare its proof', () => {
   const { facts } = node('n1')
   const [begun] = facts.offers(partitions, 'n2')
   assert.equal(begun?.kind, 'table')
@@ -53,7 +53,7 @@ test('an exchange that outlasts what is remembered of its reports proves nothing
   assert.throws(() => facts.prepareProof(note), /took too long/)
 })
 
-test('an exchange that proves something now and then is remembered, on both sides, however long it takes', () => {
+test('a long session keeps its table on both sides while it prepares proofs', () => {
   const [n1, n2] = [node('n1'), node('n2')]
   const [begun] = tell(n1, n2, 'n1', 'n2').offers
   assert.ok(begun)
@@ -69,7 +69,7 @@ test('an exchange that proves something now and then is remembered, on both side
   }
 })
 
-describe('what an exchange tells', () => {
+describe('a fact in a session', () => {
   test('lets the third replica conclude, and is not sent again', () => {
     const [n1, n3] = [node('n1'), node('n3')]
     n1.watermarks.reports.learn(tableOf(9))
@@ -89,7 +89,7 @@ describe('what an exchange tells', () => {
     assert.deepEqual(tell(n1, n3, 'n1', 'n3').unknown, [])
   })
 
-  test('is no proof where damage was found since the exchange began', () => {
+  test('proves nothing if damage was found during the session', () => {
     const n1 = node('n1')
     n1.watermarks.reports.learn(tableOf(9))
     const note = () => {
@@ -122,7 +122,7 @@ describe('what an exchange tells', () => {
     assert.equal(n3.watermarks.isBehind(0), true)
   })
 
-  test('holds on to no other memory where it is kept', () => {
+  test('retains no larger buffer in the cache', () => {
     const [n1, n3] = [node('n1'), node('n3')]
     n1.watermarks.noteProof(partitions, 'n2', tableOf(9))
     const { offers } = tell(n1, n3, 'n1', 'n3')

@@ -65,8 +65,8 @@ const versionOf = (counter: number, causalContext: readonly [Actor, number][] = 
   contentHash: Buffer.alloc(16)
 })
 
-describe('a partition is level', () => {
-  test('once it was found equal with every other replica, and not where rows turn out to be gone', () => {
+describe('a partition is in sync', () => {
+  test('once it was equal with every other replica since the last damage', () => {
     const { watermarks, level } = open('n1')
     watermarks.noteProof([0, 1], 'n2', tableOf(7))
     watermarks.hearProof({ pair: makePair('n3', 'n2'), table: tableOf(7), partitions: all })
@@ -76,7 +76,7 @@ describe('a partition is level', () => {
     assert.deepEqual(level, [0])
   })
 
-  test('where there is no other replica', () => {
+  test('if there is no other replica', () => {
     const { watermarks, level } = open('n1', ['n1'])
     watermarks.reevaluate()
     assert.deepEqual(level, [0, 1, 2])
@@ -84,7 +84,7 @@ describe('a partition is level', () => {
 })
 
 describe('a watermark', () => {
-  test('is forgotten with what this node had proven, once its rows were found damaged', () => {
+  test('is voided by damage, along with the proofs of this node', () => {
     const { watermarks, changes } = open('n1')
     proveAll(watermarks, tableOf(7))
     changes.length = 0
@@ -96,7 +96,7 @@ describe('a watermark', () => {
       changes.map(({ list }) => list),
       ['doubt', 'kept n1 n2', 'proof n1 n2', 'kept n1 n3', 'proof n1 n3', 'watermark']
     )
-    // What others prove among themselves does not bring it back; an exchange of its own with each of them does.
+    // Only this node's own sessions with each peer restore it.
     watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(9), partitions: [0] })
     assert.equal(watermarks.vector(0).size, 0)
     watermarks.noteProof([0], 'n2', tableOf(9))
@@ -104,7 +104,7 @@ describe('a watermark', () => {
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 9 }), true)
   })
 
-  test('a proof that was only prepared goes the same way', () => {
+  test('loses prepared proofs to damage too', () => {
     const { watermarks } = open('n1')
     watermarks.noteProof(all, 'n3', tableOf(6))
     watermarks.prepareProof(all, 'n2', tableOf(6))
@@ -113,7 +113,7 @@ describe('a watermark', () => {
     assert.deepEqual(new Map(watermarks.floor(1)), vectorOf(6))
   })
 
-  test('that was forgotten does not come back with one peer, which may have lost the same', () => {
+  test('is not restored by one peer, which may have lost the same row', () => {
     const { watermarks } = open('n1')
     proveAll(watermarks, tableOf(7))
     watermarks.forget(0)
@@ -128,12 +128,12 @@ describe('a watermark', () => {
     assert.equal(watermarks.isBehind(0), false)
   })
 
-  test('that was forgotten is no reason to answer no reads where a peer concludes from proofs made since', () => {
+  test('of a peer that combines proofs from before and after the damage does not block reads', () => {
     const { watermarks } = open('n1')
     watermarks.noteProof([0], 'n2', tableOf(5))
     watermarks.noteProof([0], 'n3', tableOf(7))
     watermarks.forget(0)
-    // n3 is down from now on, and n2 knows what the two had proven.
+    // n3 is down from now on, and n2 knows its proof with n1.
     watermarks.prepareProof([0], 'n2', tableOf(9))
     watermarks.noteProof([0], 'n2', tableOf(9))
     watermarks.hear(0, vectorOf(7))
@@ -142,7 +142,7 @@ describe('a watermark', () => {
     assert.equal(watermarks.isBehind(0), true, 'it was never equal with n3 up to there')
   })
 
-  test('that was forgotten is no such reason after a restart either', async () => {
+  test('of such a peer does not block reads after a restart either', async () => {
     const database = await memoryDatabase()
     const { watermarks, settle } = await openReplica(database)
     watermarks.noteProof([0], 'n2', tableOf(5))
@@ -158,7 +158,7 @@ describe('a watermark', () => {
     assert.equal(restarted.isBehind(0), true, 'it was never equal with n3 up to there')
   })
 
-  test('is forgotten in no time, also once for each leaf of a partition whose rows have vanished', () => {
+  test('is cheap to void once for each leaf of a partition', () => {
     const partitions = 4096
     const replicasOf = () => ['n1', 'n2', 'n3']
     const watermarks = new Watermarks({ selfId: 'n1', partitions, replicasOf, onChange: () => {} })
@@ -170,7 +170,7 @@ describe('a watermark', () => {
     assert.ok(user + system < 500_000, `it took ${user + system} microseconds`)
   })
 
-  test('that was forgotten stays so over a restart', async () => {
+  test('stays voided across a restart', async () => {
     const database = await memoryDatabase()
     const { watermarks, settle } = await openReplica(database)
     for (const peer of ['n2', 'n3']) watermarks.noteProof([0], peer, tableOf(7))
@@ -188,7 +188,7 @@ describe('a watermark', () => {
     assert.equal(restarted.atOrBelow(0, { actor, counter: 7 }), true)
   })
 
-  test('of an old disk that is damaged as well is behind, until it has exchanged', () => {
+  test('of an old and damaged disk is behind until a session ends equal', () => {
     for (const isHeardFirst of [true, false]) {
       const { watermarks } = open('n1')
       proveAll(watermarks, tableOf(3))
@@ -205,7 +205,7 @@ describe('a watermark', () => {
     }
   })
 
-  test('has no more reports than a table that can be read: only those that are there already still rise', () => {
+  test('still gets newer reports of known incarnations if the table is full', () => {
     const { watermarks } = open('n1')
     const settled = (from: number, count: number): ReportTable => {
       const names = Array.from({ length: count }, (_, i) => String(from + i).padStart(8, '0'))
@@ -220,7 +220,7 @@ describe('a watermark', () => {
     assert.equal(table.get(incarnation)?.upTo, 9)
   })
 
-  test('of the only replica is not forgotten: nobody could bring it level', () => {
+  test('of a sole replica is not voided', () => {
     const { watermarks } = open('n1', ['n1'])
     watermarks.reports.learn(tableOf(7))
     watermarks.forget(0)
@@ -239,7 +239,7 @@ describe('a watermark', () => {
     assert.equal(watermarks.atOrBelow(3, { actor, counter: 1 }), false, 'held by others')
   })
 
-  test('stays lower where hints hold a write back, and never falls', () => {
+  test('stays below hinted writes and never falls', () => {
     const { watermarks } = open('n1')
     proveAll(watermarks, tableOf(9, [[2, 4]]))
     assert.equal(watermarks.atOrBelow(1, { actor, counter: 9 }), true)
@@ -260,7 +260,7 @@ describe('a watermark', () => {
     assert.ok(risen.every(({ content }) => content === encodeWatermark(watermarks.vector(0))))
   })
 
-  test('of itself a node believes no hearsay', () => {
+  test('ignores relayed proofs about this node', () => {
     const { watermarks } = open('n1')
     watermarks.noteProof(all, 'n2', tableOf(9))
     for (const other of ['n1', 'n2']) {
@@ -269,20 +269,20 @@ describe('a watermark', () => {
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 1 }), false)
   })
 
-  test('the only replica has nobody to prove anything with', () => {
+  test('of a sole replica follows the reports', () => {
     const { watermarks } = open('n1', ['n1'])
     watermarks.reports.learn(tableOf(5))
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 5 }), true)
   })
 
-  test('joins no more of a peer than the exchange has proven', () => {
+  test('adopts no more from a peer than the session has proven', () => {
     const { watermarks } = open('n1')
     watermarks.join(0, vectorOf(9), tableOf(6))
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 6 }), true)
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 7 }), false)
   })
 
-  test('says what it waits for', () => {
+  test('names the pairs and members that hold it up', () => {
     const { watermarks } = open('n1')
     watermarks.reports.learn(tableOf(9))
     watermarks.noteProof(all, 'n2', tableOf(8))
@@ -293,7 +293,7 @@ describe('a watermark', () => {
   })
 })
 
-test('what peers have named stays known under its name while proofs come in', () => {
+test('recent watermarks of peers stay available by name', () => {
   const { watermarks } = open('n1')
   const isNamed = (counter: number) =>
     watermarks.vectorNamed(nameOfWatermark(vectorOf(counter))) !== null
@@ -307,7 +307,7 @@ test('what peers have named stays known under its name while proofs come in', ()
 })
 
 describe('a tombstone', () => {
-  test('may go once it and all that it buries are at or below the watermark', () => {
+  test('is collectable once its dot and causal context are at or below the watermark', () => {
     const { watermarks } = open('n1')
     proveAll(watermarks, tableOf(5))
     const other = makeActor('incarn.2', 1)
@@ -321,7 +321,7 @@ describe('a tombstone', () => {
 })
 
 describe('a node is behind', () => {
-  test('where a peer can answer for more than its own exchanges have proven', () => {
+  test('if the watermark of a peer exceeds its own proofs', () => {
     const { watermarks } = open('n1')
     watermarks.noteProof(all, 'n2', tableOf(5))
     watermarks.noteProof(all, 'n3', tableOf(5))
@@ -332,7 +332,7 @@ describe('a node is behind', () => {
     assert.equal(watermarks.isBehind(1), false)
   })
 
-  test('not where a peer has noted the proof of an exchange whose last answer was lost', () => {
+  test('not if the last answer of a prepared session was lost', () => {
     const { watermarks, changes } = open('n1')
     watermarks.noteProof(all, 'n3', tableOf(6))
     watermarks.prepareProof([0, 1], 'n2', tableOf(6))
@@ -349,7 +349,7 @@ describe('a node is behind', () => {
     assert.equal(watermarks.vector(0).size, 0, 'it is no proof')
   })
 
-  test('until an equal exchange lets it join', () => {
+  test('until a session ends equal', () => {
     const { watermarks } = open('n1')
     watermarks.hear(0, vectorOf(6))
     watermarks.join(0, vectorOf(6), tableOf(5))
