@@ -10,24 +10,26 @@ import { compareDots, covers, type Dot, formatDot } from '../../storage/versions
 import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 
 /**
- * What another replica says of a version that came up again. `claims`: it holds it, but cannot answer for all that the
- * asking node knows to be proven, so that its disk may be an old copy. `damaged`: neither can it, but only since it has found
- * damage there. `unsure`: it lacks it, but may have lost it in a crash without knowing, or has overwritten it with what others
- * may not have yet.
+ * A replica's answer about a version in a peer check.
+ *
+ * - `has`: it holds the version, and its floor covers the asking node's watermark.
+ * - `claims`: it holds the version, but its floor is lower, so its disk may be an old copy.
+ * - `damaged`: it holds the version, and its floor is lower only because of damage.
+ * - `lacks`: it once had the version and no longer does.
+ * - `unsure`: it may have lost the version in a crash, or superseded it with an unproven write.
  */
 export type Vote = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unknown'
 
-/** What one replica says of some versions, in their order. */
 export interface Votes {
   readonly votes: readonly Vote[]
-  /** All that it can answer for. */
+  /** See `Watermarks.floor`. */
   readonly floor: WatermarkVector
 }
 
-/** `take`: it was lost here. `quarantine`: it was overwritten or deleted, and everybody knew. `refuse`: not known yet. */
+/** `take`: the version was lost here. `quarantine`: it is resurrected. `refuse`: undecided. */
 export type Conclusion = 'take' | 'quarantine' | 'refuse'
 
-/** By `formatDot` of the version. */
+/** Keyed by `formatDot`. */
 export type Conclusions = ReadonlyMap<string, Conclusion>
 
 export const noConclusions: Conclusions = new Map()
@@ -35,36 +37,31 @@ export const noConclusions: Conclusions = new Map()
 export interface IngestRules {
   readonly mode: ConflictMode
   readonly watermark: WatermarkVector
-  /** Tells tombstones and expired versions from live ones. */
   readonly nowMs: number
-  /** For how long what is dead is kept whatever is proven. */
   readonly graceMs: number
-  /**
-   * Rows of the partition were found damaged, and the watermark is what this node could answer for without that: only what
-   * lives is suspicious.
-   */
+  /** The partition is damaged. Then only live versions are suspect. */
   readonly inDoubt?: boolean
 }
 
-export type Arrival =
+export type IngestDecision =
   | { readonly kind: 'take'; readonly versions: Versions; readonly quarantined: Versions }
-  | { readonly kind: 'consult'; readonly suspects: Versions }
-  | { readonly kind: 'refuse'; readonly suspects: Versions }
+  | { readonly kind: 'askPeers' | 'refuse'; readonly suspects: Versions }
 
 const nothing: Versions = []
 
 /**
- * Whether what arrives may be merged into what is held. A version at or below the watermark was here once. If neither it
- * nor anything that overwrote it is here now, it was either lost or rightly let go, and absence alone does not tell
- * which: the other replicas are consulted, and `conclusions` is what came of it. An object is taken whole or not at all,
- * because its pasts would claim the part that was left out.
+ * Decides whether incoming versions may be merged into a row.
+ *
+ * A version at or below the watermark was here once. If the row neither holds nor supersedes it, it
+ * was either lost or deleted, and only a peer check can tell which. An object is taken whole or not
+ * at all, because its causal contexts would cover an omitted part.
  */
 export function decideIngest(
   held: Versions,
   arriving: Versions,
   rules: IngestRules,
   conclusions: Conclusions = noConclusions
-): Arrival {
+): IngestDecision {
   const { watermark } = rules
   if (watermark.size === 0 || !arriving.some(({ dot }) => isAtOrBelow(watermark, dot))) {
     return { kind: 'take', versions: arriving, quarantined: nothing }
@@ -77,20 +74,20 @@ export function decideIngest(
     const { dot } = version
     const isDead = rules.inDoubt === true && !isLive(version, rules.nowMs)
     const isNew = isDead || !isAtOrBelow(watermark, dot) || isKnown(held, version, rules.mode)
-    const spent = isNew ? null : spentOf(held, version, rules)
-    const conclusion = isNew || spent === 'kept' ? 'take' : conclusions.get(formatDot(dot))
+    const dead = isNew ? null : classifyDead(held, version, rules)
+    const conclusion = isNew || dead === 'kept' ? 'take' : conclusions.get(formatDot(dot))
     if (conclusion === 'take') versions.push(version)
-    else if (spent === 'gone') continue
+    else if (dead === 'gone') continue
     else if (conclusion === 'quarantine') quarantined.push(version)
     else suspects.push(version)
     refused ||= conclusion === 'refuse'
   }
   if (refused) return { kind: 'refuse', suspects }
-  if (suspects.length > 0) return { kind: 'consult', suspects }
+  if (suspects.length > 0) return { kind: 'askPeers', suspects }
   return { kind: 'take', versions, quarantined }
 }
 
-/** Held, or overwritten by what is held. Where the latest write wins, a later one has overwritten all earlier ones. */
+/** Whether the row holds or supersedes the version. */
 export function isKnown(held: Versions, version: Version, mode: ConflictMode): boolean {
   return held.some((other) => {
     if (compareDots(other.dot, version.dot) === 0 || covers(other.causalContext, version.dot))
@@ -100,28 +97,26 @@ export function isKnown(held: Versions, version: Version, mode: ConflictMode): b
 }
 
 /**
- * What becomes of a version that is dead, proven, and buries nothing here, so that it is no resurrection whoever brings it;
- * null: it is another one. `gone`: it would be collected as soon as it was taken, as a late or repeated delete. `kept`: a
- * tombstone that the other replicas keep for a while, and that was lost here. A value that has expired lately is neither: it
- * may have been deleted before, and whoever still holds it would go on offering it.
+ * Classifies a version that is dead, proven and supersedes nothing here, so that it needs no peer
+ * check: `gone` after the grace period, `kept` for a younger tombstone. A recently expired value is
+ * neither: it may have been deleted, and its holder would offer it until it is quarantined.
  */
-function spentOf(
+function classifyDead(
   held: Versions,
   version: Version,
   { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
   if (isLive(version, nowMs) || !coversVersion(watermark, version)) return null
-  const buries =
+  const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
-  if (buries) return null
+  if (supersedes) return null
   if (deadForMs(version, nowMs) >= graceMs) return 'gone'
   return version.tombstone ? 'kept' : null
 }
 
 /**
- * What this replica says when it is consulted. `behind`: it has an old copy of its disk, or a new one, so that what it
- * lacks proves nothing; what it holds it says, and the other side sees that it cannot answer for it. What was overwritten
- * here is not gone before all have what took its place: this may be the only replica that does.
+ * Casts this replica's vote. Absence proves nothing on a disk that is `behind`. Nor does it while
+ * the superseding write is unproven, because this replica may hold the only copy of that write.
  */
 export function voteOn(
   dot: Dot,
@@ -132,7 +127,7 @@ export function voteOn(
 ): Vote {
   if (held.some((version) => compareDots(version.dot, dot) === 0)) return 'has'
   if (behind || !isAtOrBelow(watermark, dot)) return 'unknown'
-  // Where the latest write wins it need not have seen what it replaced.
+  // In lww mode, a write also supersedes versions that it has not seen.
   const hasReplaced = ({ causalContext }: Version) => mode === 'lww' || covers(causalContext, dot)
   const isReplaced = held.some(
     (version) => hasReplaced(version) && !isAtOrBelow(watermark, version.dot)
@@ -141,10 +136,12 @@ export function voteOn(
 }
 
 /**
- * Of the opinions of all replicas but the receiver and the sender, and, where that is a replica, what the sender says
- * itself. With nobody to ask nothing is concluded: otherwise one lost row would take the other copies with it. What all
- * others claim is taken though none can answer for it: two old disks would have to have come back at once. Who is unsure does
- * not speak against anybody: two nodes that lost a row in one crash would take the third copy with them.
+ * Tallies the votes of the replicas other than the receiver and the sender. `sender` is null if the
+ * sender is not a replica.
+ *
+ * The receiver's absence alone never quarantines, or one lost row would destroy the other copies.
+ * Unsure replicas abstain, or two that lost a row in one crash would destroy the third copy. A
+ * version that all peers claim is taken: two old disks would have had to return at once.
  */
 export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   if (votes.includes('has')) return 'take'
@@ -159,7 +156,7 @@ function isClaim(vote: Vote): boolean {
   return vote === 'claims' || vote === 'damaged'
 }
 
-/** As `conclude`, where nobody is known to hold the version, so that nobody can lose it. */
+/** Like `conclude`, for a version without a known holder: no copy is at stake. */
 export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   return conclude(
     votes.map((vote) => (vote === 'unsure' ? 'lacks' : vote)),
@@ -167,10 +164,7 @@ export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = nul
   )
 }
 
-/**
- * As `conclude`, for a node that has found rows of the partition damaged: most of what arrives was lost there. It takes
- * everything but what all others have let go and its sender cannot answer for, as from an old disk.
- */
+/** Like `conclude`, for a damaged partition, where a missing version was most likely lost. */
 export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   const sure = votes.filter((vote) => vote !== 'unsure')
   const isGone = sure.length > 0 && sure.every((vote) => vote === 'lacks')
@@ -178,10 +172,10 @@ export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = nu
 }
 
 /**
- * There is only the sender besides: either it can answer for what it holds, or it has come back with an old disk. What its
- * row lacks it has as an old hint. Where it has merely found damage, and others may have lost the version, it holds the last copy.
+ * Decides by the sender's vote alone. `claims` means an old disk and `lacks` an old hint. A damaged
+ * sender holds the last copy if the other replicas may have lost theirs.
  */
-function concludeAlone(sender: Vote | null, isAnybodyUnsure: boolean): Conclusion {
-  if (sender === 'has' || (sender === 'damaged' && isAnybodyUnsure)) return 'take'
+function concludeAlone(sender: Vote | null, isAnyUnsure: boolean): Conclusion {
+  if (sender === 'has' || (sender === 'damaged' && isAnyUnsure)) return 'take'
   return sender !== null && (isClaim(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
 }

@@ -8,7 +8,6 @@ import {
   type Change,
   DamagedRowError,
   type Mutation,
-  type NewRow,
   type Store
 } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
@@ -16,88 +15,69 @@ import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { type ConflictMode, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { FirstHearing } from '../tombstones/startup-read-gate.ts'
+import type { StartupReadGate } from '../tombstones/startup-read-gate.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import {
-  type Arrival,
   type Conclusions,
   conclude,
   concludeInDoubt,
   decideIngest,
+  type IngestDecision,
   noConclusions,
   type Votes,
   voteOn
 } from './ingest-rule.ts'
 import type { PeerCheck } from './peer-check.ts'
 
-/** What became of an object that arrived. It is taken whole, but for what was set aside, or not at all. */
+/** An object is taken whole, apart from quarantined versions, or refused. */
 export type ReceiveOutcome =
   | { readonly kind: 'taken' }
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
   | { readonly kind: 'refused'; readonly reason: string }
 
-export interface IngestCounters {
-  /** Versions that came up again and were set aside, here or at the sender: the resurrection alarm. */
-  resurrections: number
-  peerChecks: number
-  /** Versions that had been lost here and were taken again. */
-  regained: number
-  refused: number
-}
-
-export interface IngestOptions {
+interface IngestOptions {
   readonly selfId: string
   readonly store: Store
   readonly clock: Clock
-  /** By which clock versions of a partition have expired, as the collection has it. */
+  /** The time by which collection judges the partition's versions. */
   readonly nowMsOf: (partition: number) => number
-  /** For how long what is dead is kept whatever is proven. */
   readonly graceMs: number
   readonly log: Log
   readonly partitions: number
   readonly watermarks: Watermarks
-  readonly hearing: FirstHearing
+  readonly startupGate: StartupReadGate
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /**
-   * Holds the rows around the key against what the hash tree says; damage makes the watermark forget the partition. Resolves
-   * with whether the tree could know of all rows that there should be.
+   * Verifies the key's leaf against the Merkle tree; a mismatch voids the partition's watermark.
+   * Resolves with false if the tree may itself have missed rows in a crash.
    */
-  readonly checkRows?: (key: ObjectKey) => Promise<boolean>
+  readonly checkRows: (key: ObjectKey) => Promise<boolean>
 }
 
 const taken: ReceiveOutcome = { kind: 'taken' }
 const peerChecksMax = 3
-const reason = 'all other replicas knew it, and none of them holds it any more'
+const reason = 'all other replicas have deleted or superseded this version'
 const undecided =
-  'a version in it was once known to all replicas and is not held here, and not all of them can be asked now whether it was deleted; try again later'
+  'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry'
 const full =
-  'a version in it has to be set aside and the quarantine is full: restore or drop what is there (anneal quarantine)'
+  'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'
 
-const unwanted = 'the exchange that brought it was ended'
-const always = () => true
-
-/** Takes in what arrives from elsewhere, unless it may be a ghost: see `decideIngest`. */
+/** Merges objects from peers into the store, and quarantines resurrected versions. */
 export class Ingest {
   readonly #options: IngestOptions
-  readonly counters: IngestCounters = {
-    resurrections: 0,
-    peerChecks: 0,
-    regained: 0,
-    refused: 0
-  }
+  /** `regained` counts versions that were lost here and taken again. */
+  readonly counters = { resurrections: 0, peerChecks: 0, regained: 0, refused: 0 }
 
   constructor(options: IngestOptions) {
     this.#options = options
   }
 
   /**
-   * Resolves once what was taken or set aside is durable, and at once where the object was refused. `sender` is the node
-   * that holds the object; null where it is nobody's any more. `bytes` are those that the object came in, if any.
-   *
-   * Errors: throws or rejects with `overloaded`, or what the store has failed with.
+   * Ingests an object and resolves when the result is durable. `sender` is its holder, if any, and
+   * `bytes` its encoding. Errors: throws or rejects with `overloaded` or the store's failure.
    */
   receive(
     key: ObjectKey,
@@ -108,13 +88,12 @@ export class Ingest {
     const watermark = this.#watermarkOf(key)
     const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)
     if (result.kind === 'take') return durable.then(isTaken)
-    return this.#consult(key, arriving, sender, result.suspects, watermark)
+    return this.#askPeers(key, arriving, sender, result.suspects, watermark)
   }
 
   /**
-   * As `receive`, but it answers as soon as the object is judged and staged, at once where nothing is suspicious;
-   * `Store.sync` says when that is durable. For rows by the thousand. What `isWanted` no longer wants when others have
-   * been asked about it is refused.
+   * Like `receive`, for bulk repair: returns once the object is staged, so the caller must sync.
+   * Refuses the object if `isWanted` is false after a peer check.
    */
   take(
     key: ObjectKey,
@@ -126,60 +105,47 @@ export class Ingest {
     const watermark = this.#watermarkOf(key)
     const { result } = this.#merge(key, { versions: arriving, bytes }, watermark)
     if (result.kind === 'take') return taken
-    return this.#consult(key, arriving, sender, result.suspects, watermark, isWanted)
+    return this.#askPeers(key, arriving, sender, result.suspects, watermark, isWanted)
   }
 
-  /**
-   * Whether this node's data directory is older than what its peers have proven, or may be, since some of them have not
-   * been heard yet: then it answers no reads.
-   */
+  /** Whether this node must not serve reads of the key, because its disk may be an old copy. */
   isBehind(key: ObjectKey, asking: string | null = null): boolean {
-    return this.#isBehind(partitionOf(key.token, this.#options.partitions), asking)
+    return this.#isBehind(this.#partitionOf(key), asking)
   }
 
-  /** Whether rows of the partition were found damaged, and nothing says that the disk is an old copy. */
+  /** Whether the key's partition is damaged but not behind. */
   isOnlyDamaged(key: ObjectKey): boolean {
     return this.#isInDoubt(key) && !this.isBehind(key)
   }
 
-  /** What reads of the key wait for: see `FirstHearing.settled`. */
-  hearing(key: ObjectKey, asking: string | null = null): Promise<void> | null {
-    const { hearing, partitions } = this.#options
-    return hearing.settled(partitionOf(key.token, partitions), asking)
+  /** See `StartupReadGate.opened`. */
+  startupWait(key: ObjectKey, asking: string | null): Promise<void> | null {
+    return this.#options.startupGate.opened(this.#partitionOf(key), asking)
   }
 
-  /** Whether this node may answer for all of the partition, once it knows: see `isBehind`. */
+  /** Waits for the startup gate, then resolves with whether the partition may be read. */
   async answersFor(partition: number, asking: string | null): Promise<boolean> {
-    await this.#options.hearing.settled(partition, asking)
+    await this.#options.startupGate.opened(partition, asking)
     return !this.#isBehind(partition, asking)
   }
 
   #isBehind(partition: number, asking: string | null): boolean {
-    const { watermarks, hearing } = this.#options
-    return watermarks.isBehind(partition) || hearing.isDue(partition, asking)
+    const { watermarks, startupGate } = this.#options
+    return watermarks.isBehind(partition) || startupGate.isClosed(partition, asking)
   }
 
-  /** 8 bytes that name the watermark of the key's partition; empty where there is none. */
+  /** The 8-byte name of the key's watermark; empty if there is none. */
   watermarkName(key: ObjectKey): Uint8Array {
-    const { watermarks, partitions } = this.#options
-    const watermark = watermarks.vector(partitionOf(key.token, partitions))
+    const watermark = this.#options.watermarks.vector(this.#partitionOf(key))
     return watermark.size === 0 ? noBytes : Buffer.from(nameOfWatermark(watermark), 'hex')
   }
 
-  /**
-   * What this replica says of versions that another one asks about, and what it can answer for. Before it speaks against
-   * the other copies it makes sure that it has not lost its own behind its back.
-   */
+  /** Answers a peer check. Before it votes `lacks`, the replica verifies that it has lost no rows. */
   async votes(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
-    const said = this.#votesNow(key, dots)
-    const { checkRows } = this.#options
-    if (checkRows === undefined || !said.votes.includes('lacks')) return said
-    let isSure: boolean
-    try {
-      isSure = await checkRows(key)
-    } catch {
-      return { ...said, votes: dots.map(() => 'unknown') }
-    }
+    const unchecked = this.#votesNow(key, dots)
+    if (!unchecked.votes.includes('lacks')) return unchecked
+    const isSure = await this.#checkRows(key)
+    if (isSure === null) return { ...unchecked, votes: dots.map(() => 'unknown') }
     const checked = this.#votesNow(key, dots)
     if (isSure) return checked
     const votes = checked.votes.map((one) => (one === 'lacks' ? 'unsure' : one))
@@ -187,8 +153,8 @@ export class Ingest {
   }
 
   #votesNow(key: ObjectKey, dots: readonly Dot[]): Votes {
-    const { store, watermarks, partitions, modeOf } = this.#options
-    const partition = partitionOf(key.token, partitions)
+    const { store, watermarks, modeOf } = this.#options
+    const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
     const watermark = watermarks.vector(partition)
     try {
@@ -197,18 +163,17 @@ export class Ingest {
       const mode = modeOf(key)
       return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode)) }
     } catch (thrown) {
-      // Whoever cannot read its row knows neither what it has nor what it lacks.
       if (!(thrown instanceof DamagedRowError)) throw thrown
       return { floor, votes: dots.map(() => 'unknown') }
     }
   }
 
-  /** All other replicas knew that these versions of this node are gone: they leave the row for the quarantine. */
-  setAside(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
+  /** Moves versions that a peer found to be resurrected from the row to the quarantine. */
+  quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
     const { selfId, store, quarantine } = this.#options
     const isNamed = ({ dot }: { readonly dot: Dot }) =>
       dots.some((other) => compareDots(dot, other) === 0)
-    const remove = (current: Row | null): { next: NewRow | null; result: Versions } => {
+    const remove = (current: Row | null): Change<Versions> => {
       const gone = current?.versions.filter(isNamed) ?? []
       if (current === null || gone.length === 0 || !quarantine.fits(key, gone)) {
         return { next: null, result: [] }
@@ -217,16 +182,17 @@ export class Ingest {
       const versions = current.versions.filter((version) => !isNamed(version))
       return { next: { versions, localActor: null }, result: whole }
     }
-    return store.mutate(key, remove, ({ result }) => this.#quarantine(key, result, selfId)).durable
+    return store.mutate(key, remove, ({ result }) => this.#quarantineRows(key, result, selfId))
+      .durable
   }
 
-  async #consult(
+  async #askPeers(
     key: ObjectKey,
     arriving: Versions,
     sender: string | null,
     doubtful: Versions,
     askedAt: WatermarkVector,
-    isWanted: () => boolean = always
+    isWanted = () => true
   ): Promise<ReceiveOutcome> {
     const { peerCheck } = this.#options
     let suspects = doubtful
@@ -241,47 +207,38 @@ export class Ingest {
       const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide)
       const isAgainst = [...answers.values()].some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
+        // If this node silently lost the row, it must take the version, which may be the last copy.
         const isSure = await this.#checkRows(key)
         if (isSure === null) return this.#refuse(undecided)
         isUnsure = !isSure
         if (isUnsure) continue
       }
-      if (!isWanted()) return this.#refuse(unwanted)
+      if (!isWanted()) return this.#refuse('the anti-entropy session has ended')
       const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
       watermark = this.#watermarkOf(key)
-      // What somebody held when he answered may have been overwritten and proven gone since the watermark was another.
+      // If the watermark has risen, a version that a voter held may have been deleted since.
       const conclusions = isCurrent ? answers : noConclusions
       const arrived = { versions: arriving, bytes: null }
       const { result, durable } = this.#merge(key, arrived, watermark, conclusions, sender)
-      if (result.kind === 'refuse') return this.#refuse(result.isFull ? full : undecided)
-      if (result.kind === 'consult') suspects = result.suspects
-      else {
+      if (result.kind === 'take') {
         await durable
-        return this.#concluded(result.quarantined, conclusions)
+        this.counters.regained += [...conclusions.values()].filter((one) => one === 'take').length
+        if (result.quarantined.length === 0) return taken
+        return { kind: 'quarantined', dots: result.quarantined.map(({ dot }) => dot) }
       }
+      if (result.kind === 'refuse') return this.#refuse(result.isFull ? full : undecided)
+      suspects = result.suspects
     }
     return this.#refuse(undecided)
   }
 
-  /**
-   * Rows around the key may have gone behind the back of this node, which is in doubt once it finds that out. Then it takes
-   * what it has lost, where it would refuse every write of the key until all others can be asked, or let go of the last copy.
-   * Null where the rows cannot be read; otherwise as `checkRows`.
-   */
+  /** Resolves with null if the rows are unreadable. */
   async #checkRows(key: ObjectKey): Promise<boolean | null> {
     try {
-      return (await this.#options.checkRows?.(key)) ?? true
+      return await this.#options.checkRows(key)
     } catch {
       return null
     }
-  }
-
-  #concluded(quarantined: Versions, conclusions: Conclusions): ReceiveOutcome {
-    for (const conclusion of conclusions.values()) {
-      if (conclusion === 'take') this.counters.regained++
-    }
-    if (quarantined.length === 0) return taken
-    return { kind: 'quarantined', dots: quarantined.map(({ dot }) => dot) }
   }
 
   #refuse(reason: string): ReceiveOutcome {
@@ -289,29 +246,27 @@ export class Ingest {
     return { kind: 'refused', reason }
   }
 
-  /** One mutation: judges by what is held now, and merges what may be taken. */
+  /** Decides and merges in one mutation, so that the row cannot change in between. */
   #merge(
     key: ObjectKey,
-    arriving: Arriving,
+    arriving: Incoming,
     watermark: WatermarkVector,
     conclusions: Conclusions = noConclusions,
     sender: string | null = null
   ): Mutation<Judged> {
-    const { store, modeOf, partitions, nowMsOf, graceMs } = this.#options
+    const { store, modeOf, quarantine, nowMsOf, graceMs } = this.#options
     const mode = modeOf(key)
-    // Hardly anything is dead, and for nothing else it matters what time it is.
+    // Computing the time is costly, and only dead versions need it.
     const mayBeDead = arriving.versions.some((one) => one.tombstone || one.expiresAtMs > 0)
-    const nowMs = mayBeDead ? nowMsOf(partitionOf(key.token, partitions)) : 0
+    const nowMs = mayBeDead ? nowMsOf(this.#partitionOf(key)) : 0
     const rules = { mode, watermark, nowMs, graceMs, inDoubt: this.#isInDoubt(key) }
     const change = (current: Row | null): Change<Judged> => {
       const held = current?.versions ?? []
       const judged = decideIngest(held, arriving.versions, rules, conclusions)
       if (judged.kind !== 'take') return { next: null, result: judged }
-      if (!this.#fits(key, judged.quarantined)) {
-        return {
-          next: null,
-          result: { kind: 'refuse', suspects: judged.quarantined, isFull: true }
-        }
+      const suspects = judged.quarantined
+      if (suspects.length > 0 && !quarantine.fits(key, suspects)) {
+        return { next: null, result: { kind: 'refuse', suspects, isFull: true } }
       }
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
@@ -321,16 +276,12 @@ export class Ingest {
     }
     if (conclusions.size === 0) return store.mutate(key, change)
     return store.mutate(key, change, ({ result }) =>
-      result.kind === 'take' ? this.#quarantine(key, result.quarantined, sender ?? '') : []
+      result.kind === 'take' ? this.#quarantineRows(key, result.quarantined, sender ?? '') : []
     )
   }
 
-  #fits(key: ObjectKey, versions: Versions): boolean {
-    return versions.length === 0 || this.#options.quarantine.fits(key, versions)
-  }
-
-  /** What is there already came up once more, as where its sender has no room to set it aside: that is no new alarm. */
-  #quarantine(key: ObjectKey, versions: Versions, from: string): SystemRowChange[] {
+  /** A version that is in the quarantine already raises no second alarm. */
+  #quarantineRows(key: ObjectKey, versions: Versions, from: string): SystemRowChange[] {
     if (versions.length === 0) return []
     const { clock, log, quarantine } = this.#options
     const sinceMs = clock.now()
@@ -338,47 +289,41 @@ export class Ingest {
     const changes = quarantine.add(entries)
     if (changes.length === 0) return changes
     this.counters.resurrections += changes.length
+    const dots = versions.map(({ dot }) => formatDot(dot))
     log.warn(
-      {
-        bucket: String(key.bucket),
-        key: String(key.key),
-        from,
-        dots: versions.map(({ dot }) => formatDot(dot))
-      },
-      'a version came up again that all other replicas had done away with, as from an old disk; it is in quarantine: see `anneal quarantine`'
+      { bucket: String(key.bucket), key: String(key.key), from, dots },
+      'quarantined a resurrected version, possibly from an old disk; see `anneal quarantine`'
     )
     return changes
   }
 
-  /**
-   * What arrives is held against it: what has reached all replicas, as far as this node knows, or, where it has found rows
-   * damaged, as far as it knew.
-   */
   #watermarkOf(key: ObjectKey): WatermarkVector {
-    const { watermarks, partitions } = this.#options
-    const partition = partitionOf(key.token, partitions)
-    return watermarks.doubt(partition) ?? watermarks.vector(partition)
+    const partition = this.#partitionOf(key)
+    return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
   }
 
   #isInDoubt(key: ObjectKey): boolean {
-    const { watermarks, partitions } = this.#options
-    return watermarks.doubt(partitionOf(key.token, partitions)) !== null
+    return this.#options.watermarks.doubt(this.#partitionOf(key)) !== null
+  }
+
+  #partitionOf({ token }: ObjectKey): number {
+    return partitionOf(token, this.#options.partitions)
   }
 }
 
-interface Arriving {
+interface Incoming {
   readonly versions: Versions
-  /** `encodeObject(versions, 'whole')`; null where they are not at hand. */
+  /** `encodeObject(versions, 'whole')`, if available. */
   readonly bytes: Uint8Array | null
 }
 
-/** What arrived is all that is held from now on, nearly always: then its bytes are those of the row. */
-function bytesOf(versions: Versions, { versions: arriving, bytes }: Arriving): Buffer | null {
+/** Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. */
+function bytesOf(versions: Versions, { versions: arriving, bytes }: Incoming): Buffer | null {
   if (bytes === null || versions.length !== arriving.length) return null
   const isSame = versions.every((version, i) => version === arriving[i] && !isLargeValue(version))
   return isSame ? asBuffer(bytes) : null
 }
 
-type Judged = Arrival & { readonly isFull?: boolean }
+type Judged = IngestDecision & { readonly isFull?: boolean }
 
 const isTaken = (): ReceiveOutcome => taken

@@ -3,7 +3,7 @@ import type { RepairService } from './repair-service.ts'
 
 interface Listeners {
   readonly service: Pick<RepairService, 'markPriority'>
-  readonly watermarks: Pick<Watermarks, 'forget'>
+  readonly watermarks: Pick<Watermarks, 'markDamaged'>
 }
 
 type Mark = (listeners: Listeners) => void
@@ -25,7 +25,7 @@ export class PriorityMarks {
   /** Rows of the partition are damaged, missing or stale, so its proofs no longer hold. */
   damaged(partition: number): void {
     this.#notify(({ service, watermarks }) => {
-      watermarks.forget(partition)
+      watermarks.markDamaged(partition)
       service.markPriority(partition, 'damage was found')
     })
   }

@@ -19,20 +19,20 @@ class Holder {
  * Otherwise: a write is in this node's row and in one hint, the node reports it and loses its disk,
  * the watermark passes the write, and the last copy is quarantined as a resurrected version.
  */
-export class HintsElsewhere {
+export class RemoteHints {
   /** The counters of the writes in flight, in ascending order. */
   readonly #inFlight = new Map<Incarnation, Set<number>>()
   readonly #holders = new Map<string, Holder>()
 
-  /** Marks a write as in flight. Until `ended`, it may become a hint on any member. */
-  begun({ actor, counter }: Dot): void {
+  /** Marks a write as in flight. Until `endWrite`, it may become a hint on any member. */
+  beginWrite({ actor, counter }: Dot): void {
     const id = incarnationOf(actor)
     const counters = this.#inFlight.get(id)
     if (counters === undefined) this.#inFlight.set(id, new Set([counter]))
     else counters.add(counter)
   }
 
-  ended({ actor, counter }: Dot): void {
+  endWrite({ actor, counter }: Dot): void {
     this.#inFlight.get(incarnationOf(actor))?.delete(counter)
   }
 
@@ -43,7 +43,7 @@ export class HintsElsewhere {
   }
 
   /** Records that a member has stored the write as a hint. */
-  kept(member: string, partition: number, { actor, counter }: Dot): void {
+  noteHint(member: string, partition: number, { actor, counter }: Dot): void {
     lower(this.#holder(member).recent, partition, incarnationOf(actor), counter)
   }
 

@@ -14,7 +14,7 @@ import { decodeIds, encodeIds } from './incarnation-archives.ts'
 import type { HintedDots } from './remote-hints.ts'
 import { decodeTable, encodeTable } from './report-table-codec.ts'
 import { Reporter, type ReporterOptions } from './reporter.ts'
-import type { FirstHearing } from './startup-read-gate.ts'
+import type { StartupReadGate } from './startup-read-gate.ts'
 import {
   decodeWatermark,
   encodeWatermark,
@@ -29,7 +29,7 @@ type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
 
 export interface ReportGossipOptions extends ReporterOptions {
   readonly watermarks: Watermarks
-  readonly hearing: FirstHearing
+  readonly startupGate: StartupReadGate
   readonly partitions: number
   /** Whether both this node and the peer are replicas of the partition. */
   readonly isShared: (partition: number, peer: string) => boolean
@@ -65,9 +65,9 @@ export class ReportGossip {
   }
 
   start(): void {
-    const { timers, random, lookEveryMs, members, isUp, hearing } = this.#options
+    const { timers, random, lookEveryMs, members, isUp, startupGate } = this.#options
     if (this.#closed) return
-    const isUrgent = members().others.some((peer) => isUp(peer) && !hearing.hasHeard(peer))
+    const isUrgent = members().others.some((peer) => isUp(peer) && !startupGate.hasHeard(peer))
     const delayMs = (isUrgent ? startupPollMs : lookEveryMs) * (0.75 + random.fraction() / 2)
     this.#timer = timers.set(() => this.#poll(), delayMs)
   }
@@ -80,11 +80,11 @@ export class ReportGossip {
   /** Fetches new reports from all reachable members. */
   async refresh(): Promise<void> {
     this.#reporter.report()
-    await Promise.all(this.#options.members().others.map((peer) => this.exchangeWith(peer)))
+    await Promise.all(this.#options.members().others.map((peer) => this.gossipWith(peer)))
   }
 
   /** Resolves with false if the peer gave no valid answer. */
-  async exchangeWith(peer: string): Promise<boolean> {
+  async gossipWith(peer: string): Promise<boolean> {
     if (this.#closed || !this.#options.isUp(peer)) return false
     try {
       const answer = await this.#askAboutHints(peer)
@@ -130,7 +130,7 @@ export class ReportGossip {
     this.#reportAndArchive()
     for (const peer of members().others) {
       if (!isUp(peer)) this.#fresh.delete(peer)
-      else if (!this.#fresh.has(peer)) void this.exchangeWith(peer)
+      else if (!this.#fresh.has(peer)) void this.gossipWith(peer)
     }
     this.start()
   }
@@ -144,7 +144,7 @@ export class ReportGossip {
   async #askAboutHints(peer: string): Promise<Reported | null> {
     this.#reporter.report()
     const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
-    const answered = this.#options.elsewhere.ask(peer, ids)
+    const answered = this.#options.remoteHints.ask(peer, ids)
     const about = answered === null ? noBytes : encodeIds(ids)
     let hinted: HintedDots | null = null
     try {
@@ -198,7 +198,7 @@ export class ReportGossip {
 
   /** Notes a peer's watermarks. Resolves with whether all of them could be fetched. */
   async #hear(peer: string, encoded: Uint8Array): Promise<boolean> {
-    const { watermarks, partitions, isShared, hearing } = this.#options
+    const { watermarks, partitions, isShared, startupGate } = this.#options
     const names = decodeNames(encoded, partitions)
     const missing = new Set(names.filter((name) => name !== null))
     const vectors = new Map<string | null, WatermarkVector>()
@@ -221,7 +221,7 @@ export class ReportGossip {
       if (vector !== undefined && isShared(partition, peer)) watermarks.hear(partition, vector)
     })
     const isComplete = names.length > 0 && missing.size === 0
-    if (isComplete) hearing.heard(peer)
+    if (isComplete) startupGate.heard(peer)
     return isComplete
   }
 

@@ -4,7 +4,7 @@ import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { archiveLevelMax } from './incarnation-archives.ts'
 import type { KnownReports } from './known-reports.ts'
-import { type HintedDots, type HintsElsewhere, meetHintedDots } from './remote-hints.ts'
+import { type HintedDots, meetHintedDots, type RemoteHints } from './remote-hints.ts'
 import { archiveLevelOf, type IncarnationReport, isSettled, lowerNowhere } from './report-table.ts'
 import { ended } from './watermark-vector.ts'
 
@@ -13,7 +13,7 @@ export interface ReporterOptions {
   readonly dotGenerator: Pick<DotGenerator, 'incarnation' | 'counter' | 'ended'>
   /** The least counters in this node's hints; null until the hints are indexed. */
   readonly hinted: (incarnations: ReadonlySet<Incarnation>) => HintedDots | null
-  readonly elsewhere: HintsElsewhere
+  readonly remoteHints: RemoteHints
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
   /** Whether the peer is connected and its release supports archives. */
   readonly isUpgraded: (peer: string) => boolean
@@ -56,20 +56,20 @@ export class Reporter {
   }
 
   report(): void {
-    const { selfId, dotGenerator, members, hinted, elsewhere } = this.#options
+    const { selfId, dotGenerator, members, hinted, remoteHints } = this.#options
     const { others } = members()
     const unsettled = this.unsettled()
     const local = hinted(new Set(unsettled.keys()))
-    const hints = local && meetHintedDots(local, elsewhere.least(others))
+    const hints = local && meetHintedDots(local, remoteHints.least(others))
     const table = new Map([[this.#placeholderOf(selfId), plainReport(selfId, 0)]])
     for (const [id, member] of unsettled) {
       const isRunning = id === dotGenerator.incarnation
       // This node tracks the hints of its running incarnation. For the others it must ask.
-      const areHintsKnown = isRunning || elsewhere.isKnownOf(id, others)
+      const areHintsKnown = isRunning || remoteHints.isKnownOf(id, others)
       // Until all members have answered, an orphan may be the running incarnation of one of them.
       if (!areHintsKnown && this.#reports.orphans.has(id)) continue
       const last = isRunning ? dotGenerator.counter : ended
-      const upTo = hints !== null && areHintsKnown ? elsewhere.settledUpTo(id, last) : 0
+      const upTo = hints !== null && areHintsKnown ? remoteHints.settledUpTo(id, last) : 0
       const lower = new Map<number, number>()
       for (const [partition, counters] of hints ?? []) {
         const least = counters.get(id)

@@ -1,6 +1,6 @@
 import type { Timers } from '../../core/ports.ts'
 
-export interface FirstHearingOptions {
+interface StartupReadGateOptions {
   readonly selfId: string
   readonly replicasOf: (partition: number) => readonly string[]
   /** Whether the peer is up or has not been tried yet. */
@@ -14,19 +14,19 @@ const waitMs = 1000
  * Delays reads after startup until the reachable replicas have sent their watermarks. Only they can reveal that this
  * node's data directory is an old copy.
  */
-export class FirstHearing {
-  readonly #options: FirstHearingOptions
+export class StartupReadGate {
+  readonly #options: StartupReadGateOptions
   readonly #heard = new Set<string>()
   readonly #waiting = new Set<() => void>()
 
-  constructor(options: FirstHearingOptions) {
+  constructor(options: StartupReadGateOptions) {
     this.#options = options
   }
 
   heard(peer: string): void {
     if (this.#heard.has(peer)) return
     this.#heard.add(peer)
-    for (const look of [...this.#waiting]) look()
+    for (const check of [...this.#waiting]) check()
   }
 
   hasHeard(peer: string): boolean {
@@ -34,7 +34,7 @@ export class FirstHearing {
   }
 
   /** Whether a reachable replica has yet to be heard. The `asking` peer counts as reachable. */
-  isDue(partition: number, asking: string | null = null): boolean {
+  isClosed(partition: number, asking: string | null = null): boolean {
     const { selfId, replicasOf, isReachable } = this.#options
     for (const id of replicasOf(partition)) {
       if (id === selfId || this.#heard.has(id)) continue
@@ -44,20 +44,20 @@ export class FirstHearing {
   }
 
   /** Resolves when the gate opens, or after a second. Null if it is open already. */
-  settled(partition: number, asking: string | null = null): Promise<void> | null {
-    if (!this.isDue(partition, asking)) return null
+  opened(partition: number, asking: string | null = null): Promise<void> | null {
+    if (!this.isClosed(partition, asking)) return null
     const { timers } = this.#options
     return new Promise((resolve) => {
       const end = () => {
         timers.clear(timer)
-        this.#waiting.delete(look)
+        this.#waiting.delete(check)
         resolve()
       }
-      const look = () => {
-        if (!this.isDue(partition, asking)) end()
+      const check = () => {
+        if (!this.isClosed(partition, asking)) end()
       }
       const timer = timers.set(end, waitMs)
-      this.#waiting.add(look)
+      this.#waiting.add(check)
     })
   }
 }

@@ -40,7 +40,7 @@ export class WatermarkFacts {
   /** Tables with an archive that this node lacked when it received them. */
   readonly #incomplete = new WeakSet<ReportTable>()
   readonly #relayed = new Map<string, Uint8Array>()
-  /** `timesForgotten` at the start of the latest session, by peer and partition. */
+  /** `damageCount` at the start of the latest session, by peer and partition. */
   readonly #damageAtStart = new Map<string, number>()
 
   constructor(watermarks: Watermarks) {
@@ -51,7 +51,7 @@ export class WatermarkFacts {
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
-      const times = watermarks.timesForgotten(partition)
+      const times = watermarks.damageCount(partition)
       if (times > 0) this.#damageAtStart.set(`${peer} ${partition}`, times)
     }
     const { table } = watermarks.reports
@@ -160,7 +160,7 @@ export class WatermarkFacts {
   #undamaged(partitions: readonly number[], peer: string): number[] {
     return partitions.filter((partition) => {
       const before = this.#damageAtStart.get(`${peer} ${partition}`) ?? 0
-      return before === this.#watermarks.timesForgotten(partition)
+      return before === this.#watermarks.damageCount(partition)
     })
   }
 

@@ -25,7 +25,7 @@ export interface WatermarksOptions {
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Called when the partition has been equal with every other replica since startup. May repeat. */
-  readonly onLevel?: (partition: number) => void
+  readonly onInSync?: (partition: number) => void
 }
 
 export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
@@ -53,7 +53,7 @@ export class Watermarks {
   readonly #doubts = new Map<number, WatermarkVector>()
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
-  readonly #timesForgotten = new Map<number, number>()
+  readonly #damageCount = new Map<number, number>()
   /** The peers that each partition has been equal with since startup. */
   readonly #equalWith = new Map<number, Set<string>>()
   /** Own and peers' vectors, least recently used first. */
@@ -128,14 +128,14 @@ export class Watermarks {
 
   /** Records that a session ended equal, with the rows of both sides on disk. */
   noteProof(partitions: readonly number[], peer: string, table: ReportTable): void {
-    const { selfId, replicasOf, onLevel } = this.#options
+    const { selfId, replicasOf, onInSync } = this.#options
     if (peer === selfId) return
     this.#note({ pair: makePair(selfId, peer), table, partitions })
     for (const partition of partitions) {
       const equal = this.#equalWith.get(partition) ?? new Set([selfId])
       this.#equalWith.set(partition, equal.add(peer))
-      const isLevel = replicasOf(partition).every((id) => equal.has(id))
-      if (isLevel && this.#isReplica(partition)) onLevel?.(partition)
+      const isInSync = replicasOf(partition).every((id) => equal.has(id))
+      if (isInSync && this.#isReplica(partition)) onInSync?.(partition)
     }
   }
 
@@ -170,12 +170,12 @@ export class Watermarks {
    * other replica. Otherwise two nodes that lost the same row would agree that it was deleted, and
    * quarantine the third copy. One session is not enough: it may be between those two.
    */
-  forget(partition: number): void {
+  markDamaged(partition: number): void {
     const own = this.#ownPairs(partition)
     // A sole replica has no peer that could end the doubt.
     if (own.length === 0) return
     this.#raiseDoubt(partition, this.floor(partition))
-    this.#timesForgotten.set(partition, this.timesForgotten(partition) + 1)
+    this.#damageCount.set(partition, this.damageCount(partition) + 1)
     this.#equalWith.delete(partition)
     for (const pair of own) {
       for (const proofs of [this.#proofs, this.#prepared]) {
@@ -187,8 +187,8 @@ export class Watermarks {
   }
 
   /** A session during which this number changes proves nothing. */
-  timesForgotten(partition: number): number {
-    return this.#timesForgotten.get(partition) ?? 0
+  damageCount(partition: number): number {
+    return this.#damageCount.get(partition) ?? 0
   }
 
   /**
@@ -242,11 +242,11 @@ export class Watermarks {
 
   /** A sole replica needs no proofs: every reported write is in its rows. */
   #concludeAlone(): void {
-    const { selfId, partitions, replicasOf, onLevel } = this.#options
+    const { selfId, partitions, replicasOf, onInSync } = this.#options
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)
       if (replicas.length !== 1 || replicas[0] !== selfId) continue
-      onLevel?.(partition)
+      onInSync?.(partition)
       this.#raise(partition, this.reports.vectorAt(this.reports.table, partition))
     }
   }

@@ -55,7 +55,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     ...replica,
     hints: handoff.local,
     hintStore: handoff.store,
-    elsewhere: handoff.elsewhere
+    remoteHints: handoff.remoteHints
   })
   const repair = openRepair(core, { replica, governor, handoff, requests })
   const parts = {

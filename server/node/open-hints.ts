@@ -3,7 +3,7 @@ import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { type DeliveryOutcome, HintDelivery } from '../../repair/hints/hint-delivery.ts'
 import type { DeliveryVerdict } from '../../repair/hints/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
-import { HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
+import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -51,7 +51,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     store: hints,
     /** Null if hints are disabled. Hints stored earlier are still delivered. */
     local: settings.enabled ? local : null,
-    elsewhere: new HintsElsewhere(),
+    remoteHints: new RemoteHints(),
     delivery
   }
 }

@@ -3,7 +3,7 @@ import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
-import { FirstHearing } from '../../repair/tombstones/startup-read-gate.ts'
+import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { partitionOf } from '../../ring/token.ts'
@@ -25,14 +25,14 @@ export async function openIngest(core: NodeCore) {
   const { partitions } = cluster.ring
   const replicasOf = (partition: number) => cluster.ring.replicas(partition)
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
-  const hearing = new FirstHearing({ ...core, replicasOf, isReachable })
+  const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
   const watermarks = await openWatermarks({
     ...core,
     replicasOf,
     store: new WatermarkStore(store, partitions),
     onWatermark: (partition) => watermarkAges.reset(partition),
-    onLevel: (partition) => core.trees.confirm(partition),
+    onInSync: (partition) => core.trees.confirm(partition),
     // Later writes of this incarnation would be taken for resurrected versions.
     onReports: (reports) => {
       const { incarnation, counter } = store.dotGenerator
@@ -64,7 +64,7 @@ export async function openIngest(core: NodeCore) {
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
   const expiryMsOf = ({ token }: ObjectKey) =>
     clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const parts = { watermarks, hearing, quarantine, peerCheck, nowMsOf }
+  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf }
   const checkRows = (key: ObjectKey) => core.keeper.check(key)
   const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
   const facts = new WatermarkFacts(watermarks)
@@ -74,7 +74,10 @@ export async function openIngest(core: NodeCore) {
 /** Connects report gossip to the cluster's members and the peer links. */
 export function createReportGossip(
   options: NodeCore &
-    Pick<ReportGossipOptions, 'watermarks' | 'hearing' | 'hinted' | 'elsewhere' | 'lookEveryMs'>
+    Pick<
+      ReportGossipOptions,
+      'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'lookEveryMs'
+    >
 ): ReportGossip {
   const { selfId, cluster, store, peers } = options
   const isHeldBy = (partition: number, id: string) => cluster.ring.replicas(partition).includes(id)

@@ -54,7 +54,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     ...core,
     ...replica,
     hinted: (incarnations) => handoff.store.ownDotsByPartition(incarnations),
-    elsewhere: handoff.elsewhere
+    remoteHints: handoff.remoteHints
   })
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
   const { backgroundTasks, collection, scrubbed } = openMaintenance(core, parts)

@@ -36,7 +36,7 @@ export class PeerService implements PeerHandler {
 
   readonly onUp = (id: string): void => {
     const { reports, service } = this.#node.repair
-    void reports.exchangeWith(id)
+    void reports.gossipWith(id)
     service.cameUp(id)
   }
 

@@ -156,7 +156,7 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    return this.#unlessFull(this.#options.ingest.setAside(key, dots))
+    return this.#unlessFull(this.#options.ingest.quarantine(key, dots))
   }
 
   sync(): Promise<void> {

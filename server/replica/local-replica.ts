@@ -117,7 +117,7 @@ export class LocalReplica {
   /** Quarantines the versions that a peer's acknowledgement reported as resurrected. */
   quarantine(key: ObjectKey, encodedDots: Uint8Array): void {
     if (encodedDots.length === 0) return
-    const quarantine = async () => this.#options.ingest.setAside(key, decodeDots(encodedDots))
+    const quarantine = async () => this.#options.ingest.quarantine(key, decodeDots(encodedDots))
     // After a failure, the next anti-entropy session finds the same versions again.
     quarantine().catch(() => {})
   }

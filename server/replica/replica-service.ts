@@ -54,7 +54,7 @@ export class ReplicaService {
   read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
     const key = keyOf(request.bucket, request.key)
     if (request.fallback) return this.#readHints(key, request, origin)
-    const startup = this.#parts.ingest.hearing(key, origin.nodeId)
+    const startup = this.#parts.ingest.startupWait(key, origin.nodeId)
     if (startup === null) return this.#readRow(key, request, origin)
     return startup.then(() => this.#readRow(key, request, origin))
   }

@@ -2,7 +2,7 @@ import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
-import type { HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
+import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { Replication } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -35,7 +35,7 @@ export interface RequestParts {
   readonly hints: LocalHints | null
   /** May still hold earlier hints when hinted handoff is off. */
   readonly hintStore: HintStore
-  readonly elsewhere: HintsElsewhere
+  readonly remoteHints: RemoteHints
   readonly metrics: {
     readonly speculations: { inc(): void }
     readonly staleReplicas: { inc(count: number): void }

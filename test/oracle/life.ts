@@ -117,7 +117,7 @@ class Life {
     else if (dice < 64) await this.#suffer(dice)
     else if (dice < 69) this.#any(this.#nodes).up = this.#random.below(3) > 0
     else if (dice < 80) this.#handOff(this.#any(this.#fallbacks), this.#any(this.#replicas))
-    else this.#exchange(this.#any(this.#replicas), this.#any(this.#replicas))
+    else this.#shipDifferences(this.#any(this.#replicas), this.#any(this.#replicas))
     for (const node of this.#nodes) if (this.#random.below(3) === 0) await node.settle()
   }
 
@@ -129,7 +129,7 @@ class Life {
     }
     for (const message of this.#inFlight) this.#deliver(message)
     for (let round = 0; round < 2; round++) {
-      for (const a of this.#replicas) for (const b of this.#replicas) this.#exchange(a, b)
+      for (const a of this.#replicas) for (const b of this.#replicas) this.#shipDifferences(a, b)
       for (const node of this.#nodes) await node.settle()
     }
     // Only data that survives a restart counts.
@@ -286,10 +286,10 @@ class Life {
   #handOff(fallback: ReplicaNode, replica: ReplicaNode): void {
     const object = fallback.up && replica.up ? fallback.message() : null
     if (object === null) return
-    this.#deliver({ to: replica, object, onConfirmed: () => fallback.letGo(object) })
+    this.#deliver({ to: replica, object, onConfirmed: () => fallback.deleteRow(object) })
   }
 
-  #exchange(a: ReplicaNode, b: ReplicaNode): void {
+  #shipDifferences(a: ReplicaNode, b: ReplicaNode): void {
     if (a === b || !a.up || !b.up) return
     const [ofA, ofB] = [a.message(), b.message()]
     if (ofA !== null) this.#deliver({ to: b, object: ofA, onConfirmed() {} })

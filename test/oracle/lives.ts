@@ -14,7 +14,7 @@ export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMa
   { name: `${mode}: old disks come back`, mode, faults: { oldDisk: true } },
   { name: `${mode}: a replica forgets its row`, mode, faults: { forget: true } },
   { name: `${mode}: the row of a replica turns old`, mode, faults: { turnOld: true } },
-  { name: `${mode}: crashes, rows that turn old`, mode, faults: { crash: true, turnOld: true } },
+  { name: `${mode}: crashes, rows that tick old`, mode, faults: { crash: true, turnOld: true } },
   { name: `${mode}: what a replica stores is damaged`, mode, faults: { damage: true } },
   { name: `${mode}: crashes, old disks`, mode, faults: { crash: true, oldDisk: true } },
   { name: `${mode}: crashes, damage`, mode, faults: { crash: true, damage: true } },
@@ -28,7 +28,7 @@ export const soundKinds: readonly Kind[] = (['siblings', 'lww'] as const).flatMa
 
 /** Schemes with one broken rule, each with the faults that expose it. */
 export const brokenKinds: readonly Kind[] = [
-  mutant('only the new version is replicated', { replicate: 'minted' }, {}),
+  mutant('only the new version is replicated', { replicate: 'version' }, {}),
   mutant('the incarnation survives a crash', { afterCrash: 'keep' }, { durability: 'os' }),
   mutant('a crash takes the counter back', { afterCrash: 'rewind' }, {}),
   mutant('a foreign row keeps the actor of old', { epochs: 'foreign' }, {}),

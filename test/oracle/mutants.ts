@@ -6,7 +6,7 @@ import { newRow } from '../storage/open-store.ts'
 /** Rules of the version scheme that tests break on purpose, to show that the oracle detects lost writes. */
 export interface Rules {
   /** Whether the coordinator sends its merged row or only the new version. */
-  readonly replicate: 'merged' | 'minted'
+  readonly replicate: 'merged' | 'version'
   /** The incarnation after a crash. */
   readonly afterCrash: 'renew' | 'keep' | 'rewind'
   /** When a row keeps its actor. */
@@ -33,7 +33,7 @@ export const soundRules: Rules = {
 
 const otherKey = makeObjectKey(Buffer.alloc(8, 9), Buffer.from('bucket'), Buffer.from('other'))
 
-type Mint = (
+type GenerateDot = (
   dotGenerator: DotGenerator,
   ...[key, row, unseen]: Parameters<DotGenerator['generateDot']>
 ) => ReturnType<DotGenerator['generateDot']>
@@ -70,7 +70,7 @@ export function dotGeneratorUnder(
   }
 }
 
-function generatingBy(dotGenerator: DotGenerator, generateDot: Mint): DotGenerator {
+function generatingBy(dotGenerator: DotGenerator, generateDot: GenerateDot): DotGenerator {
   return new Proxy(dotGenerator, {
     get(target, property) {
       if (property === 'generateDot') {

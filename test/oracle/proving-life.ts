@@ -50,7 +50,7 @@ export interface ProvingOutcome {
   /** Dropped versions that no surviving version's writer had seen. */
   lies: number
   /** Quarantined values that were never superseded, in lives that lose no copies. */
-  buried: number
+  wronglyQuarantined: number
   /** Live versions that a collected tombstone had superseded. */
   resurrected: number
   /** Acknowledged values that are neither live nor superseded. */
@@ -178,10 +178,10 @@ class Running {
   /** Checks that each dropped version was superseded or collectable. */
   #checkDrops(node: ProvingNode, union: Versions, quarantined: readonly Dot[]): void {
     const kept = new Set(node.held().map(nameOf))
-    const aside = new Set(quarantined.map(formatDot))
+    const removed = new Set(quarantined.map(formatDot))
     for (const version of union) {
       const name = nameOf(version)
-      if (kept.has(name) || aside.has(name) || this.#isGone(name)) continue
+      if (kept.has(name) || removed.has(name) || this.#isGone(name)) continue
       const isOverwritten = union.some(
         (other) =>
           this.#written.get(nameOf(other))?.seen.has(name) === true ||
@@ -206,7 +206,7 @@ class Running {
     )
     return {
       lies: this.#lies,
-      buried: this.#losesCopies ? 0 : await this.#buried(seenByAny),
+      wronglyQuarantined: this.#losesCopies ? 0 : await this.#wronglyQuarantined(seenByAny),
       resurrected: values.filter((name) => this.#isGone(name)).length,
       lost: this.#keepsTwoCopies ? lost.length : 0,
       diverged: new Set(held.map((versions) => versions.map(nameOf).join())).size > 1 ? 1 : 0,
@@ -228,7 +228,7 @@ class Running {
     return this.#faults.crash === true || this.#faults.forget === true || this.#mode === 'lww'
   }
 
-  async #buried(seenByAny: ReadonlySet<string>): Promise<number> {
+  async #wronglyQuarantined(seenByAny: ReadonlySet<string>): Promise<number> {
     const names = new Set<string>()
     for (const replica of this.#replicas) {
       for (const { version } of await replica.quarantined()) {
@@ -354,7 +354,7 @@ class Running {
     const versions = fallback.up && replica.up ? fallback.held() : []
     if (versions.length === 0 || !(await replica.receive(versions, fallback))) return
     await replica.sync()
-    fallback.letGo()
+    fallback.deleteRow()
   }
 
   async #collect(replica: ProvingNode): Promise<void> {
@@ -376,8 +376,8 @@ class Running {
     a.watermarks.hear(partition, vectorOfB)
     b.watermarks.hear(partition, vectorOfA)
     if (this.#rules.watermarkNeedsEqualPairs) {
-      await this.#exchange(a, b)
-      await this.#exchange(a, b)
+      await this.#shipDifferences(a, b)
+      await this.#shipDifferences(a, b)
       if (!this.#isEqual(a, b, table)) return
     }
     if (b.watermarks.reports.missingArchives(table).length > 0) return
@@ -394,7 +394,7 @@ class Running {
     b.watermarks.join(partition, vectorOfA, table)
   }
 
-  async #exchange(a: ProvingNode, b: ProvingNode): Promise<void> {
+  async #shipDifferences(a: ProvingNode, b: ProvingNode): Promise<void> {
     const [ofA, ofB] = [this.#lackedBy(b, a), this.#lackedBy(a, b)]
     if (ofA.length > 0) await b.receive(ofA, a)
     // Skips versions that were quarantined in the meantime.

@@ -41,8 +41,8 @@ interface Need {
 }
 
 const needs: Readonly<Record<keyof ProvingRules, Need>> = {
-  checkWatermarkOnArrival: { faults: { oldDisk: true }, noticedBy: 232 },
-  consultBeforeQuarantine: { faults: { forget: true }, noticedBy: 8 },
+  checkWatermarkOnIngest: { faults: { oldDisk: true }, noticedBy: 232 },
+  peerCheckBeforeQuarantine: { faults: { forget: true }, noticedBy: 8 },
   rowsWholeOrNotAtAll: { faults: { forget: true, oldDisk: true }, noticedBy: 12 },
   reportBelowOwnHints: { faults: {}, noticedBy: 70 },
   watermarkNeedsEqualPairs: { faults: {}, noticedBy: 2 },
@@ -64,8 +64,15 @@ export const brokenProvingKinds: readonly BrokenKind[] = (
 }))
 
 export function wentWrong(outcome: ProvingOutcome): boolean {
-  const { lies, buried, resurrected, lost, diverged, tombstonesLeft } = outcome
-  return lies > 0 || buried > 0 || resurrected > 0 || lost > 0 || diverged > 0 || tombstonesLeft > 0
+  const { lies, wronglyQuarantined, resurrected, lost, diverged, tombstonesLeft } = outcome
+  return (
+    lies > 0 ||
+    wronglyQuarantined > 0 ||
+    resurrected > 0 ||
+    lost > 0 ||
+    diverged > 0 ||
+    tombstonesLeft > 0
+  )
 }
 
 // Usage: `node proving-lives.ts [LIVES] [FIRST SEED]`. Exits with 1 if the sound scheme fails.

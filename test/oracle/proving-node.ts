@@ -2,7 +2,7 @@ import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import { type HintedDots, HintsElsewhere } from '../../repair/tombstones/remote-hints.ts'
+import { type HintedDots, RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
@@ -24,15 +24,15 @@ import {
   type Incarnation,
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
-import { nobodyReachable } from '../repair/open-replica.ts'
+import { openGate } from '../repair/open-replica.ts'
 import { newRow } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 
 /** The watermark rules that tests can drop. */
 export interface ProvingRules {
-  readonly checkWatermarkOnArrival: boolean
-  readonly consultBeforeQuarantine: boolean
+  readonly checkWatermarkOnIngest: boolean
+  readonly peerCheckBeforeQuarantine: boolean
   readonly rowsWholeOrNotAtAll: boolean
   readonly reportBelowOwnHints: boolean
   readonly watermarkNeedsEqualPairs: boolean
@@ -41,8 +41,8 @@ export interface ProvingRules {
 }
 
 export const soundProving: ProvingRules = {
-  checkWatermarkOnArrival: true,
-  consultBeforeQuarantine: true,
+  checkWatermarkOnIngest: true,
+  peerCheckBeforeQuarantine: true,
   rowsWholeOrNotAtAll: true,
   reportBelowOwnHints: true,
   watermarkNeedsEqualPairs: true,
@@ -74,7 +74,7 @@ const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 const quarantineBytesMax = 1 << 30
 
 /** The parts that a restart replaces. */
-interface Session {
+interface Process {
   readonly disk: SimulatedDisk
   readonly store: Store
   readonly watermarks: Watermarks
@@ -88,11 +88,11 @@ interface Session {
 export class ProvingNode {
   readonly id: string
   readonly #life: ProvingLife
-  #session: Session
+  #session: Process
   #oldDisk: DiskImage | null = null
   up = true
 
-  private constructor(id: string, life: ProvingLife, session: Session) {
+  private constructor(id: string, life: ProvingLife, session: Process) {
     this.id = id
     this.#life = life
     this.#session = session
@@ -150,7 +150,7 @@ export class ProvingNode {
       this.#life.onReceived(this, [...before, ...arriving], dots)
     }
     if (outcome.kind === 'quarantined' && sender?.isReplica === true) {
-      await sender.#session.ingest.setAside(key, outcome.dots)
+      await sender.#session.ingest.quarantine(key, outcome.dots)
     }
     if (outcome.kind === 'refused' && !this.#life.rules.rowsWholeOrNotAtAll) {
       await this.#receiveParts(arriving, sender)
@@ -197,7 +197,7 @@ export class ProvingNode {
     return this.#session.collection.collectSome(Infinity)
   }
 
-  letGo(): void {
+  deleteRow(): void {
     const gone = { versions: [], localActor: null }
     this.#session.store.mutate(key, () => ({ next: gone, result: null }))
   }
@@ -238,7 +238,7 @@ export class ProvingNode {
   }
 }
 
-async function openSession(id: string, life: ProvingLife, image: DiskImage): Promise<Session> {
+async function openSession(id: string, life: ProvingLife, image: DiskImage): Promise<Process> {
   const disk = await SimulatedDisk.open(image)
   const clock = { now: life.nowMs, monotonic: life.nowMs }
   const store = await Store.open({
@@ -274,8 +274,8 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   await quarantine.load()
   const ingest = new Ingest({
     ...common,
-    watermarks: life.rules.checkWatermarkOnArrival ? watermarks : unwatched(watermarks),
-    hearing: nobodyReachable,
+    watermarks: life.rules.checkWatermarkOnIngest ? watermarks : unwatched(watermarks),
+    startupGate: openGate,
     quarantine,
     peerCheck: peerCheckOf(id, life, watermarks),
     checkRows: async () => true
@@ -301,10 +301,10 @@ function gossipOf(
     selfId: id,
     dotGenerator: store.dotGenerator,
     watermarks,
-    hearing: nobodyReachable,
+    startupGate: openGate,
     partitions: 1,
     hinted: () => life.nodeOf(id).hinted(),
-    elsewhere: new HintsElsewhere(),
+    remoteHints: new RemoteHints(),
     members: () => ({ others: life.memberIds.filter((other) => other !== id), removed: [] }),
     // Here, only sessions carry watermarks.
     isShared: () => false,
@@ -340,7 +340,7 @@ function peerCheckOf(id: string, life: ProvingLife, { reports }: Watermarks): Pe
       return { votes: codes, watermark: encodeWatermark(floor) }
     }
   })
-  if (!life.rules.consultBeforeQuarantine) {
+  if (!life.rules.peerCheckBeforeQuarantine) {
     peerCheck.ask = async (_key, dots) =>
       new Map(dots.map((dot) => [formatDot(dot), 'quarantine' as const]))
   }

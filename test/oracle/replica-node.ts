@@ -44,14 +44,14 @@ export const entriesMax = 4
 const valueRows = Buffer.from('v')
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
-interface Session {
+interface Process {
   readonly disk: SimulatedDisk
   readonly store: Store
-  readonly turn: Turn
+  readonly tick: Tick
 }
 
 /** The store's end-of-tick callbacks. While the tick is ending, they run at once. */
-interface Turn {
+interface Tick {
   readonly waiting: (() => void)[]
   isEnding: boolean
 }
@@ -59,14 +59,14 @@ interface Turn {
 /** Runs the real store on a simulated disk, with a minimal server around it. */
 export class ReplicaNode {
   readonly #options: NodeOptions
-  #session: Session
+  #session: Process
   #oldDisk: DiskImage | null = null
   #cleanDisk: DiskImage | null = null
   #oldRow: Buffer | null = null
   #lastActor: Actor | null = null
   up = true
 
-  private constructor(options: NodeOptions, session: Session) {
+  private constructor(options: NodeOptions, session: Process) {
     this.#options = options
     this.#session = session
   }
@@ -154,7 +154,7 @@ export class ReplicaNode {
   }
 
   /** Deletes the row unless it has changed since `message` was sent. */
-  letGo(message: Buffer): void {
+  deleteRow(message: Buffer): void {
     const now = this.message()
     if (now === null || !equalBytes(now, message)) return
     const gone = { versions: [], localActor: null }
@@ -163,13 +163,13 @@ export class ReplicaNode {
 
   /** Ends the tick and writes everything that is staged. */
   async settle(): Promise<void> {
-    const { turn, store } = this.#session
-    while (turn.waiting.length > 0) {
-      for (const callback of turn.waiting.splice(0)) callback()
+    const { tick, store } = this.#session
+    while (tick.waiting.length > 0) {
+      for (const callback of tick.waiting.splice(0)) callback()
       // Cleanup after damage stages further batches, and `drained` waits for those too.
-      turn.isEnding = true
+      tick.isEnding = true
       await store.drained()
-      turn.isEnding = false
+      tick.isEnding = false
     }
   }
 
@@ -179,9 +179,9 @@ export class ReplicaNode {
 
   async crash(): Promise<void> {
     const { rules, random } = this.#options
-    const { disk, turn, store } = this.#session
+    const { disk, tick, store } = this.#session
     disk.losePower()
-    if (random.below(2) === 0) for (const callback of turn.waiting) callback()
+    if (random.below(2) === 0) for (const callback of tick.waiting) callback()
     const image = disk.crash(random.below(disk.unsyncedBatches + 1))
     if (rules.afterCrash === 'renew') return this.#reopen(image)
     const { incarnation } = store.dotGenerator
@@ -258,9 +258,9 @@ export class ReplicaNode {
   }
 }
 
-async function openSession(options: NodeOptions, image: DiskImage): Promise<Session> {
+async function openSession(options: NodeOptions, image: DiskImage): Promise<Process> {
   const disk = await SimulatedDisk.open(image)
-  const turn: Turn = { waiting: [], isEnding: false }
+  const tick: Tick = { waiting: [], isEnding: false }
   const store = await Store.open({
     database: disk,
     timers: {
@@ -269,8 +269,8 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Sess
       },
       clear() {},
       atEndOfTick: (callback) => {
-        if (turn.isEnding) queueMicrotask(callback)
-        else turn.waiting.push(callback)
+        if (tick.isEnding) queueMicrotask(callback)
+        else tick.waiting.push(callback)
       }
     },
     random: options.random,
@@ -286,7 +286,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Sess
       }
     }
   })
-  return { disk, store, turn }
+  return { disk, store, tick }
 }
 
 function isOf(actor: Actor | null, incarnation: string): boolean {

@@ -169,7 +169,7 @@ export class TrueHistory {
 
   #of(version: Version): Written {
     const written = this.#byDot.get(formatDot(version.dot))
-    if (written === undefined) throw new Error(`${formatDot(version.dot)} was never minted`)
+    if (written === undefined) throw new Error(`${formatDot(version.dot)} was never generated`)
     const same = Buffer.compare(written.version.contentHash, version.contentHash) === 0
     if (!same) this.verdict.repeatedDots++
     return written

@@ -4,7 +4,7 @@ import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import { FirstHearing } from '../../repair/tombstones/startup-read-gate.ts'
+import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { encodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { Database } from '../../storage/rows/database.ts'
@@ -29,7 +29,7 @@ export interface OpenedReplica {
 }
 
 /** A gate that never delays reads. */
-export const nobodyReachable = new FirstHearing({
+export const openGate = new StartupReadGate({
   selfId: 'n1',
   replicasOf: () => [],
   isReachable: () => false,
@@ -41,7 +41,11 @@ export const noReports = () => new KnownReports(new IncarnationArchives(() => {}
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** Creates the peer check of n1. It appends each peer that it asks to `asked`. */
-export function consult(replicas: readonly string[], answers: Answers, asked: string[]): PeerCheck {
+export function scriptedPeerCheck(
+  replicas: readonly string[],
+  answers: Answers,
+  asked: string[]
+): PeerCheck {
   return new PeerCheck({
     selfId: 'n1',
     replicasOf: () => replicas,
@@ -79,7 +83,7 @@ export async function openReplica(
   await quarantine.load()
   const answers: Answers = new Map()
   const asked: string[] = []
-  const peerCheck = consult(replicas, answers, asked)
+  const peerCheck = scriptedPeerCheck(replicas, answers, asked)
   const ingest = new Ingest({
     selfId: 'n1',
     store,
@@ -89,7 +93,7 @@ export async function openReplica(
     log: silent,
     partitions: 1,
     watermarks,
-    hearing: nobodyReachable,
+    startupGate: openGate,
     quarantine,
     peerCheck,
     modeOf: () => 'siblings',

@@ -22,7 +22,7 @@ import {
 } from './life-parameters.ts'
 import { Operators } from './operators.ts'
 import { OtherCluster } from './other-cluster.ts'
-import { emptyQuarantine, setAside } from './quarantine-check.ts'
+import { emptyQuarantine, quarantineKey } from './quarantine-check.ts'
 import { ReplicaPlaces } from './replica-places.ts'
 import { SimCluster } from './sim-cluster.ts'
 import type { SimNode } from './sim-node.ts'
@@ -273,7 +273,7 @@ class Life {
     await this.#operators.checkNothingToRepair()
     // What is set aside on purpose is no lie of those who take it to be on all replicas.
     await cluster.time.run(durationMs + claimsAfterMs)
-    await setAside(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
+    await quarantineKey(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
     const { restored, wrong } = await emptyQuarantine(cluster)
     for (const detail of wrong) this.#violate('operators', detail)
     for (const [name, id] of restored) this.#workload.restore(name, id)

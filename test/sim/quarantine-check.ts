@@ -18,11 +18,11 @@ const refusals = ['bad_request', 'precondition_failed', 'too_many_siblings']
 const arrivesMs = 5000
 
 /** Sets aside on every replica what it holds of a key, as if that had come up again after all had done away with it. */
-export async function setAside(cluster: SimCluster, name: string): Promise<void> {
+export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
   const done = cluster.nodes.map(async ({ node }) => {
     const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
-    await node?.arriving.ingest.setAside(key, dots)
+    await node?.arriving.ingest.quarantine(key, dots)
   })
   await cluster.settle(Promise.all(done))
 }

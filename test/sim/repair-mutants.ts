@@ -49,8 +49,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
-        find: 'isRunning || elsewhere.isKnownOf(id, others)',
-        replace: '!this.#reports.orphans.has(id) || elsewhere.isKnownOf(id, others)'
+        find: 'isRunning || remoteHints.isKnownOf(id, others)',
+        replace: '!this.#reports.orphans.has(id) || remoteHints.isKnownOf(id, others)'
       }
     ]
   },
@@ -61,7 +61,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
-        find: 'meetHintedDots(local, elsewhere.least(others))',
+        find: 'meetHintedDots(local, remoteHints.least(others))',
         replace: 'local'
       }
     ]
@@ -244,9 +244,9 @@ export const repairMutants: readonly Mutant[] = [
       },
       {
         file: arrival,
-        find: "  if (suspects.length > 0) return { kind: 'consult', suspects }\n",
+        find: "  if (suspects.length > 0) return { kind: 'askPeers', suspects }\n",
         replace:
-          "  if (suspects.length > 0 && versions.length === 0) return { kind: 'consult', suspects }\n"
+          "  if (suspects.length > 0 && versions.length === 0) return { kind: 'askPeers', suspects }\n"
       }
     ]
   },
@@ -257,8 +257,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
-        find: 'meetHintedDots(local, elsewhere.least(others))',
-        replace: 'elsewhere.least(others)'
+        find: 'meetHintedDots(local, remoteHints.least(others))',
+        replace: 'remoteHints.least(others)'
       }
     ]
   },

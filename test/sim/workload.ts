@@ -702,6 +702,6 @@ function watchUp({ id: own, peers, clock }: Node, nodes: readonly SimNode[]): ()
 
 function isAlone({ id, arriving, peers }: Node, replicas: readonly string[]): boolean {
   const isMet = (other: string) =>
-    arriving.hearing.hasHeard(other) || peers.isUp(other) || peers.awaited.includes(other)
+    arriving.startupGate.hasHeard(other) || peers.isUp(other) || peers.awaited.includes(other)
   return !replicas.some((other) => other !== id && isMet(other))
 }

@@ -42,7 +42,7 @@ export class WriteCoordinator {
    * `bad_parameter`, `disk_full`.
    */
   write(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
-    const startup = options.returnObject ? this.#context.ingest.hearing(key, null) : null
+    const startup = options.returnObject ? this.#context.ingest.startupWait(key, null) : null
     if (startup === null) return this.#route(key, write, options)
     return startup.then(() => this.#route(key, write, options))
   }

@@ -118,7 +118,7 @@ export class WriteOperation {
 
   run(): Promise<WriteResult> {
     const { replicas, handoff } = this.#plan
-    this.#context.elsewhere.begun(this.#staged.result.version.dot)
+    this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
     this.#staged.durable.then(
       () => this.#onLocalWrite('acknowledged'),
       () => this.#onLocalWrite('failed')
@@ -202,11 +202,11 @@ export class WriteOperation {
    * hint that no report accounts for. The watermark would pass it, and it would be quarantined.
    */
   #sendHint(target: string, fallback: string): void {
-    const { elsewhere, partitionOf } = this.#context
+    const { remoteHints, partitionOf } = this.#context
     const { bucket, key, object } = this.#replicate
     const onOutcome = (outcome: Outcome) => {
       if (outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout') {
-        elsewhere.kept(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
+        remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
       }
       if (outcome.kind === 'acknowledged') this.#advance(this.#tally.addFallback(target, fallback))
       else this.#handOff(target, outcome)
@@ -232,7 +232,7 @@ export class WriteOperation {
   }
 
   #finishStep(): void {
-    if (--this.#pending === 0) this.#context.elsewhere.ended(this.#staged.result.version.dot)
+    if (--this.#pending === 0) this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
   }
 
   #leftMs(): number {

@@ -46,8 +46,8 @@ describe('an incoming version', () => {
   })
 
   test('needs a peer check if it is proven but unknown to the row', () => {
-    const arrival = decideIngest([version(4)], [version(3), version(6)], siblings)
-    assert.deepEqual(arrival, { kind: 'consult', suspects: [version(3)] })
+    const decision = decideIngest([version(4)], [version(3), version(6)], siblings)
+    assert.deepEqual(decision, { kind: 'askPeers', suspects: [version(3)] })
   })
 
   test('is known if the row holds or supersedes it', () => {
@@ -58,7 +58,7 @@ describe('an incoming version', () => {
 
   test('loses to a later write in lww mode without an alarm', () => {
     assert.equal(decideIngest([version(4)], [version(3)], lww).kind, 'take')
-    assert.equal(decideIngest([version(3)], [version(4)], lww).kind, 'consult')
+    assert.equal(decideIngest([version(3)], [version(4)], lww).kind, 'askPeers')
   })
 
   test('is accepted only with its whole object', () => {
@@ -76,7 +76,7 @@ describe('an incoming version', () => {
     const buried = version(3, { tombstone: true, value: null, size: 0 })
     const taken = decideIngest([], [buried], doubting)
     assert.deepEqual(taken, { kind: 'take', versions: [buried], quarantined: [] })
-    assert.equal(decideIngest([], [version(3)], doubting).kind, 'consult')
+    assert.equal(decideIngest([], [version(3)], doubting).kind, 'askPeers')
   })
 
   test('is accepted in a damaged partition unless all other replicas outvote its sender', () => {
@@ -93,10 +93,10 @@ describe('an incoming version', () => {
     const spent = version(3, { tombstone: true, value: null, size: 0 })
     const taken = decideIngest([version(4)], [spent], siblings)
     assert.deepEqual(taken, { kind: 'take', versions: [], quarantined: [] })
-    const burying = { ...spent, causalContext: new Map([[actor, 2]]) }
-    assert.equal(decideIngest([version(2)], [burying], siblings).kind, 'consult')
+    const superseding = { ...spent, causalContext: new Map([[actor, 2]]) }
+    assert.equal(decideIngest([version(2)], [superseding], siblings).kind, 'askPeers')
     const unproven = { ...spent, causalContext: new Map([[makeActor('incarn.2', 1), 1]]) }
-    assert.equal(decideIngest([], [unproven], siblings).kind, 'consult')
+    assert.equal(decideIngest([], [unproven], siblings).kind, 'askPeers')
   })
 
   test('is accepted if it is a tombstone within its grace period', () => {
@@ -111,7 +111,7 @@ describe('an incoming version', () => {
   test('is quarantined if it expired recently and no replica holds it', () => {
     const expired = version(3, { expiresAtMs: nowMs - 99 })
     const rules = { ...siblings, graceMs: 100 }
-    assert.equal(decideIngest([], [expired], rules).kind, 'consult')
+    assert.equal(decideIngest([], [expired], rules).kind, 'askPeers')
     const lost = decideIngest([], [expired], rules, judged(expired, 'take'))
     assert.deepEqual(lost, { kind: 'take', versions: [expired], quarantined: [] })
     const gone = decideIngest([], [expired], rules, judged(expired, 'quarantine'))
@@ -121,7 +121,7 @@ describe('an incoming version', () => {
   test('counts as a delete once it has expired', () => {
     const expiring = version(3, { expiresAtMs: nowMs })
     assert.equal(decideIngest([], [expiring], siblings).kind, 'take')
-    assert.equal(decideIngest([], [expiring], { ...siblings, nowMs: nowMs - 1 }).kind, 'consult')
+    assert.equal(decideIngest([], [expiring], { ...siblings, nowMs: nowMs - 1 }).kind, 'askPeers')
   })
 })
 

@@ -127,7 +127,7 @@ describe('a proven version that the replica lacks', () => {
     await replica.ingest.receive(key, versions, null)
     const resurrections = versions.filter(({ value }) => String(value) === 'ghost')
     const dots = resurrections.map(({ dot }) => dot)
-    await replica.ingest.setAside(key, dots)
+    await replica.ingest.quarantine(key, dots)
     assert.deepEqual(valuesOf(replica.store, key), ['sibling'])
     const [aside] = await replica.quarantine.list(10, '')
     assert.equal(aside?.from, 'n1', 'this node is the one that still had it')
@@ -176,7 +176,7 @@ describe('a node that is asked about a version that it lacks', () => {
   }
 
   const forgetting = async (watermarks: OpenedReplica['watermarks']) => {
-    watermarks.forget(0)
+    watermarks.markDamaged(0)
     return true
   }
 
@@ -201,7 +201,7 @@ describe('a restarted node', () => {
     const database = await memoryDatabase()
     const before = await openReplica(database)
     prove(before, await writtenElsewhere('value'))
-    before.watermarks.forget(0)
+    before.watermarks.markDamaged(0)
     await before.settle()
     const { watermarks } = await openReplica(database)
     assert.equal(watermarks.vector(0).size, 0)

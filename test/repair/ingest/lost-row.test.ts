@@ -24,7 +24,7 @@ async function valuesIn(cluster: SimCluster): Promise<string[]> {
 
 /** Marks every partition as damaged. */
 function findDamage({ arriving }: Node): void {
-  for (let partition = 0; partition < 8; partition++) arriving.watermarks.forget(partition)
+  for (let partition = 0; partition < 8; partition++) arriving.watermarks.markDamaged(partition)
 }
 
 it('a replica that silently lost a row accepts a write while another one is down', async () => {

@@ -16,7 +16,7 @@ import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { keyOf } from '../../storage/open-store.ts'
-import { consult, noReports } from '../open-replica.ts'
+import { noReports, scriptedPeerCheck } from '../open-replica.ts'
 
 const reports = noReports()
 const { archives } = reports
@@ -76,7 +76,7 @@ test('a node neither accepts nor proves an archive until it has all of it', () =
 
 test('a holder whose floor has an unknown archive is not taken for an old disk', async () => {
   const answer = { vote: 'has', floor: new Map([[first, ended]]) } as const
-  const check = consult(['n1', 'n2'], new Map([['n2', answer]]), [])
+  const check = scriptedPeerCheck(['n1', 'n2'], new Map([['n2', answer]]), [])
   const conclusions = await check.ask(keyOf('key'), [dot], 'n2', new Map([['incarn.1', ended]]))
   assert.deepEqual([...conclusions.values()], ['refuse'])
 })

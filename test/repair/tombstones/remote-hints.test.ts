@@ -10,8 +10,8 @@ import {
 import { decodeIds, encodeIds } from '../../../repair/tombstones/incarnation-archives.ts'
 import {
   type HintedDots,
-  HintsElsewhere,
-  meetHintedDots
+  meetHintedDots,
+  RemoteHints
 } from '../../../repair/tombstones/remote-hints.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
@@ -39,7 +39,7 @@ describe('writes in flight', () => {
     const steps = fc.array(fc.tuple(fc.boolean(), fc.nat(300)), { maxLength: 600 })
     fc.assert(
       fc.property(steps, (steps) => {
-        const writes = new HintsElsewhere()
+        const writes = new RemoteHints()
         const open: number[] = []
         let counter = 0
         for (const [begins, which] of steps) {
@@ -47,11 +47,11 @@ describe('writes in flight', () => {
             // A write that fails at once leaves a gap in the counters.
             counter += 1 + (which % 3)
             open.push(counter)
-            writes.begun(dotOf(counter))
+            writes.beginWrite(dotOf(counter))
           } else if (open.length > 0) {
             const [ending = 0] = open.splice(which % open.length, 1)
-            writes.ended(dotOf(ending))
-            writes.ended(dotOf(ending))
+            writes.endWrite(dotOf(ending))
+            writes.endWrite(dotOf(ending))
           }
           assert.equal(writes.settledUpTo(present, ended), Math.min(...open) - 1)
           assert.equal(writes.settledUpTo('incarn.2', ended), ended)
@@ -64,61 +64,61 @@ describe('writes in flight', () => {
 
 describe('remote hints', () => {
   it('are possible until the write has ended', () => {
-    const elsewhere = new HintsElsewhere()
-    for (const counter of [1, 2, 3]) elsewhere.begun(dotOf(counter))
-    elsewhere.ended(dotOf(1))
-    elsewhere.ended(dotOf(3))
-    assert.equal(elsewhere.settledUpTo(present, 3), 1)
-    assert.equal(elsewhere.settledUpTo(present, ended), 1)
-    elsewhere.ended(dotOf(2))
-    assert.equal(elsewhere.settledUpTo(present, 3), 3)
-    assert.equal(elsewhere.settledUpTo(present, ended), ended)
+    const remoteHints = new RemoteHints()
+    for (const counter of [1, 2, 3]) remoteHints.beginWrite(dotOf(counter))
+    remoteHints.endWrite(dotOf(1))
+    remoteHints.endWrite(dotOf(3))
+    assert.equal(remoteHints.settledUpTo(present, 3), 1)
+    assert.equal(remoteHints.settledUpTo(present, ended), 1)
+    remoteHints.endWrite(dotOf(2))
+    assert.equal(remoteHints.settledUpTo(present, 3), 3)
+    assert.equal(remoteHints.settledUpTo(present, ended), ended)
   })
 
   it('count until their holder says that they are gone', () => {
-    const elsewhere = new HintsElsewhere()
-    elsewhere.kept('b', 7, dotOf(5))
-    elsewhere.kept('b', 7, dotOf(4))
-    const least = () => leastAt(elsewhere.least(['b', 'c']), 7)
+    const remoteHints = new RemoteHints()
+    remoteHints.noteHint('b', 7, dotOf(5))
+    remoteHints.noteHint('b', 7, dotOf(4))
+    const least = () => leastAt(remoteHints.least(['b', 'c']), 7)
     assert.equal(least(), 4)
-    elsewhere.ask('c', [present])?.(new Map())
+    remoteHints.ask('c', [present])?.(new Map())
     assert.equal(least(), 4, 'somebody else has nothing')
-    elsewhere.ask('b', [present])?.(null)
+    remoteHints.ask('b', [present])?.(null)
     assert.equal(least(), 4, 'no answer')
-    elsewhere.ask('b', ['incarn.2'])?.(new Map())
+    remoteHints.ask('b', ['incarn.2'])?.(new Map())
     assert.equal(least(), 4, 'it was asked about something else')
-    elsewhere.ask('b', [present])?.(hints(7, 5))
+    remoteHints.ask('b', [present])?.(hints(7, 5))
     assert.equal(least(), 5)
-    elsewhere.ask('b', [present])?.(new Map())
+    remoteHints.ask('b', [present])?.(new Map())
     assert.equal(least(), null)
   })
 
   it('count if they were sent during a question to the holder', () => {
-    const elsewhere = new HintsElsewhere()
-    const answer = elsewhere.ask('b', [present])
-    elsewhere.kept('b', 7, dotOf(5))
-    assert.equal(elsewhere.ask('b', [present]), null, 'one question at a time')
+    const remoteHints = new RemoteHints()
+    const answer = remoteHints.ask('b', [present])
+    remoteHints.noteHint('b', 7, dotOf(5))
+    assert.equal(remoteHints.ask('b', [present]), null, 'one question at a time')
     answer?.(new Map())
-    assert.equal(leastAt(elsewhere.least(['b']), 7), 5)
+    assert.equal(leastAt(remoteHints.least(['b']), 7), 5)
   })
 
   it('of removed members do not count', () => {
-    const elsewhere = new HintsElsewhere()
-    elsewhere.kept('b', 7, dotOf(5))
-    assert.equal(leastAt(elsewhere.least(['c']), 7), null)
+    const remoteHints = new RemoteHints()
+    remoteHints.noteHint('b', 7, dotOf(5))
+    assert.equal(leastAt(remoteHints.least(['c']), 7), null)
   })
 
   it('are known of an incarnation once every member has answered about it', () => {
-    const elsewhere = new HintsElsewhere()
-    elsewhere.ask('b', [present])?.(new Map())
-    assert.equal(elsewhere.isKnownOf(present, ['b']), true)
-    assert.equal(elsewhere.isKnownOf(present, ['b', 'c']), false)
-    elsewhere.ask('c', ['incarn.2'])?.(new Map())
-    assert.equal(elsewhere.isKnownOf(present, ['b', 'c']), false)
-    elsewhere.ask('c', [present])?.(null)
-    assert.equal(elsewhere.isKnownOf(present, ['b', 'c']), false)
-    elsewhere.ask('c', [present])?.(hints(1, 1))
-    assert.equal(elsewhere.isKnownOf(present, ['b', 'c']), true)
+    const remoteHints = new RemoteHints()
+    remoteHints.ask('b', [present])?.(new Map())
+    assert.equal(remoteHints.isKnownOf(present, ['b']), true)
+    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    remoteHints.ask('c', ['incarn.2'])?.(new Map())
+    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    remoteHints.ask('c', [present])?.(null)
+    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    remoteHints.ask('c', [present])?.(hints(1, 1))
+    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), true)
   })
 
   it('of two sources merge to the lesser counters', () => {

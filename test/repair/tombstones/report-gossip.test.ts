@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HintsElsewhere } from '../../../repair/tombstones/remote-hints.ts'
+import { RemoteHints } from '../../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../../repair/tombstones/report-gossip.ts'
-import { FirstHearing } from '../../../repair/tombstones/startup-read-gate.ts'
+import { StartupReadGate } from '../../../repair/tombstones/startup-read-gate.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import type { ReportRequest } from '../../../server/peers/wire/frames.ts'
 
@@ -12,7 +12,7 @@ const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 
 interface Node {
   readonly watermarks: Watermarks
-  readonly hearing: FirstHearing
+  readonly startupGate: StartupReadGate
   readonly exchange: ReportGossip
   readonly asked: ReportRequest[]
 }
@@ -26,7 +26,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     replicasOf: () => replicas,
     onChange: () => {}
   })
-  const hearing = new FirstHearing({
+  const startupGate = new StartupReadGate({
     selfId,
     replicasOf: () => replicas,
     isReachable: () => true,
@@ -34,13 +34,13 @@ function openNode(selfId: string, peer: () => Node): Node {
   })
   const exchange = new ReportGossip({
     watermarks,
-    hearing,
+    startupGate,
     partitions,
     selfId,
     dotGenerator: { incarnation: `incarn${selfId}`, counter: 0, ended: [] },
     isUpgraded: () => true,
     hinted: () => new Map(),
-    elsewhere: new HintsElsewhere(),
+    remoteHints: new RemoteHints(),
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
     isShared: () => true,
     isUp: () => true,
@@ -52,7 +52,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     random: { fraction: () => 0, bytes: (length) => Buffer.alloc(length) },
     lookEveryMs: 1000
   })
-  return { watermarks, hearing, exchange, asked }
+  return { watermarks, startupGate, exchange, asked }
 }
 
 test('one round of gossip fetches all watermarks of a peer, however many differ', async () => {
@@ -63,8 +63,8 @@ test('one round of gossip fetches all watermarks of a peer, however many differ'
     const report = { member: 'n2', upTo: partition + 1, lower: new Map() }
     peer.watermarks.noteProof([partition], 'n1', new Map([['incarnat', report]]))
   }
-  assert.equal(await back.exchange.exchangeWith('n2'), true)
-  assert.equal(back.hearing.hasHeard('n2'), true)
+  assert.equal(await back.exchange.gossipWith('n2'), true)
+  assert.equal(back.startupGate.hasHeard('n2'), true)
   assert.deepEqual(
     numbers.filter((partition) => !back.watermarks.isBehind(partition)),
     [],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { HintsElsewhere } from '../../../repair/tombstones/remote-hints.ts'
+import { RemoteHints } from '../../../repair/tombstones/remote-hints.ts'
 import { Reporter, type ReporterOptions } from '../../../repair/tombstones/reporter.ts'
 import { counterOf, ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
@@ -11,24 +11,24 @@ const reportOf = (member: string, upTo: number) => ({ member, upTo, lower: new M
 /** Node n1 in its incarnation `running.`, with the peers n2 and n3. */
 function open(options: Partial<ReporterOptions> = {}) {
   const reports = noReports()
-  const elsewhere = new HintsElsewhere()
+  const remoteHints = new RemoteHints()
   const defaults = {
     selfId: 'n1',
     dotGenerator: { incarnation: 'running.', counter: 7, ended: ['previous'] },
     hinted: () => new Map(),
-    elsewhere,
+    remoteHints,
     members: () => ({ others: ['n2', 'n3'], removed: ['n9'] }),
     isUpgraded: () => true
   }
   const reporter = new Reporter({ ...defaults, ...options }, reports)
   /** Reports after these peers have answered that they hold no hints. */
   const reportAfter = (...peers: string[]) => {
-    for (const peer of peers) elsewhere.ask(peer, [...reporter.unsettled().keys()])?.(new Map())
+    for (const peer of peers) remoteHints.ask(peer, [...reporter.unsettled().keys()])?.(new Map())
     reporter.report()
   }
   const counter = (id: string, partition = 0) =>
     counterOf(reports.vectorAt(reports.table, partition), id)
-  return { reports, elsewhere, reporter, reportAfter, counter }
+  return { reports, remoteHints, reporter, reportAfter, counter }
 }
 
 describe('a report', () => {
@@ -50,9 +50,9 @@ describe('a report', () => {
   })
 
   test('stays below the writes in flight of each incarnation', () => {
-    const { elsewhere, reportAfter, counter } = open()
-    elsewhere.begun({ actor: makeActor('previous', 1), counter: 3 })
-    elsewhere.begun({ actor: makeActor('running.', 1), counter: 6 })
+    const { remoteHints, reportAfter, counter } = open()
+    remoteHints.beginWrite({ actor: makeActor('previous', 1), counter: 3 })
+    remoteHints.beginWrite({ actor: makeActor('running.', 1), counter: 6 })
     reportAfter('n2', 'n3')
     assert.deepEqual([counter('previous'), counter('running.')], [2, 5])
   })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { Outcome } from '../../../server/peers/peer-link.ts'
-import { setAside } from '../../sim/quarantine-check.ts'
+import { quarantineKey } from '../../sim/quarantine-check.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 import { bucket } from '../../sim/written-values.ts'
 
@@ -282,7 +282,7 @@ describe('tombstones in a simulated cluster', () => {
     const write = (ttlSeconds: number) =>
       cluster.settle(data.put(bucket, 'a', { ...put, value, w: 'all', ttlSeconds }))
     await write(3600)
-    await setAside(cluster, 'a')
+    await quarantineKey(cluster, 'a')
     await write(60)
     const [entry] = await cluster.settle(quarantine.list(1))
     assert.ok(entry)

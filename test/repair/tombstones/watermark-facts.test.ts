@@ -97,7 +97,7 @@ describe('a fact in a session', () => {
       return { peer: 'n2', partitions, table: offer?.name ?? '', watermarks: [] }
     }
     const begun = note()
-    n1.watermarks.forget(1)
+    n1.watermarks.markDamaged(1)
     const sound = partitions.filter((partition) => partition !== 1)
     assert.deepEqual(n1.facts.prepareProof(begun), sound, 'nor may the peer note it')
     n1.facts.noteProof(begun)

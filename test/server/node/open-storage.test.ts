@@ -53,7 +53,7 @@ test('an unreadable range marks its partition as damaged, even before its tree i
   const forgotten: number[] = []
   marks.connect({
     service: { markPriority: (partition) => marked.push(partition) },
-    watermarks: { forget: (partition) => forgotten.push(partition) }
+    watermarks: { markDamaged: (partition) => forgotten.push(partition) }
   })
   const { store, keeper } = await open(database, { marks })
   for (let partition = 0; partition < 8; partition++) await keeper.ready(partition)

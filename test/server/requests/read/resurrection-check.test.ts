@@ -9,7 +9,7 @@ import {
   ResurrectionCheck
 } from '../../../../server/requests/read/resurrection-check.ts'
 import { formatDot, incarnationOf } from '../../../../storage/versions/version-vector.ts'
-import { consult, openReplica } from '../../../repair/open-replica.ts'
+import { openReplica, scriptedPeerCheck } from '../../../repair/open-replica.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../../storage/open-store.ts'
 
 const key = keyOf('k')
@@ -29,7 +29,7 @@ async function denied({ isNamed }: { isNamed: boolean }) {
     partitionOf: () => 0,
     watermarks: replica.watermarks,
     ingest: replica.ingest,
-    peerCheck: consult(replicas, replica.answers, replica.asked),
+    peerCheck: scriptedPeerCheck(replicas, replica.answers, replica.asked),
     replicasOf: () => replicas
   })
   const answers: ReplicaCopy[] = [
