@@ -144,10 +144,10 @@ export interface RepairStatus {
     readonly peer: string
     readonly up: boolean
     readonly partitions: number
-    readonly early: number
+    readonly priority: number
     readonly reason: string | null
   }[]
-  readonly exchanges: readonly (RepairCounts & {
+  readonly sessions: readonly (RepairCounts & {
     readonly peer: string
     readonly run: string | null
     readonly partitions: number

@@ -36,8 +36,10 @@ export function alarmsOf(facts: AlarmFacts): Alarm[] {
       `this node answers no reads of ${watermarks.behind} partitions: it is behind its peers`
     )
   }
-  if (watermarks.membersUnheard.length > 0) {
-    notices.push(`tombstones wait for a first report from ${watermarks.membersUnheard.join(', ')}`)
+  if (watermarks.membersUnreported.length > 0) {
+    notices.push(
+      `tombstones wait for a first report from ${watermarks.membersUnreported.join(', ')}`
+    )
   }
   // Omit the counts: a screen reader announces every change of an alarm.
   if (hints.length > 0) {

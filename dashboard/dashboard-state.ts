@@ -54,9 +54,8 @@ export class DashboardState {
   }
 
   #state(report: ReturnType<typeof repairReport>): StateEvent {
-    const watermarks = this.#watermarks
     const node = this.#node
-    const { cluster, repair, arriving, config } = node
+    const { cluster, repair, replica, config } = node
     const facts = {
       at: node.clock.now(),
       node: {
@@ -74,12 +73,8 @@ export class DashboardState {
       requests: this.rates.take(node.clock.monotonic()),
       repair: repairState(node, report),
       hints: [...hintsReport(repair.hints)],
-      watermarks: {
-        ...watermarks,
-        pairs: watermarks.pairs.map((pair) => ({ ...pair, nodes: [...pair.nodes] })),
-        membersUnheard: [...watermarks.membersUnheard]
-      },
-      quarantine: { count: arriving.quarantine.count, bytes: arriving.quarantine.bytes },
+      watermarks: this.#watermarks,
+      quarantine: { count: replica.quarantine.count, bytes: replica.quarantine.bytes },
       damage: {
         isSalvaged: node.isSalvaged,
         ...this.#damaged,
@@ -127,7 +122,7 @@ function repairState({ repair, config }: Node, report: ReturnType<typeof repairR
       dataBytes: sum(pairs, (pair) => pair.bytesSent + pair.bytesReceived),
       indexBytes: sum(peers, (peer) => peer.counters.indexBytes),
       roundTrips: sum(peers, (peer) => peer.counters.roundTrips),
-      exchanges: sum(peers, (peer) => peer.ends.done)
+      sessions: sum(peers, (peer) => peer.ends.done)
     }
   }
 }

@@ -5,7 +5,7 @@ import { hintsSchema, repairSchema, runSchema } from '../server/http/schemas/rep
 const closed = <Properties extends TProperties>(properties: Properties) =>
   Type.Object(properties, { additionalProperties: false })
 
-const { background, summary, peers, exchanges, watermarks } = repairSchema.properties
+const { background, summary, peers, sessions, watermarks } = repairSchema.properties
 
 export const ringEvent = closed({
   epoch: Type.String(),
@@ -34,7 +34,7 @@ const view = closed({
   down: Type.Array(text('A peer that the member sees as down')),
   hints: Type.Integer(),
   quarantined: Type.Integer(),
-  repairHeld: text('Why its background repair is paused; empty if it is not')
+  repairPauseReason: text('Why its background repair is paused; empty if it is not')
 })
 
 const member = closed({
@@ -70,7 +70,7 @@ export const stateEvent = closed({
     neverEqual: Type.Integer(),
     pairs: summary.properties.partitions,
     peers,
-    exchanges,
+    sessions,
     runs: Type.Array(runSchema, { description: 'The last five, newest first' }),
     totals: closed({
       differences: Type.Integer(),
@@ -78,7 +78,7 @@ export const stateEvent = closed({
       dataBytes: Type.Integer(),
       indexBytes: Type.Integer(),
       roundTrips: Type.Integer(),
-      exchanges: Type.Integer()
+      sessions: Type.Integer()
     })
   }),
   hints: hintsSchema,

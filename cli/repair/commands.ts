@@ -42,19 +42,19 @@ function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): st
 }
 
 function formatStatus(status: RepairStatus, paint: Paint): string {
-  const { background, summary, peers, exchanges } = status
+  const { background, summary, peers, sessions } = status
   const age =
     summary.oldestEqualSeconds === null
       ? `${summary.neverEqual} partitions were never verified`
       : `every partition was verified within the last ${showDuration(summary.oldestEqualSeconds)}`
   const rate = `up to ${showSize(background.bytesPerSecond)}/s of ${showSize(background.bytesPerSecondMax)}/s`
-  const rows = peers.map(({ peer, up, partitions, early, reason }) => {
-    const session = exchanges.find((one) => one.peer === peer)
+  const rows = peers.map(({ peer, up, partitions, priority, reason }) => {
+    const session = sessions.find((one) => one.peer === peer)
     const activity = session
       ? `comparing ${session.partitions} partitions, ${session.differences} differences so far`
       : (reason ?? '-')
     const state = up ? paint('good', 'up') : paint('bad', 'down')
-    return [printable(peer), state, String(partitions), String(early), printable(activity)]
+    return [printable(peer), state, String(partitions), String(priority), printable(activity)]
   })
   const states = Object.entries(summary.partitions).map(([state, number]) => `${number} ${state}`)
   return [

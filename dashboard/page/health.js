@@ -30,23 +30,23 @@ function showHints({ hints }) {
 
 /** @param {StateEvent} state */
 function showWatermarks({ watermarks, repair }) {
-  const { heldUp, pairs, membersUnheard, behind } = watermarks
+  const { lagging, pairs, membersUnreported, behind } = watermarks
   const seconds = watermarks.oldestSeconds ?? 0
   const partitions = plural(watermarks.partitions, 'partition')
   const isNormal = seconds <= normalLagIntervals * repair.background.intervalSeconds
   const current = paragraph(mark('good', 'Current'), `: all writes to ${partitions} are proven.`)
   const lag = paragraph(
     mark(isNormal ? 'idle' : 'warn', 'Lagging'),
-    ` in ${count(heldUp)} of ${partitions}, by up to ${duration(seconds)}.`,
+    ` in ${count(lagging)} of ${partitions}, by up to ${duration(seconds)}.`,
     isNormal ? ' This is normal after a start and during writes.' : null
   )
-  const causes = pairs.map(({ nodes, unproven, notUpToDate: late }) => {
+  const causes = pairs.map(({ nodes, unproven, lagging: late }) => {
     const counts = list(unproven > 0 && `${unproven} unproven`, late > 0 && `${late} lagging`)
     return paragraph(bold(nodes.join(' – ')), `: ${counts}`)
   })
-  for (const id of membersUnheard) causes.push(paragraph(bold(id), ' has never sent a report'))
+  for (const id of membersUnreported) causes.push(paragraph(bold(id), ' has never sent a report'))
   if (behind > 0) causes.push(paragraph(`This node is behind in ${plural(behind, 'partition')}`))
-  show('watermarks', heldUp === 0 ? current : lag, ...causes)
+  show('watermarks', lagging === 0 ? current : lag, ...causes)
 }
 
 let quarantinedBefore = -1

@@ -24,7 +24,9 @@ export function showMembers({ members, node }, ringNodes) {
     ]
   })
   show('members', table(head, rows))
-  const notes = members.map(({ id, view }) => view?.repairHeld && `${id}: ${view.repairHeld}`)
+  const notes = members.map(
+    ({ id, view }) => view?.repairPauseReason && `${id}: ${view.repairPauseReason}`
+  )
   const paused = notes.filter(Boolean).join('; ')
   show('members-note', paused && `No background repair on ${paused}.`)
 }

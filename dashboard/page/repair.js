@@ -6,7 +6,7 @@ import { count, duration, list, plural, size } from './format.js'
 /** @typedef {StateEvent['repair']} Repair */
 
 /** @param {StateEvent} state */
-export function showRepair({ repair: { background, totals, exchanges, runs, peers }, at }) {
+export function showRepair({ repair: { background, totals, sessions, runs, peers }, at }) {
   const { state, reason, bytesPerSecond, bytesPerSecondMax, intervalSeconds } = background
   show('repair-state', mark(state === 'running' ? 'good' : 'warn', state))
   show(
@@ -16,12 +16,12 @@ export function showRepair({ repair: { background, totals, exchanges, runs, peer
     `Rate limit ${size(bytesPerSecond)}/s of ${size(bytesPerSecondMax)}/s.`
   )
   showTotals(totals)
-  const idle = exchanges.length === 0 ? note('This node has no session running.') : null
-  show('exchanges', idle, ...exchanges.map((session) => sessionItem(session, at)))
-  const rows = peers.map(({ peer, up, partitions, early, reason }) => [
+  const idle = sessions.length === 0 ? note('This node has no session running.') : null
+  show('sessions', idle, ...sessions.map((session) => sessionItem(session, at)))
+  const rows = peers.map(({ peer, up, partitions, priority, reason }) => [
     peer,
     plural(partitions, 'partition'),
-    early === 0 ? 'none' : plural(early, 'partition'),
+    priority === 0 ? 'none' : plural(priority, 'partition'),
     reason ?? (up ? 'ready' : 'down')
   ])
   show('repair-peers', table(['Peer', 'Shared', 'Priority', 'Status'], rows))
@@ -29,14 +29,14 @@ export function showRepair({ repair: { background, totals, exchanges, runs, peer
 }
 
 /** @param {Repair['totals']} totals */
-function showTotals({ differences, rows, dataBytes, indexBytes, roundTrips, exchanges }) {
+function showTotals({ differences, rows, dataBytes, indexBytes, roundTrips, sessions }) {
   const facts = {
     'Keys that differed': count(differences),
     'Rows shipped': count(rows),
     'Rows per difference (1 is ideal)': differences && rows ? (rows / differences).toFixed(2) : '–',
     'Row bytes': size(dataBytes),
     'Index bytes': size(indexBytes),
-    'Round trips': `${count(roundTrips)} in ${plural(exchanges, 'session')}`
+    'Round trips': `${count(roundTrips)} in ${plural(sessions, 'session')}`
   }
   const items = Object.entries(facts).map(([term, value]) =>
     element('div', {}, element('dt', {}, term), element('dd', {}, value))
@@ -44,7 +44,7 @@ function showTotals({ differences, rows, dataBytes, indexBytes, roundTrips, exch
   show('repair-totals', ...items)
 }
 
-/** @type {(session: Repair['exchanges'][number], nowMs: number) => Element} */
+/** @type {(session: Repair['sessions'][number], nowMs: number) => Element} */
 function sessionItem(session, nowMs) {
   const { peer, rowsToShip, startedAt, run } = session
   const shipped = session.rowsSent + session.rowsReceived

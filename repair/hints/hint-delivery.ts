@@ -22,7 +22,7 @@ export interface HintDeliveryOptions {
   readonly timers: Timers
   readonly random: RandomSource
   /** How often to check whether a target is back. */
-  readonly lookEveryMs: number
+  readonly pollMs: number
   readonly log: Log
   readonly maxAgeMs: number
   readonly partitionOf: (key: ObjectKey) => number
@@ -92,7 +92,7 @@ export class HintDelivery {
   }
 
   start(): void {
-    const { hints, timers, random, lookEveryMs } = this.#options
+    const { hints, timers, random, pollMs } = this.#options
     if (this.#closed) return
     const poll = () => {
       const { targets } = hints
@@ -102,7 +102,7 @@ export class HintDelivery {
       }
       this.start()
     }
-    this.#timer = timers.set(poll, lookEveryMs * (0.75 + random.fraction() / 2))
+    this.#timer = timers.set(poll, pollMs * (0.75 + random.fraction() / 2))
   }
 
   close(): void {

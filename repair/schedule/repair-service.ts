@@ -16,7 +16,7 @@ interface RepairServiceOptions
     IncomingSessionsOptions {
   readonly enabled: boolean
   /** The longest time before a change of the ring, the peers or the pace is noticed. */
-  readonly lookEveryMs: number
+  readonly pollMs: number
   readonly timers: Timers
   readonly log: Log
   readonly ring: () => Ring
@@ -169,11 +169,11 @@ export class RepairService {
   }
 
   #stepIn(delayMs: number): void {
-    const { timers, lookEveryMs } = this.#options
+    const { timers, pollMs } = this.#options
     if (this.#timer !== null) timers.clear(this.#timer)
     this.#timer = timers.set(() => {
       this.#followRing()
-      const waitMs = Math.min(lookEveryMs, this.runs.step(), this.#stepBackground())
+      const waitMs = Math.min(pollMs, this.runs.step(), this.#stepBackground())
       this.#stepIn(Math.max(stepMsMin, waitMs))
     }, delayMs)
   }

@@ -38,7 +38,7 @@ export interface ReportGossipOptions extends ReporterOptions {
   readonly request: (peer: string, body: Report) => Promise<Reported | null>
   readonly timers: Timers
   readonly random: RandomSource
-  readonly lookEveryMs: number
+  readonly pollMs: number
 }
 
 /** The poll interval while reads wait for the first contact with a peer. */
@@ -65,10 +65,10 @@ export class ReportGossip {
   }
 
   start(): void {
-    const { timers, random, lookEveryMs, members, isUp, startupGate } = this.#options
+    const { timers, random, pollMs, members, isUp, startupGate } = this.#options
     if (this.#closed) return
     const isUrgent = members().others.some((peer) => isUp(peer) && !startupGate.hasHeard(peer))
-    const delayMs = (isUrgent ? startupPollMs : lookEveryMs) * (0.75 + random.fraction() / 2)
+    const delayMs = (isUrgent ? startupPollMs : pollMs) * (0.75 + random.fraction() / 2)
     this.#timer = timers.set(() => this.#poll(), delayMs)
   }
 
@@ -123,10 +123,10 @@ export class ReportGossip {
   }
 
   #poll(): void {
-    const { members, isUp, lookEveryMs, watermarks } = this.#options
+    const { members, isUp, pollMs, watermarks } = this.#options
     // A sole replica concludes when the table changes, which a restart alone does not cause.
     if (this.#polls === 0) watermarks.reevaluate()
-    if (this.#polls++ % Math.ceil(refreshEveryMs / lookEveryMs) === 0) this.#fresh.clear()
+    if (this.#polls++ % Math.ceil(refreshEveryMs / pollMs) === 0) this.#fresh.clear()
     this.#reportAndArchive()
     for (const peer of members().others) {
       if (!isUp(peer)) this.#fresh.delete(peer)

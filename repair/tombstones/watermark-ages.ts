@@ -20,7 +20,7 @@ export class WatermarkAges {
     this.#sinceMs.set(partition, this.#clock.monotonic())
   }
 
-  heldUpSeconds(partition: number): number {
+  lagSeconds(partition: number): number {
     const sinceMs = this.#sinceMs.get(partition) ?? this.#startedMs
     return (this.#clock.monotonic() - sinceMs) / 1000
   }

@@ -60,7 +60,7 @@ async function assemble(core: NodeCore): Promise<Node> {
   const repair = openRepair(core, { replica, governor, handoff, requests })
   const parts = {
     ...core,
-    arriving: replica,
+    replica,
     handoff,
     requests,
     repair,

@@ -11,7 +11,7 @@ import type { QuarantineAdmin } from './quarantine-admin.ts'
 export type Node = NodeParts & NodeLifecycle
 
 interface NodeParts extends Readonly<NodeCore> {
-  readonly arriving: Replica
+  readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
   readonly data: Requests['data']

@@ -69,7 +69,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     selfId: config.node.id,
     partitions,
     /** How often background work checks for something to do. */
-    lookEveryMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
+    pollMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
     isReplica: (partition: number) => cluster.ring.replicas(partition).includes(config.node.id),
     modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket),

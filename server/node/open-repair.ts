@@ -17,8 +17,8 @@ import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
-import { createReportGossip } from './open-ingest.ts'
 import type { Replica } from './open-replica.ts'
+import { createReportGossip } from './open-replica.ts'
 
 interface RepairParts {
   readonly replica: Replica
@@ -140,7 +140,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
 }
 
 function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {
-  const { config, lookEveryMs: pollMs } = core
+  const { config } = core
   const timeoutMs = config.http.defaultTimeoutMs
   const readFromAll = (key: ObjectKey) =>
     requests.reads.read(key, { r: 'all', sloppy: false, atLeast: null, timeoutMs })
@@ -148,13 +148,12 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const { tasks, scrubbed } = maintenanceTasks({
     ...core,
     ...config.repair,
-    pollMs,
     governor,
     collection,
     acceptsWrites: () => core.accepts('value'),
     healDamage: () => healDamage(core.store, readFromAll)
   })
-  return { collection, scrubbed, backgroundTasks: new BackgroundTasks({ ...core, pollMs, tasks }) }
+  return { collection, scrubbed, backgroundTasks: new BackgroundTasks({ ...core, tasks }) }
 }
 
 function treesOf({ trees, keeper, isReplica }: NodeCore): TreesSource {

@@ -1,11 +1,102 @@
+import { Ingest } from '../../repair/ingest/ingest.ts'
+import { PeerCheck } from '../../repair/ingest/peer-check.ts'
+import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
+import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
+import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
+import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
+import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
+import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
+import { partitionOf } from '../../ring/token.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
+import { protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
 import type { NodeCore } from './open-core.ts'
-import { openIngest } from './open-ingest.ts'
 
 export type Replica = Awaited<ReturnType<typeof openReplica>>
 
-/** Opens the local replica with the watermarks and ingest rules that guard it. */
+const quarantineBytesMax = 256 * 1024 * 1024
+const peerCheckTimeoutMs = 2000
+const gossipTimeoutMs = 3000
+
+/** Loads the watermarks and the quarantine, and builds the local replica on them. */
 export async function openReplica(core: NodeCore) {
-  const opened = await openIngest(core)
-  return { ...opened, local: new LocalReplica({ ...core, ingest: opened.ingest }) }
+  const { selfId, store, clock, cluster, peers } = core
+  const { partitions } = cluster.ring
+  const replicasOf = (partition: number) => cluster.ring.replicas(partition)
+  const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
+  const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
+  const watermarkAges = new WatermarkAges(clock)
+  const watermarks = await openWatermarks({
+    ...core,
+    replicasOf,
+    store: new WatermarkStore(store, partitions),
+    onWatermark: (partition) => watermarkAges.reset(partition),
+    onInSync: (partition) => core.trees.confirm(partition),
+    // Later writes of this incarnation would be taken for resurrected versions.
+    onReports: (reports) => {
+      const { incarnation, counter } = store.dotGenerator
+      if ((reports.upTo(incarnation) ?? 0) <= counter) return
+      store.renewIncarnation('a peer reports writes that this node does not remember')
+    }
+  })
+  cluster.onChange(() => watermarks.reevaluate())
+  const quarantine = new QuarantineStore(store, quarantineBytesMax)
+  await quarantine.load()
+  const peerCheck = new PeerCheck({
+    selfId,
+    reports: watermarks.reports,
+    replicasOf: (key) => replicasOf(partitionOf(key.token, partitions)),
+    request: (peer, body) =>
+      new Promise((resolve) => {
+        if (!peers.isUp(peer)) return resolve(null)
+        peers.request(
+          peer,
+          'small',
+          { kind: 'peerCheck', ...body },
+          peerCheckTimeoutMs,
+          (outcome) => resolve(outcome.kind === 'peerCheckReply' ? outcome : null)
+        )
+      })
+  })
+  const clocks = new PeerClocks(clock)
+  const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
+  const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
+  const expiryMsOf = ({ token }: ObjectKey) =>
+    clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
+  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf }
+  const checkRows = (key: ObjectKey) => core.keeper.check(key)
+  const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
+  const facts = new WatermarkFacts(watermarks)
+  const local = new LocalReplica({ ...core, ingest })
+  return { ...parts, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
+}
+
+/** Connects report gossip to the cluster's members and the peer links. */
+export function createReportGossip(
+  options: NodeCore &
+    Pick<ReportGossipOptions, 'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'pollMs'>
+): ReportGossip {
+  const { selfId, cluster, store, peers } = options
+  const isHeldBy = (partition: number, id: string) => cluster.ring.replicas(partition).includes(id)
+  return new ReportGossip({
+    ...options,
+    dotGenerator: store.dotGenerator,
+    members: () => ({
+      others: cluster.ring.memberIds.filter((id) => id !== selfId),
+      removed: [...cluster.metadata.members.values()]
+        .filter(({ state }) => state === 'removed')
+        .map(({ id }) => id)
+    }),
+    isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
+    isUp: (peer) => peers.isUp(peer),
+    isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,
+    request: (peer, body) =>
+      new Promise((resolve) => {
+        peers.request(peer, 'bulk', body, gossipTimeoutMs, (outcome) =>
+          resolve(outcome.kind === 'reported' ? outcome : null)
+        )
+      })
+  })
 }

@@ -31,7 +31,7 @@ export class PeerService implements PeerHandler {
 
   constructor(node: Node) {
     this.#node = node
-    this.#replica = new ReplicaService({ ...node, ...node.arriving })
+    this.#replica = new ReplicaService({ ...node, ...node.replica })
   }
 
   readonly onUp = (id: string): void => {
@@ -46,7 +46,7 @@ export class PeerService implements PeerHandler {
     return {
       acceptsWrites: node.accepts('value'),
       fullDisk: node.fullDisk(),
-      behind: node.arriving.watermarks.isBehindAnywhere,
+      behind: node.replica.watermarks.isBehindAnywhere,
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),
@@ -102,7 +102,7 @@ export class PeerService implements PeerHandler {
   }
 
   #answer(request: DataRequest, origin: RequestOrigin): Response | Promise<Response> {
-    const { foreground, requests, repair, arriving } = this.#node
+    const { foreground, requests, repair, replica } = this.#node
     switch (request.kind) {
       case 'read':
         foreground.served()
@@ -123,7 +123,7 @@ export class PeerService implements PeerHandler {
         // With this code, an older node shows the reason in its repair status and backs off without logging.
         throw new AnnealError('overloaded', awaitsUpgrade(origin.nodeId))
       case 'inspect':
-        return arriving.local.inspect(keyOf(request.bucket, request.key))
+        return replica.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':
         return requests.keyScan.answer(request, origin.nodeId)
     }
@@ -171,7 +171,7 @@ export function surveyOf(node: Node): Surveyed {
     up: others.filter((id) => peers.isUp(id)),
     down: others.filter((id) => !peers.isUp(id)),
     hints: Math.min(uint32Max, hints),
-    quarantined: Math.min(uint32Max, node.arriving.quarantine.count),
-    repairHeld: node.repair.service.pauseReason
+    quarantined: Math.min(uint32Max, node.replica.quarantine.count),
+    repairPauseReason: node.repair.service.pauseReason
   }
 }

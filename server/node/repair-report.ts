@@ -21,18 +21,16 @@ export function repairReport(service: RepairService, governor: Governor, nowMs: 
       peer: id,
       up,
       partitions: partitions.length,
-      early: priority.length,
+      priority: priority.length,
       reason: service.reasonFor(id) || null
     })),
-    exchanges: service.outgoing.inFlight.map(
-      ({ peer, run, unfinished, startedAtMs, counters }) => ({
-        peer,
-        run,
-        partitions: unfinished.size,
-        startedAt: timeOf(startedAtMs),
-        ...countersReport(counters)
-      })
-    ),
+    sessions: service.outgoing.inFlight.map(({ peer, run, unfinished, startedAtMs, counters }) => ({
+      peer,
+      run,
+      partitions: unfinished.size,
+      startedAt: timeOf(startedAtMs),
+      ...countersReport(counters)
+    })),
     runs: service.runs.list().map(({ id, state, mode, startedAtMs, finishedAtMs }) => ({
       id,
       state,
@@ -53,7 +51,7 @@ export function statusReport(service: RepairService, governor: Governor, nowMs: 
     reason,
     oldestEqualSeconds: oldestEqualSeconds === null ? null : Math.round(oldestEqualSeconds),
     neverEqual,
-    exchangesInFlight: service.outgoing.inFlight.length,
+    sessionsInFlight: service.outgoing.inFlight.length,
     partitions: byState
   }
 }
@@ -88,14 +86,13 @@ export function runReport(status: RunStatus, pace: Pace) {
 /** One report for each pair of a partition and a peer that shares it. */
 export function pairReports(service: RepairService, nowMs: number) {
   return pairsOf(service, nowMs).map(({ peer, state, entry }) => {
-    const { lastEqualMs, priority, reason, last: _, sessions: exchanges, ...counts } = entry
+    const { lastEqualMs, priority, reason, last: _, ...counts } = entry
     const reasons = state === 'running' ? [] : [priority, reason, service.reasonFor(peer)]
     return {
       peer,
       state,
       lastRepaired: timeOf(lastEqualMs),
       ...counts,
-      exchanges,
       reason: reasons.filter(Boolean).join('; ') || null
     }
   })

@@ -14,7 +14,7 @@ function member(id: string, down: readonly string[] = [], epoch = 'e1'): Member 
     down: [...down],
     hints: 0,
     quarantined: 0,
-    repairHeld: ''
+    repairPauseReason: ''
   }
   return { id, http: '', zone: '', region: '', state: 'normal', up: true, view }
 }
@@ -36,7 +36,7 @@ function alarms(given: Partial<AlarmFacts>): readonly string[] {
     members: [member('n1'), member('n2')],
     quarantine: { count: 0, bytes: 0 },
     damage: sound,
-    watermarks: { behind: 0, membersUnheard: [] },
+    watermarks: { behind: 0, membersUnreported: [] },
     hints: [],
     repair: { background: { state: 'running' }, pairs: {}, isPaused: false, isEnabled: true },
     ...given
@@ -77,7 +77,7 @@ test('damage, quarantine, unreadiness, watermarks and hints raise alarms', () =>
   const found = alarms({
     damage: { ...sound, leaves: 1 },
     quarantine: { count: 2, bytes: 10 },
-    watermarks: { behind: 3, membersUnheard: ['n9'] } as unknown as AlarmFacts['watermarks'],
+    watermarks: { behind: 3, membersUnreported: ['n9'] } as unknown as AlarmFacts['watermarks'],
     hints: [{ target: 'n2', count: 5, bytes: 1, oldestSeconds: null }],
     notServing: ['not ready: storage: gone']
   })

@@ -32,8 +32,8 @@ export function hintsOf(node: ServerProcess): Promise<readonly HintBacklog[]> {
 }
 
 export async function exchangesOf(node: ServerProcess): Promise<readonly ExchangeSeen[]> {
-  const { exchanges } = await answerOf<{ exchanges: ExchangeSeen[] }>(node, '/admin/repair')
-  return exchanges
+  const { sessions } = await answerOf<{ sessions: ExchangeSeen[] }>(node, '/admin/repair')
+  return sessions
 }
 
 /** Stops or goes on with the background repair of one node. */

@@ -313,7 +313,7 @@ function gossipOf(
     request: async (peer, body) => life.nodeOf(peer).gossip.answer(body, id),
     timers,
     random: life.random,
-    lookEveryMs: 1000
+    pollMs: 1000
   })
 }
 

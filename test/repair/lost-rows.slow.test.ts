@@ -41,7 +41,8 @@ test('two nodes that crash and lose the same rows are given them by the third', 
   for (const { status } of results) assert.equal(status, 204)
   // Only what is proven to have reached all replicas can be taken for deleted where it is missing.
   const isProven = async (node: ServerProcess) =>
-    (await read<{ watermarks: { heldUp: number } }>(node, '/admin/repair')).watermarks.heldUp === 0
+    (await read<{ watermarks: { lagging: number } }>(node, '/admin/repair')).watermarks.lagging ===
+    0
   for (const node of cluster.nodes) await node.until('has proofs', () => isProven(node))
 
   for (const node of [n1, n2]) await node.end('SIGKILL')

@@ -29,8 +29,8 @@ async function untilShipping(node: ServerProcess, id: string): Promise<string> {
   await node.until('ships rows', async () => {
     const { rowsReceived, state } = await runOf(node, id)
     assert.equal(state, 'running', 'the repair is slow enough to be met in the middle')
-    const { exchanges } = await read<RepairStatus>(node, '/admin/repair')
-    peer = exchanges[0]?.peer ?? ''
+    const { sessions } = await read<RepairStatus>(node, '/admin/repair')
+    peer = sessions[0]?.peer ?? ''
     return rowsReceived > 0 && peer !== ''
   })
   return peer
@@ -124,8 +124,8 @@ describe('an exchange that is interrupted', () => {
     await third.until(
       'has given the exchange up',
       async () => {
-        const { exchanges } = await read<RepairStatus>(third, '/admin/repair')
-        return exchanges.every(({ peer }) => peer !== sender.id)
+        const { sessions } = await read<RepairStatus>(third, '/admin/repair')
+        return sessions.every(({ peer }) => peer !== sender.id)
       },
       45
     )
@@ -141,8 +141,8 @@ describe('an exchange that is interrupted', () => {
     await answer.body?.cancel()
     assert.equal((await runOf(third, id)).state, 'cancelled')
     await third.until('has no exchange', async () => {
-      const { exchanges } = await read<RepairStatus>(third, '/admin/repair')
-      return exchanges.length === 0
+      const { sessions } = await read<RepairStatus>(third, '/admin/repair')
+      return sessions.length === 0
     })
     const before = await treesOf(third)
     const { rowsReceived } = await runOf(third, id)

@@ -35,7 +35,7 @@ export function falseClaims(
   const wrong: string[] = []
   for (const { node } of nodes) {
     if (node === null) continue
-    const watermark = node.arriving.watermarks.vector(partition)
+    const watermark = node.replica.watermarks.vector(partition)
     if (watermark.size === 0) continue
     for (const { id, versions } of [...held, ...hinted]) {
       for (const version of versions) {
@@ -75,7 +75,7 @@ export function lostWithHint(
   return versionsOfHint(gone.row, gone.bytes)
     .filter((version) => {
       const isProven = nodes.some(
-        ({ node }) => node?.arriving.watermarks.atOrBelow(partition, version.dot) === true
+        ({ node }) => node?.replica.watermarks.atOrBelow(partition, version.dot) === true
       )
       return !isProven && !isSafe(version)
     })

@@ -8,7 +8,7 @@ import { diesAtMs, isUnreadable, versionsInUse, versionsOnDisk } from './disk-in
 import type { SimCluster } from './sim-cluster.ts'
 import type { SimNode } from './sim-node.ts'
 
-const lookEveryMs = 1000
+const pollMs = 1000
 const healthyAfterMs = 90_000
 const healthyAfterIntervals = 6
 const requestMs = 10_000
@@ -76,7 +76,7 @@ export class HealingCheck {
       const found = obstacle()
       if (found === null) return null
       if (time.nowMs >= endMs) return `after ${limitMs} ms without faults ${found}`
-      await time.advance(lookEveryMs)
+      await time.advance(pollMs)
     }
   }
 
@@ -123,7 +123,7 @@ export class HealingCheck {
       const [backlog] = node.handoff.store.backlog()
       if (backlog !== undefined)
         return `${id} still keeps ${backlog.count} hints for ${backlog.target}`
-      const behind = node.arriving.watermarks.partitionsBehind
+      const behind = node.replica.watermarks.partitionsBehind
       if (behind > 0) return `${id} is behind in ${behind} partitions`
       const run = node.repair.service.runs.list().find(({ state }) => state === 'running')
       if (run !== undefined) return `${id} is still at repair ${run.id}: ${run.reason}`
@@ -163,7 +163,7 @@ export class HealingCheck {
             Buffer.from(key.slice(1, 9), 'latin1'),
             node.cluster.ring.partitions
           )
-          const holdup = JSON.stringify(node.arriving.watermarks.holdup(partition))
+          const holdup = JSON.stringify(node.replica.watermarks.holdup(partition))
           return `${id} still keeps of ${nameOf(key)} what is dead and may go: ${holdup}`
         }
       }
@@ -180,7 +180,7 @@ export class HealingCheck {
       }
       const { counters } = node.handoff.delivery
       sums.hints += counters.delivered + counters.expired + node.handoff.store.counters.stored
-      sums.quarantined += node.arriving.ingest.counters.resurrections
+      sums.quarantined += node.replica.ingest.counters.resurrections
     }
     return `${sums.rows} rows, ${sums.hints} hints, ${sums.quarantined} to quarantine`
   }
@@ -224,7 +224,7 @@ function mayGo(replicas: readonly SimNode[], partition: number, version: Version
   if (diedMs === null || replicas.some((replica) => ageOf(replica, diedMs) < graceMs)) return false
   const nowMs = Math.min(...replicas.map(({ node }) => node?.clock.now() ?? 0))
   const unaware = replicas.filter(({ node }) => {
-    const watermarks = node?.arriving.watermarks
+    const watermarks = node?.replica.watermarks
     return watermarks?.collectable(partition, version, nowMs) !== true
   })
   return unaware.length <= 1

@@ -16,7 +16,7 @@ export interface ArrivalCheckOptions {
  * that. Looks at every object that arrives at the node from now on, and changes neither what happens nor when.
  */
 export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
-  const { ingest } = node.arriving
+  const { ingest } = node.replica
   const receive = ingest.receive.bind(ingest)
   ingest.receive = (key, arriving, sender, bytes) => {
     const before = options.tampered()

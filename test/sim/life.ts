@@ -281,11 +281,11 @@ class Life {
 
   /** What is set aside was overwritten or deleted in truth, unless a disk has lost something. */
   async #checkQuarantine(): Promise<void> {
-    for (const { id, arriving } of this.#nodes) {
-      const aside = await this.#cluster.settle(arriving.quarantine.list(100))
+    for (const { id, replica } of this.#nodes) {
+      const aside = await this.#cluster.settle(replica.quarantine.list(100))
       for (const { id: entry, key } of aside) {
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
-        const value = arriving.quarantine.get(entry)?.version.value ?? null
+        const value = replica.quarantine.get(entry)?.version.value ?? null
         if (value === null || history?.mayBeOverwritten(idOf(value))) continue
         this.#violate('quarantine', `${id} has set aside what nothing has overwritten`, history)
       }
@@ -439,9 +439,9 @@ class Life {
   /** Whoever has lost nothing can answer for all that its peers have proven, whatever ended in the middle. */
   #checkNobodyIsBehind(): void {
     if (this.#faults.lostSynced || this.#faults.tampered > 0) return
-    for (const { id, arriving, cluster } of this.#nodes) {
+    for (const { id, replica, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {
-        if (!arriving.watermarks.isBehind(partition)) continue
+        if (!replica.watermarks.isBehind(partition)) continue
         this.#violate('behind', `${id} takes its disk for an old copy, in partition ${partition}`)
         return
       }

@@ -31,7 +31,7 @@ describe('lives of whole clusters', () => {
 })
 
 test('a life that goes round in circles is ended and named, and the next one is lived', async () => {
-  const impatient = new LifePool({ workers: 1, lifeCpuMsMax: 1, lookEveryMs: 10 })
+  const impatient = new LifePool({ workers: 1, lifeCpuMsMax: 1, pollMs: 10 })
   try {
     const lives = [1, 2].map((seed) => impatient.run({ seed, override: {} }))
     for (const { report } of await Promise.all(lives)) {

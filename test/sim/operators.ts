@@ -22,7 +22,7 @@ export interface OperatorsOptions {
   readonly violation: (invariant: string, detail: string) => void
 }
 
-const lookEveryMs = 1000
+const pollMs = 1000
 const silentMsMax = 15_000
 const cancelledAfterMsMax = 20_000
 
@@ -174,7 +174,7 @@ export class Operators {
   }
 
   #watch(): void {
-    this.#after(lookEveryMs, () => {
+    this.#after(pollMs, () => {
       for (const { node, isPaused } of this.#options.cluster.nodes)
         if (node !== null && !isPaused) this.#checkRuns(node)
       this.#watch()

@@ -22,7 +22,7 @@ export async function quarantineKey(cluster: SimCluster, name: string): Promise<
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
   const done = cluster.nodes.map(async ({ node }) => {
     const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
-    await node?.arriving.ingest.quarantine(key, dots)
+    await node?.replica.ingest.quarantine(key, dots)
   })
   await cluster.settle(Promise.all(done))
 }
@@ -34,7 +34,7 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
   for (const { node } of cluster.nodes) {
     if (node === null) continue
     for (const { id, key } of await cluster.settle(node.quarantine.list(entriesMax))) {
-      const value = node.arriving.quarantine.get(id)?.version.value ?? null
+      const value = node.replica.quarantine.get(id)?.version.value ?? null
       const isWanted = value !== null && !restored.has(id)
       const failure = isWanted ? await restore(cluster, node, id) : null
       if (isWanted && failure === null) restored.set(id, [key, idOf(value)])

@@ -12,7 +12,7 @@ export interface LifePoolOptions {
   readonly root?: string
   /** Of a thread's time; a life that takes longer is going round in circles. */
   readonly lifeCpuMsMax?: number
-  readonly lookEveryMs?: number
+  readonly pollMs?: number
 }
 
 export interface LifeOutcome {
@@ -35,7 +35,7 @@ interface Thread {
 
 // No life takes more than a few seconds. Real time would say little on a machine with other work.
 const lifeCpuMsMaxDefault = 60_000
-const lookEveryMsDefault = 30_000
+const pollMsDefault = 30_000
 /** A thread that does nothing at all waits for something that never comes. */
 const looksMax = 60
 const heapMebibytesMax = 1024
@@ -51,7 +51,7 @@ export class LifePool {
   readonly workers: number
   readonly #root: string
   readonly #lifeCpuMsMax: number
-  readonly #lookEveryMs: number
+  readonly #pollMs: number
   readonly #threads = new Set<Thread>()
   readonly #waiting: Job[] = []
   #closed = false
@@ -60,7 +60,7 @@ export class LifePool {
     this.workers = Math.max(1, options.workers ?? availableParallelism())
     this.#root = options.root ?? thisRoot
     this.#lifeCpuMsMax = options.lifeCpuMsMax ?? lifeCpuMsMaxDefault
-    this.#lookEveryMs = options.lookEveryMs ?? lookEveryMsDefault
+    this.#pollMs = options.pollMs ?? pollMsDefault
   }
 
   /** Errors: rejects where the program cannot even be loaded, and for what waits when the pool is closed. */
@@ -105,7 +105,7 @@ export class LifePool {
     const before = await worker.cpuUsage()
     for (let look = 1; thread.job === job; look++) {
       await new Promise((resolve) => {
-        thread.timer = setTimeout(resolve, this.#lookEveryMs)
+        thread.timer = setTimeout(resolve, this.#pollMs)
       })
       const { user, system } = await worker.cpuUsage(before)
       if (thread.job !== job) return

@@ -700,8 +700,8 @@ function watchUp({ id: own, peers, clock }: Node, nodes: readonly SimNode[]): ()
   }
 }
 
-function isAlone({ id, arriving, peers }: Node, replicas: readonly string[]): boolean {
+function isAlone({ id, replica, peers }: Node, replicas: readonly string[]): boolean {
   const isMet = (other: string) =>
-    arriving.startupGate.hasHeard(other) || peers.isUp(other) || peers.awaited.includes(other)
+    replica.startupGate.hasHeard(other) || peers.isUp(other) || peers.awaited.includes(other)
   return !replicas.some((other) => other !== id && isMet(other))
 }

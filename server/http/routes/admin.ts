@@ -66,7 +66,7 @@ function describeStatus(node: Node) {
       state: node.state,
       reason: node.unreadiness === '' ? null : node.unreadiness,
       uptimeSeconds: Math.floor(node.uptimeMs / 1000),
-      behind: node.arriving.watermarks.partitionsBehind,
+      behind: node.replica.watermarks.partitionsBehind,
       diskFull: node.diskRefusal
     },
     cluster: {

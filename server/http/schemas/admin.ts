@@ -45,7 +45,7 @@ export const statusSchema = Type.Object({
     reason: nullable(Type.String()),
     oldestEqualSeconds: nullable(count('null: some replicas were never verified')),
     neverEqual: Type.Integer(),
-    exchangesInFlight: Type.Integer(),
+    sessionsInFlight: Type.Integer(),
     partitions: Type.Record(Type.String(), Type.Integer())
   })
 })

@@ -46,7 +46,7 @@ const pair = Type.Object({
   state: Type.Enum(['equal', 'differs', 'running', 'waiting', 'never']),
   lastRepaired: time,
   ...traffic,
-  exchanges: Type.Integer(),
+  sessions: Type.Integer(),
   reason
 })
 
@@ -60,7 +60,7 @@ export const backgroundSchema = Type.Object({
   intervalSeconds: Type.Number()
 })
 
-export const exchangeSchema = Type.Object({
+const sessionSchema = Type.Object({
   peer: Type.String(),
   run: nullable(Type.String()),
   partitions: Type.Integer(),
@@ -71,25 +71,25 @@ export const exchangeSchema = Type.Object({
 export const watermarksSchema = Type.Object({
   partitions: count('Partitions that this node replicates'),
   unproven: count('Partitions in which a pair of replicas has no proof yet'),
-  heldUp: count('Partitions in which the proof of a pair does not cover all writes'),
+  lagging: count('Partitions in which the proof of a pair does not cover all writes'),
   behind: count('Partitions in which peers have a higher watermark than this node'),
-  oldestSeconds: nullable(count('An upper bound on how long a partition has been held up')),
+  oldestSeconds: nullable(count('An upper bound on how long a watermark has lagged')),
   pairs: Type.Array(
     Type.Object({
       nodes: Type.Array(Type.String(), { minItems: 2, maxItems: 2 }),
       unproven: Type.Integer(),
-      notUpToDate: Type.Integer()
+      lagging: Type.Integer()
     }),
     { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
   ),
-  membersUnheard: Type.Array(text('A member that has never sent a report'))
+  membersUnreported: Type.Array(text('A member that has never sent a report'))
 })
 
 const peer = Type.Object({
   peer: Type.String(),
   up: Type.Boolean(),
   partitions: Type.Integer(),
-  early: count('Partitions that are compared ahead of schedule'),
+  priority: count('Partitions that are compared ahead of schedule'),
   reason
 })
 
@@ -101,7 +101,7 @@ export const repairSchema = Type.Object({
     partitions: Type.Record(Type.String(), Type.Integer(), { description: 'By state' })
   }),
   peers: Type.Array(peer),
-  exchanges: Type.Array(exchangeSchema),
+  sessions: Type.Array(sessionSchema),
   runs: Type.Array(runSummary),
   partitions: Type.Array(pair),
   watermarks: watermarksSchema

@@ -2,8 +2,8 @@ import type { Node } from '../node.ts'
 import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function tombstoneMetrics({ repair: { collection }, arriving }: Node): MetricTable {
-  const { ingest, quarantine } = arriving
+export function tombstoneMetrics({ repair: { collection }, replica }: Node): MetricTable {
+  const { ingest, quarantine } = replica
   return {
     anneal_tombstones: ['Stored tombstones and expired versions', () => collection.counts.held],
     anneal_tombstones_waiting: [
@@ -40,15 +40,18 @@ export function watermarkMetrics(node: Node): MetricTable {
   }
   return {
     anneal_watermark_partitions_unproven: ['Partitions with no watermark', () => report().unproven],
-    anneal_watermark_partitions_lagging: ['Partitions with unproven writes', () => report().heldUp],
+    anneal_watermark_partitions_lagging: [
+      'Partitions with unproven writes',
+      () => report().lagging
+    ],
     anneal_watermark_lag_seconds: ['Longest lag of a watermark', () => report().oldestSeconds ?? 0],
     anneal_watermark_members_unreported: [
       'Members that have never sent a report',
-      () => report().membersUnheard.length
+      () => report().membersUnreported.length
     ],
     anneal_watermark_partitions_behind: [
       'Partitions for which this node serves no reads until it is repaired',
-      () => node.arriving.watermarks.partitionsBehind
+      () => node.replica.watermarks.partitionsBehind
     ]
   }
 }

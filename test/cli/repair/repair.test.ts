@@ -63,10 +63,10 @@ function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) 
         background,
         summary: { oldestEqualSeconds: 41, neverEqual: 0, partitions: { equal: 30, waiting: 2 } },
         peers: [
-          { peer: 'n2', up: true, partitions: 16, early: 1, reason: 'next round in 12 s' },
-          { peer: 'n3', up: false, partitions: 16, early: 0, reason: 'n3 is down\u001b[2J' }
+          { peer: 'n2', up: true, partitions: 16, priority: 1, reason: 'next round in 12 s' },
+          { peer: 'n3', up: false, partitions: 16, priority: 0, reason: 'n3 is down\u001b[2J' }
         ],
-        exchanges: [],
+        sessions: [],
         runs: [],
         partitions: []
       })

@@ -67,10 +67,10 @@ async function back({ cluster }: Ready, gone: readonly SimNode[]): Promise<void>
 
 /** Waits until the nodes have the current report of `other`. */
 async function heardOf({ cluster }: Ready, other: SimNode, nodes: readonly SimNode[]) {
-  const { watermarks } = up(other).arriving
+  const { watermarks } = up(other).replica
   const incarnation = up(other).store.dotGenerator.incarnation
   const reportedTo = (node: SimNode) =>
-    up(node).arriving.watermarks.reports.table.get(incarnation)?.upTo === reported?.upTo
+    up(node).replica.watermarks.reports.table.get(incarnation)?.upTo === reported?.upTo
   const reported = watermarks.reports.table.get(incarnation)
   assert.equal(await cluster.time.runUntil(() => nodes.every(reportedTo), 10_000), true)
 }

@@ -42,7 +42,7 @@ describe('a hint from an old disk for a deleted version', () => {
       assert.equal(keepsNone(), false)
       assert.equal(await comesTrue(keepsNone), true, 'it is not kept for ever')
       assert.equal(up(away).store.read(objectKey), null)
-      assert.equal(up(away).arriving.quarantine.count, 1)
+      assert.equal(up(away).replica.quarantine.count, 1)
       for (const node of cluster.nodes) await cluster.settle(node.stop())
     })
   }

@@ -23,8 +23,8 @@ async function valuesIn(cluster: SimCluster): Promise<string[]> {
 }
 
 /** Marks every partition as damaged. */
-function findDamage({ arriving }: Node): void {
-  for (let partition = 0; partition < 8; partition++) arriving.watermarks.markDamaged(partition)
+function findDamage({ replica }: Node): void {
+  for (let partition = 0; partition < 8; partition++) replica.watermarks.markDamaged(partition)
 }
 
 it('a replica that silently lost a row accepts a write while another one is down', async () => {

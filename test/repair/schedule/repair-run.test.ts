@@ -90,7 +90,7 @@ describe('a repair run', () => {
     assert.ok(time.nowMs > 120_000, `it tried for ${time.nowMs} ms`)
   })
 
-  it('fails early if refused rows need a replica that is down', () => {
+  it('fails priority if refused rows need a replica that is down', () => {
     const attempts = (skipped: readonly string[], reason: RegExp): number => {
       const { run, start } = setUp({ n2: [0] }, { skipped })
       const differing = { 0: partitionOutcome('differs', 'a row was refused') }

@@ -47,7 +47,7 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
     clock: time.clock,
     timers: time.timers,
     random: new SeededRandom(1),
-    lookEveryMs: 1000,
+    pollMs: 1000,
     log: silent,
     ring,
     isUp: (peer) => !down.has(peer),
@@ -109,7 +109,7 @@ describe('the repair service', () => {
     assert.deepEqual(begun[0]?.partitions, all)
     assert.equal(summarizePairs(service, time.clock.now()).byState.equal, 2 * partitions)
     await time.advance(5 * intervalMs)
-    assert.ok(begun.length >= 8 && begun.length <= 14, `${begun.length} exchanges`)
+    assert.ok(begun.length >= 8 && begun.length <= 14, `${begun.length} sessions`)
   })
 
   it('frees the finished partitions of a long session for other peers', async () => {
@@ -142,7 +142,7 @@ describe('the repair service', () => {
     long.end(doneOutcome(all))
     await time.advance(1)
     assert.equal(pair()?.lastRepaired, new Date(settledMs).toISOString())
-    assert.equal(pair()?.exchanges, 1)
+    assert.equal(pair()?.sessions, 1)
     assert.equal(service.runs.status(run.id).partitions.done, all.length)
   })
 
@@ -196,9 +196,9 @@ describe('the repair service', () => {
     assert.equal(begun.length, 1)
     assert.equal(service.reasonFor('n2'), 'paused by an operator')
     service.runs.start({ mode: 'incremental', dryRun: false, partitions: null })
-    for (let exchanges = 2; exchanges <= 3; exchanges++) {
+    for (let sessions = 2; sessions <= 3; sessions++) {
       await time.advance(100)
-      assert.equal(begun.length, exchanges)
+      assert.equal(begun.length, sessions)
       begun.at(-1)?.end(doneOutcome(all))
     }
     await time.advance(100)

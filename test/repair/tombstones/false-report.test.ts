@@ -9,7 +9,7 @@ it('writes survive a false report that their incarnation has ended', async () =>
   assert.equal(await cluster.start(), true)
   const { data, store } = cluster.nodeAt(1)
   const report = { member: 'n2', upTo: ended, lower: new Map() }
-  const { watermarks } = cluster.nodeAt(0).arriving
+  const { watermarks } = cluster.nodeAt(0).replica
   watermarks.reports.learn(new Map([[store.dotGenerator.incarnation, report]]))
   await cluster.time.advance(20_000)
   const value = Buffer.from('x')

@@ -50,7 +50,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     },
     timers,
     random: { fraction: () => 0, bytes: (length) => Buffer.alloc(length) },
-    lookEveryMs: 1000
+    pollMs: 1000
   })
   return { watermarks, startupGate, exchange, asked }
 }

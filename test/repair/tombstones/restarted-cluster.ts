@@ -18,7 +18,7 @@ export class RestartedCluster extends SimCluster {
 
   /** The number of entries in the largest report table or watermark. */
   get entries(): number {
-    const all = this.nodes.map((_, i) => this.nodeAt(i).arriving.watermarks)
+    const all = this.nodes.map((_, i) => this.nodeAt(i).replica.watermarks)
     return Math.max(...all.flatMap((one) => [one.reports.table.size, one.vector(0).size]))
   }
 

@@ -18,7 +18,7 @@ test('a full table of an earlier release shrinks, and tombstones are collected b
   const ids = Array.from({ length: vectorEntriesMax }, (_, i) => String(i).padStart(8, '0'))
   const table = new Map(ids.map((id) => [id, report]))
   for (const index of [0, 1, 2]) {
-    const { watermarks } = cluster.nodeAt(index).arriving
+    const { watermarks } = cluster.nodeAt(index).replica
     for (const { id } of cluster.nodes) watermarks.noteProof([0, 1], id, table)
   }
   await cluster.restart(20, { write: true })
@@ -27,6 +27,6 @@ test('a full table of an earlier release shrinks, and tombstones are collected b
   cluster.last.crash()
   cluster.last.replaceDisk(new Map())
   await cluster.restart(1, { write: false })
-  assert.equal(cluster.nodeAt(2).arriving.watermarks.reports.upTo('00060000'), ended)
+  assert.equal(cluster.nodeAt(2).replica.watermarks.reports.upTo('00060000'), ended)
   await cluster.deleteAndCollect('0')
 })

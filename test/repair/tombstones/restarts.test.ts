@@ -19,7 +19,7 @@ test('a sole node archives its incarnations and collects their tombstones', asyn
   await cluster.restart(50, { write: true })
   assert.ok(cluster.entries < 20, `${cluster.entries} entries`)
   await cluster.restart(1, { write: false })
-  assert.equal(cluster.nodeAt(0).arriving.watermarks.reports.upTo(incarnation), Infinity)
+  assert.equal(cluster.nodeAt(0).replica.watermarks.reports.upTo(incarnation), Infinity)
   for (const key of ['first', '0', '49']) await cluster.deleteAndCollect(key)
 })
 
@@ -38,7 +38,7 @@ test('an old disk cannot resurrect a value of an archived incarnation, and its n
   await cluster.put('new')
   await cluster.time.advance(60_000)
   assert.equal(await cluster.stateOf('deleted'), 'none')
-  assert.equal(cluster.nodeAt(2).arriving.ingest.counters.resurrections, 1)
+  assert.equal(cluster.nodeAt(2).replica.ingest.counters.resurrections, 1)
   for (const key of ['new', '0']) await cluster.deleteAndCollect(key)
 })
 
@@ -51,6 +51,6 @@ test('a tombstone is collected even if its incarnation lost its disk before repo
   cluster.last.replaceDisk(new Map())
   await cluster.startLast()
   await cluster.time.advance(20_000)
-  assert.equal(cluster.nodeAt(0).arriving.watermarks.reports.upTo(incarnation), null)
+  assert.equal(cluster.nodeAt(0).replica.watermarks.reports.upTo(incarnation), null)
   await cluster.deleteAndCollect('key')
 })

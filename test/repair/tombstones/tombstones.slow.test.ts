@@ -45,9 +45,9 @@ const allCollected = (cluster: SimCluster) =>
   cluster.nodes.every((node) => collectedBy(node) === keys.length)
 
 /** Whether a reported write is still unproven. */
-function isHeldUp({ repair, arriving }: Node): boolean {
+function isHeldUp({ repair, replica }: Node): boolean {
   return repair.trees.partitions.some((partition) => {
-    const { pairsWithoutProof, pairsNotUpToDate } = arriving.watermarks.holdup(partition)
+    const { pairsWithoutProof, pairsNotUpToDate } = replica.watermarks.holdup(partition)
     return pairsWithoutProof.length + pairsNotUpToDate.length > 0
   })
 }
@@ -122,7 +122,7 @@ describe('tombstones in a simulated cluster', () => {
     void third.start()
     assert.equal(await cluster.untilReady(60_000), true)
     await cluster.time.advance(20_000)
-    assert.equal(cluster.nodeAt(2).arriving.watermarks.partitionsBehind, 0)
+    assert.equal(cluster.nodeAt(2).replica.watermarks.partitionsBehind, 0)
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
@@ -253,7 +253,7 @@ describe('tombstones in a simulated cluster', () => {
     const aside = await cluster.settle(cluster.nodeAt(2).quarantine.list(100))
     assert.deepEqual(aside.map(({ key }) => key).sort(), keys)
     for (const { key, etag } of aside) assert.equal(etag, etags.get(key), 'as it was read')
-    assert.equal(cluster.nodeAt(2).arriving.watermarks.partitionsBehind, 0)
+    assert.equal(cluster.nodeAt(2).replica.watermarks.partitionsBehind, 0)
 
     const [one] = aside
     assert.ok(one)
@@ -262,11 +262,11 @@ describe('tombstones in a simulated cluster', () => {
     await cluster.settle(Promise.all([one, one].map(({ id }) => quarantine.restore(id))))
     // So do consecutive requests to two nodes that both quarantined it.
     const others = cluster.nodes.flatMap(({ node }) =>
-      node?.arriving.quarantine.get(one.id) ? [node.quarantine] : []
+      node?.replica.quarantine.get(one.id) ? [node.quarantine] : []
     )
     assert.ok(others.length > 0)
     for (const other of others) await cluster.settle(other.restore(one.id))
-    assert.ok(cluster.nodes.every(({ node }) => node?.arriving.quarantine.get(one.id) === null))
+    assert.ok(cluster.nodes.every(({ node }) => node?.replica.quarantine.get(one.id) === null))
     const restored = await cluster.settle(cluster.nodeAt(0).data.get('bucket', one.key, {}))
     assert.deepEqual(
       restored.siblings.map(({ value }) => String(value)),

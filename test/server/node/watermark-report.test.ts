@@ -5,14 +5,14 @@ import { WatermarkAges } from '../../../repair/tombstones/watermark-ages.ts'
 import { type WatermarkSources, watermarkReport } from '../../../server/node/watermark-report.ts'
 
 /** A node whose pair n1, n2 has never proven partition 0, while n1, n3 lags behind in 0 and 1. */
-function heldUpSources(clockMs: () => number, isHeldUp: () => boolean): WatermarkSources {
+function laggingSources(clockMs: () => number, isHeldUp: () => boolean): WatermarkSources {
   const clock = { now: clockMs, monotonic: clockMs }
   const nothing = { pairsWithoutProof: [], pairsNotUpToDate: [] }
   const lagging = [makePair('n3', 'n1')]
   return {
     repair: { trees: { partitions: [0, 1, 5] } },
     cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
-    arriving: {
+    replica: {
       watermarkAges: new WatermarkAges(clock),
       watermarks: {
         partitionsBehind: 1,
@@ -28,24 +28,24 @@ function heldUpSources(clockMs: () => number, isHeldUp: () => boolean): Watermar
 }
 
 test('the pairs that hold watermarks up are named, each with its partitions', () => {
-  const { pairs, membersUnheard, ...counts } = watermarkReport(
-    heldUpSources(
+  const { pairs, membersUnreported, ...counts } = watermarkReport(
+    laggingSources(
       () => 0,
       () => true
     )
   )
   assert.deepEqual(pairs, [
-    { nodes: ['n1', 'n2'], unproven: 1, notUpToDate: 0 },
-    { nodes: ['n1', 'n3'], unproven: 0, notUpToDate: 2 }
+    { nodes: ['n1', 'n2'], unproven: 1, lagging: 0 },
+    { nodes: ['n1', 'n3'], unproven: 0, lagging: 2 }
   ])
-  assert.deepEqual(membersUnheard, ['n3'])
-  assert.deepEqual(counts, { partitions: 3, unproven: 1, heldUp: 2, behind: 1, oldestSeconds: 0 })
+  assert.deepEqual(membersUnreported, ['n3'])
+  assert.deepEqual(counts, { partitions: 3, unproven: 1, lagging: 2, behind: 1, oldestSeconds: 0 })
 })
 
 test('the age counts from when the watermark last rose, or was last seen free', () => {
   let nowMs = 0
   let isHeldUp = false
-  const sources = heldUpSources(
+  const sources = laggingSources(
     () => nowMs,
     () => isHeldUp
   )
@@ -54,9 +54,9 @@ test('the age counts from when the watermark last rose, or was last seen free', 
   isHeldUp = true
   nowMs = 107_000
   assert.equal(watermarkReport(sources).oldestSeconds, 7)
-  sources.arriving.watermarkAges.reset(0)
+  sources.replica.watermarkAges.reset(0)
   nowMs = 110_000
   assert.equal(watermarkReport(sources).oldestSeconds, 10, 'partition 1 has not risen')
-  sources.arriving.watermarkAges.reset(1)
+  sources.replica.watermarkAges.reset(1)
   assert.equal(watermarkReport(sources).oldestSeconds, 3)
 })

@@ -57,7 +57,7 @@ describe('a disk that another program has filled completely', () => {
     const key = keyOf(Buffer.from('b'), Buffer.from('k'))
     for (const { node } of cluster.nodes) {
       const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
-      await cluster.settle(node?.arriving.ingest.quarantine(key, dots) ?? Promise.resolve())
+      await cluster.settle(node?.replica.ingest.quarantine(key, dots) ?? Promise.resolve())
     }
     await cluster.fill()
     const node = cluster.nodeAt(2)

@@ -185,7 +185,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       down: fc.array(text, { maxLength: 5 }),
       hints: uint32,
       quarantined: uint32,
-      repairHeld: text
+      repairPauseReason: text
     },
     plain
   )

@@ -57,7 +57,7 @@ it('a delete without a context works even if the causal context is too large for
   assert.ok(await cluster.start())
   for (const { node } of cluster.nodes) {
     for (const name of ['x', 'y']) {
-      const received = node?.arriving.ingest.receive(objectKey, [longSibling(name)], null)
+      const received = node?.replica.ingest.receive(objectKey, [longSibling(name)], null)
       await cluster.settle(received ?? assert.fail())
     }
   }
