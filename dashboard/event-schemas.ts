@@ -1,6 +1,6 @@
 import { type Static, type TProperties, Type } from 'typebox'
-import { count, nullable, problems, type Responses, text } from '../server/http/schemas/common.ts'
-import { hintsSchema, repairSchema, runSchema } from '../server/http/schemas/repair.ts'
+import { count, nullable, problems, type Responses, text } from '../api/common.ts'
+import { hintsSchema, repairSchema, runSchema } from '../api/repair.ts'
 
 const closed = <Properties extends TProperties>(properties: Properties) =>
   Type.Object(properties, { additionalProperties: false })

@@ -1,6 +1,6 @@
 import type { Node } from '../server/node/node.ts'
 import { surveyOf } from '../server/node/peer-service.ts'
-import type { Surveyed } from '../server/peers/wire/frames.ts'
+import type { Surveyed } from '../wire/frames.ts'
 import type { StateEvent } from './event-schemas.ts'
 
 const timeoutMs = 1500

@@ -15,6 +15,9 @@ const ingredients = [
   ...[
     'core',
     'ring',
+    'wire',
+    'config',
+    'api',
     'storage',
     'proto',
     'repair',

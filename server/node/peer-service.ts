@@ -1,17 +1,17 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
-import { digestsFor, metadataFor } from '../peers/metadata-gossip.ts'
-import type { RequestOrigin } from '../peers/peer-acceptor.ts'
-import type { PeerHandler } from '../peers/peers.ts'
-import { encodeDetails } from '../peers/wire/failure-details.ts'
+import { encodeDetails } from '../../wire/failure-details.ts'
 import type {
   GossipRequest,
   NodeCondition,
   Request,
   Response,
   Surveyed
-} from '../peers/wire/frames.ts'
+} from '../../wire/frames.ts'
+import { digestsFor, metadataFor } from '../peers/metadata-gossip.ts'
+import type { RequestOrigin } from '../peers/peer-acceptor.ts'
+import type { PeerHandler } from '../peers/peers.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'

@@ -1,5 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { Channel, Log } from '../../core/ports.ts'
+import type { Greeting } from '../../wire/handshake-codec.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
 import { identityOf, isNowForeign } from './foreign-cluster.ts'
@@ -7,7 +8,6 @@ import { gossip } from './metadata-gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { RemoteNode } from './remote-node.ts'
-import type { Greeting } from './wire/handshake-codec.ts'
 
 interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' | 'events'> {
   readonly cluster: ClusterState

@@ -3,8 +3,8 @@ import {
   type ClusterIdentity,
   shareClusterId
 } from '../../ring/cluster-identity.ts'
+import type { Greeting } from '../../wire/handshake-codec.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
-import type { Greeting } from './wire/handshake-codec.ts'
 
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {

@@ -1,6 +1,6 @@
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Connection, Timers } from '../../core/ports.ts'
-import { type EncodedFrame, encodeLinkMessage } from './wire/frame-codec.ts'
+import { type EncodedFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
 
 const waitingBytesMax = 64 * 1024 * 1024
 

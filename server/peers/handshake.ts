@@ -2,8 +2,6 @@ import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
-import { agreedVersion, describeGap, type VersionRange } from './protocol-versions.ts'
 import {
   createGreeting,
   decodeHandshake,
@@ -12,7 +10,9 @@ import {
   encodeHandshake,
   type Greeting,
   type HandshakeStep
-} from './wire/handshake-codec.ts'
+} from '../../wire/handshake-codec.ts'
+import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
+import { agreedVersion, describeGap, type VersionRange } from './protocol-versions.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16

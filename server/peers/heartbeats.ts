@@ -1,10 +1,10 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import type { NodeCondition } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { digestsFor, gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { Outcome } from './peer-link.ts'
 import type { RemoteNode } from './remote-node.ts'
-import type { NodeCondition } from './wire/frames.ts'
 
 interface HeartbeatsOptions {
   readonly cluster: ClusterState

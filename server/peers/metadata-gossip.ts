@@ -1,9 +1,9 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
+import type { Pong } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 import type { RemoteNode } from './remote-node.ts'
-import type { Pong } from './wire/frames.ts'
 
 const timeoutMs = 5000
 

@@ -1,7 +1,9 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
-
+import { decodeLinkMessage, encodeFrame } from '../../wire/frame-codec.ts'
+import type { Frame, Request, Response } from '../../wire/frames.ts'
+import type { Greeting } from '../../wire/handshake-codec.ts'
 import { FrameSender } from './frame-sender.ts'
 import {
   AcceptorHandshake,
@@ -12,9 +14,6 @@ import {
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
 import { RecentIds } from './recent-ids.ts'
-import { decodeLinkMessage, encodeFrame } from './wire/frame-codec.ts'
-import type { Frame, Request, Response } from './wire/frames.ts'
-import type { Greeting } from './wire/handshake-codec.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string

@@ -1,6 +1,9 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
+import { decodeLinkMessage, encodeFrame } from '../../wire/frame-codec.ts'
+import type { Frame, Request, Response } from '../../wire/frames.ts'
+import type { Greeting } from '../../wire/handshake-codec.ts'
 import { FrameSender } from './frame-sender.ts'
 import {
   type AgreedPeer,
@@ -9,9 +12,6 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { decodeLinkMessage, encodeFrame } from './wire/frame-codec.ts'
-import type { Frame, Request, Response } from './wire/frames.ts'
-import type { Greeting } from './wire/handshake-codec.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =

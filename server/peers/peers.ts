@@ -3,6 +3,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import type * as ports from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { FullDisk, NodeCondition, Request } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
@@ -15,7 +16,6 @@ import type { Outcome } from './peer-link.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
-import type { FullDisk, NodeCondition, Request } from './wire/frames.ts'
 
 interface PeersOptions {
   readonly self: SelfDescription

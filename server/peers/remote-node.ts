@@ -1,9 +1,9 @@
 import type { Channel } from '../../core/ports.ts'
+import type { Pong } from '../../wire/frames.ts'
 import { FailureDetector } from './failure-detector.ts'
 import { PeerClock } from './peer-clock.ts'
 import type { PeerLink } from './peer-link.ts'
 import { ReportedHints } from './reported-hints.ts'
-import type { Pong } from './wire/frames.ts'
 
 /** The two outgoing links to one address, and the state of the node that answers there. */
 export class RemoteNode {

@@ -1,7 +1,7 @@
+import { replicationOf } from '../../config/replicas-setting.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { replicationOf } from '../config/replicas-setting.ts'
 import { knowsHeads } from './context-token.ts'
 import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'

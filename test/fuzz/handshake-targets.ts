@@ -9,11 +9,7 @@ import {
   type HandshakeOutcome
 } from '../../server/peers/handshake.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
-import {
-  decodeHandshake,
-  encodeGreeting,
-  type Greeting
-} from '../../server/peers/wire/handshake-codec.ts'
+import { decodeHandshake, encodeGreeting, type Greeting } from '../../wire/handshake-codec.ts'
 import { ownCluster } from '../server/peers/own-cluster.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'

@@ -12,21 +12,17 @@ import {
 } from '../../ring/cluster-metadata.ts'
 import { encodeMetadata } from '../../ring/metadata-codec.ts'
 import { buildRing } from '../../ring/ring.ts'
-import { decodeColdBody, encodeColdBody } from '../../server/peers/wire/cold-codec.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../server/peers/wire/frame-codec.ts'
-import type { Request, Response } from '../../server/peers/wire/frames.ts'
+import { decodeColdBody, encodeColdBody } from '../../wire/cold-codec.ts'
+import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
+import type { Request, Response } from '../../wire/frames.ts'
 import {
   createGreeting,
   decodeHandshake,
   encodeHandshake,
   type HandshakeStep
-} from '../../server/peers/wire/handshake-codec.ts'
+} from '../../wire/handshake-codec.ts'
 import { documents, memberOf } from '../ring/arbitraries.ts'
-import { coldBodies, framesOf, hotBodies } from '../server/peers/wire/bodies.ts'
+import { coldBodies, framesOf, hotBodies } from '../wire/bodies.ts'
 import { mutateFields } from './field-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sample } from './samples.ts'

@@ -24,6 +24,9 @@ before(() => {
   const folders = [
     'core',
     'ring',
+    'wire',
+    'config',
+    'api',
     'storage',
     'proto',
     'repair',

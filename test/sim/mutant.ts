@@ -28,6 +28,9 @@ const root = join(import.meta.dirname, '../..')
 const copied = [
   'core',
   'ring',
+  'wire',
+  'config',
+  'api',
   'storage',
   'proto',
   'repair',

@@ -1,3 +1,4 @@
+import { formatAddress, parseAddress } from '../../config/address.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type {
   Acceptor,
@@ -7,7 +8,6 @@ import type {
   Listener,
   Transport
 } from '../../core/ports.ts'
-import { formatAddress, parseAddress } from '../../server/config/address.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type EndpointNetwork, SimEndpoint, type SimHost } from './sim-endpoint.ts'
 import { type LatencyRange, SimTopology } from './sim-topology.ts'

@@ -1,7 +1,7 @@
+import type { Config } from '../../config/schema.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { deriveKeys } from '../../core/secrets.ts'
-import type { Config } from '../../server/config/schema.ts'
 import { createNode } from '../../server/node/create-node.ts'
 import type { Node } from '../../server/node/node.ts'
 import { NodeTime } from './node-time.ts'

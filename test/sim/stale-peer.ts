@@ -1,3 +1,4 @@
+import { replicasSetting } from '../../config/replicas-setting.ts'
 import { RootStatus } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeResponse,
@@ -6,10 +7,9 @@ import {
   rootBytes
 } from '../../repair/anti-entropy/messages.ts'
 import type { Ring } from '../../ring/ring.ts'
-import { replicasSetting } from '../../server/config/replicas-setting.ts'
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
-import type { Request } from '../../server/peers/wire/frames.ts'
+import type { Request } from '../../wire/frames.ts'
 import { ownCluster } from '../server/peers/own-cluster.ts'
 import { NodeTime } from './node-time.ts'
 import type { SimCluster } from './sim-cluster.ts'

@@ -1,11 +1,11 @@
 import { Type } from 'typebox'
+import { inspectionSchema, ringSchema, statusSchema } from '../../../api/admin.ts'
+import { json, operation, optionalFields } from '../../../api/common.ts'
+import { keyParams } from '../../../api/data.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
 import type { App } from '../response.ts'
-import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
-import { json, operation, optionalFields } from '../schemas/common.ts'
-import { keyParams } from '../schemas/data.ts'
 
 const status = operation('admin', 'Show this node and its view of the cluster', {
   200: json('The status', statusSchema)

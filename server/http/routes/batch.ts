@@ -1,3 +1,4 @@
+import { type BatchOperation, batchSchema } from '../../../api/data.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
@@ -9,7 +10,6 @@ import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-forma
 import { problemOf } from '../problem.ts'
 import { requireReady } from '../request-checks.ts'
 import type { App } from '../response.ts'
-import { type BatchOperation, batchSchema } from '../schemas/data.ts'
 import { joinBatch, requestsPerTick } from '../tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */

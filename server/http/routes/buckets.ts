@@ -1,16 +1,16 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Type } from 'typebox'
+import { empty, json, nullable, operation, optionalFields, text } from '../../../api/common.ts'
+import { bucketParams as params, quorumText } from '../../../api/data.ts'
+import { replicaTotal } from '../../../config/replicas-setting.ts'
+import type { Config } from '../../../config/schema.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
-import { replicaTotal } from '../../config/replicas-setting.ts'
-import type { Config } from '../../config/schema.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket } from '../../requests/change-bucket.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
-import { empty, json, nullable, operation, optionalFields, text } from '../schemas/common.ts'
-import { bucketParams as params, quorumText } from '../schemas/data.ts'
 
 /** `/buckets`: bucket properties, which every node holds. */
 export function registerBucketRoutes(app: App, node: Node): void {

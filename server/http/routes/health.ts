@@ -1,7 +1,7 @@
 import { Type } from 'typebox'
+import { operation } from '../../../api/common.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
-import { operation } from '../schemas/common.ts'
 
 const plain = (description: string) => ({
   description,

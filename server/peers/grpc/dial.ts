@@ -1,7 +1,7 @@
 import { Client, Metadata } from '@grpc/grpc-js'
+import { formatAddress, parseAddress } from '../../../config/address.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
-import { formatAddress, parseAddress } from '../../config/address.ts'
 import { GrpcConnection } from './connection.ts'
 import { DialCredentials } from './internals.ts'
 import {

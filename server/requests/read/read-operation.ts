@@ -1,3 +1,4 @@
+import type { Config } from '../../../config/schema.ts'
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
@@ -20,7 +21,6 @@ import {
   formatDot,
   missingFrom
 } from '../../../storage/versions/version-vector.ts'
-import type { Config } from '../../config/schema.ts'
 import type { ClientContext } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'

@@ -16,9 +16,9 @@ import {
   type VersionVector
 } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
+import { decodeDetails } from '../../../wire/failure-details.ts'
+import type { Coordinated, CoordinateRequest } from '../../../wire/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
-import { decodeDetails } from '../../peers/wire/failure-details.ts'
-import type { Coordinated, CoordinateRequest } from '../../peers/wire/frames.ts'
 import { knowsHeads } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { fallbackCandidates } from '../fallbacks.ts'

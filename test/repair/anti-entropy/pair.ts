@@ -18,11 +18,7 @@ import {
 } from '../../../repair/anti-entropy/responder/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../server/peers/wire/frame-codec.ts'
+import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../../wire/frame-codec.ts'
 import { SeededRandom } from '../../sim/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'

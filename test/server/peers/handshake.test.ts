@@ -10,7 +10,7 @@ import {
   type HandshakeOutcome
 } from '../../../server/peers/handshake.ts'
 import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
-import { decodeHandshake, encodeHandshake } from '../../../server/peers/wire/handshake-codec.ts'
+import { decodeHandshake, encodeHandshake } from '../../../wire/handshake-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'

@@ -3,12 +3,8 @@ import { describe, test } from 'node:test'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../server/peers/wire/frame-codec.ts'
-import type { Frame, Request, Response } from '../../../server/peers/wire/frames.ts'
+import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../../wire/frame-codec.ts'
+import type { Frame, Request, Response } from '../../../wire/frames.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }

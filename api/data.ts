@@ -1,0 +1,210 @@
+import { type Static, Type } from 'typebox'
+import { replicaTotal } from '../config/replicas-setting.ts'
+import type { Config } from '../config/schema.ts'
+import { batchOperationsMax } from '../core/limits.ts'
+import { quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
+import {
+  count,
+  dateTime,
+  empty,
+  json,
+  nullable,
+  operation,
+  optionalFields,
+  text
+} from './common.ts'
+
+export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
+export const keyParams = Type.Object({
+  ...bucketParams.properties,
+  key: text('Percent-encoded UTF-8; %2F for a slash')
+})
+
+/** The schema keywords of a quorum in text form. */
+export function quorumText({ replication }: Config) {
+  const replicas = replicaTotal(replication)
+  const counts = Array.from({ length: replicas }, (_, index) => index + 1)
+  return {
+    pattern: `^(${[...counts, ...quorumNames].join('|')})$`,
+    'x-takes': `a number of the ${replicas} replicas of a key, 1 to ${replicas}, or one, quorum, all, local_quorum or each_quorum`
+  }
+}
+
+function dataQuery(config: Config) {
+  const quorum = quorumText(config)
+  return {
+    r: Type.String({ ...quorum, description: `The read quorum: ${quorum['x-takes']}` }),
+    w: Type.String({ ...quorum, description: `The write quorum: ${quorum['x-takes']}` }),
+    sloppy: Type.Boolean({ description: 'false: fallbacks do not count towards the quorum' }),
+    timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
+  }
+}
+
+const ttl = Type.Integer({
+  minimum: 0,
+  maximum: ttlSecondsMax,
+  description: 'Seconds until the value expires; 0: never, even if the bucket has a ttl'
+})
+const bytes = Type.Unsafe<unknown>({ type: 'string', format: 'binary' })
+
+const requestHeaders = {
+  'Causal-Context': text('The unchanged Causal-Context of an earlier response for this key'),
+  'If-Match': text('412 if the key has another ETag')
+}
+const writeConditions = {
+  ...requestHeaders,
+  'If-None-Match': text('*: 412 if the key has a value'),
+  'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
+}
+
+const keyHeaders = {
+  'Causal-Context': text('The versions that the client has now seen; opaque'),
+  'X-Replicas': text('Replicas that answered / were asked'),
+  ETag: text('Identifies the write, or the set of siblings')
+}
+const hinted = { 'X-Hinted': text('Acknowledgements from fallbacks; absent if there are none') }
+const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
+
+const oneValue = {
+  description: 'The value, with its Content-Type',
+  headers: {
+    ...keyHeaders,
+    ...expires,
+    'Last-Modified': text('When the value was written'),
+    'X-Meta-*': text('The metadata that was written with the value'),
+    'X-Omitted-Meta': text('The number of X-Meta headers that did not fit, if any')
+  },
+  content: { '*/*': { schema: bytes } }
+}
+const sibling = Type.Object({
+  value: text('base64'),
+  contentType: Type.String(),
+  lastModified: dateTime,
+  expires: nullable(dateTime, { description: 'null: never' }),
+  meta: Type.Record(Type.String(), Type.String()),
+  etag: Type.String()
+})
+const siblingList = Type.Object({
+  detail: text('How to resolve the conflict'),
+  siblings: Type.Array(sibling)
+})
+const siblings = {
+  description: 'Siblings: the values of concurrent writes',
+  headers: keyHeaders,
+  content: { 'application/json': { schema: siblingList }, 'multipart/mixed': { schema: bytes } }
+}
+
+const dataErrors = ['bad_parameter', 'not_ready', 'overloaded'] as const
+const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout'] as const
+const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as const
+const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
+
+export function getSchema(config: Config) {
+  const responses = {
+    200: oneValue,
+    300: siblings,
+    304: empty('Not modified', { ...keyHeaders, ...expires })
+  }
+  return {
+    ...operation('data', 'Read a key', responses, ...keyErrors, 'not_found', 'stale'),
+    params: keyParams,
+    querystring: optionalFields({ ...dataQuery(config), sibling: text('The ETag of one sibling') }),
+    headers: optionalFields({
+      ...requestHeaders,
+      'If-None-Match': text('304 if the key still has this ETag'),
+      Accept: text('multipart/mixed: one part per sibling')
+    })
+  }
+}
+
+export function putSchema(config: Config) {
+  const headers = { ...oneValue.headers, ...hinted }
+  const responses = {
+    200: { ...oneValue, headers, description: 'With ?return=body: the current value' },
+    204: empty('Written', { ...keyHeaders, ...expires, ...hinted }),
+    300: { ...siblings, description: 'With ?return=body: the current siblings' }
+  }
+  const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
+  return {
+    ...operation('data', 'Write a key', responses, ...writeErrors, 'value_too_large'),
+    params: keyParams,
+    querystring: optionalFields({ ...dataQuery(config), ttl, return: returnBody }),
+    headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
+    consumes: ['*/*'],
+    body: bytes
+  }
+}
+
+export function deleteSchema(config: Config) {
+  const deleted = empty('Deleted, or the key had no value', { ...keyHeaders, ...hinted })
+  return {
+    ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
+    params: keyParams,
+    querystring: optionalFields(dataQuery(config)),
+    headers: optionalFields(writeConditions)
+  }
+}
+
+export const listLimitDefault = 1000
+
+export function listSchema(config: Config) {
+  const cursor = nullable(Type.String(), { description: 'null on the last page' })
+  const page = {
+    description: 'Keys in no particular order',
+    headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
+    content: {
+      'application/json': { schema: Type.Object({ keys: Type.Array(Type.String()), cursor }) },
+      'application/x-ndjson': { schema: text('One {"key":…} per line') }
+    }
+  }
+  const summary = 'List the keys of a bucket by scanning all partitions'
+  return {
+    ...operation('data', summary, { 200: page }, ...quorumErrors),
+    querystring: optionalFields({
+      ...dataQuery(config),
+      prefix: text('Only keys with this prefix'),
+      limit: Type.Integer({
+        minimum: 1,
+        maximum: 10_000,
+        default: listLimitDefault,
+        description: 'Keys per page'
+      }),
+      cursor: text('From the previous page; empty for the first page')
+    })
+  }
+}
+
+const batchOperation = Type.Object(
+  {
+    op: Type.Enum(['get', 'put', 'delete']),
+    bucket: Type.String(),
+    key: Type.String(),
+    value: Type.Optional(text('base64')),
+    context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
+    contentType: Type.Optional(Type.String()),
+    ttl: Type.Optional(nullable(ttl))
+  },
+  { additionalProperties: false }
+)
+
+export type BatchOperation = Static<typeof batchOperation>
+
+const batchResult = Type.Object(
+  { status: count('The status that the operation would have as a single request') },
+  {
+    description:
+      'A get adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; an error adds the fields of a problem'
+  }
+)
+
+export function batchSchema(config: Config) {
+  const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
+  const responses = { 200: json('One result per operation, in order', results) }
+  const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
+  const summary = 'Run several operations in one request; not atomic'
+  return {
+    ...operation('data', summary, responses, 'bad_body', 'value_too_large', ...dataErrors),
+    querystring: optionalFields(dataQuery(config)),
+    body: Type.Object({ ops }, { additionalProperties: false })
+  }
+}

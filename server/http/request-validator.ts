@@ -1,0 +1,135 @@
+import type { FastifyInstance, FastifySchemaCompiler } from 'fastify'
+import { Check, Compile } from 'typebox/schema'
+import { optionalFields } from '../../api/common.ts'
+import { AnnealError } from '../../core/errors.ts'
+
+/** The JSON Schema keywords that error messages use. */
+interface Schema {
+  readonly type?: string
+  readonly format?: string
+  readonly const?: unknown
+  readonly enum?: readonly unknown[]
+  readonly anyOf?: readonly Schema[]
+  readonly properties?: Readonly<Record<string, Schema>>
+  readonly required?: readonly string[]
+  readonly items?: Schema
+  readonly minimum?: number
+  readonly maximum?: number
+  readonly maxItems?: number
+  /** The allowed values, in words. */
+  readonly 'x-takes'?: string
+}
+
+interface Violation {
+  /** Such as `ops[2].key`. Empty for the root. */
+  readonly path: string
+  readonly value: unknown
+  /** The schema of the value or, if the field is unknown, of its parent. */
+  readonly schema: Schema
+  readonly isUnknown?: true
+}
+
+const shownCharactersMax = 64
+
+/** Validates queries and JSON bodies. An error names the field, its value and the allowed values. */
+export function validateRequests(app: FastifyInstance): void {
+  app.setValidatorCompiler(compileValidator)
+  // An administrative call with a mistyped parameter must not run as if it had none.
+  app.addHook('onRoute', ({ url, schema }) => {
+    if (schema && /^\/(admin|buckets)\b/.test(url)) schema.querystring ??= optionalFields({})
+  })
+}
+
+const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPart }) => {
+  const isQuery = httpPart === 'querystring'
+  // The schemas of paths, headers and values are only documentation.
+  if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
+  const validator = Compile(schema as object)
+  return (value) => {
+    // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
+    if (isQuery) coerceQuery(schema, value)
+    if (validator.Check(value)) return true
+    const violation = findViolation(schema, value ?? undefined, '') ?? { path: '', value, schema }
+    return { error: isQuery ? parameterError(violation) : bodyError(violation) }
+  }
+}
+
+function coerceQuery({ properties }: Schema, query: Record<string, unknown>): void {
+  for (const name in query) {
+    const text = query[name]
+    const type = properties?.[name]?.type
+    if (typeof text !== 'string') continue
+    if (type === 'integer' && /^-?[0-9]{1,15}$/.test(text)) query[name] = Number(text)
+    if (type === 'boolean' && /^(true|false)$/.test(text)) query[name] = text === 'true'
+  }
+}
+
+/** Finds the first violation. TypeBox's own error list visits every entry of an oversized array, which takes seconds. */
+function findViolation(schema: Schema, value: unknown, path: string): Violation | null {
+  const { items, maxItems = Number.POSITIVE_INFINITY, properties } = schema
+  if (Array.isArray(value)) {
+    if (items === undefined || value.length > maxItems) return { path, value, schema }
+    const at = value.findIndex((entry) => findViolation(items, entry, '') !== null)
+    return at < 0 ? null : findViolation(items, value[at], `${path}[${at}]`)
+  }
+  if (properties !== undefined && typeof value === 'object' && value !== null) {
+    return findInFields(schema, value, path === '' ? '' : `${path}.`)
+  }
+  return Check(schema as object, value) ? null : { path, value, schema }
+}
+
+function findInFields(schema: Schema, value: object, prefix: string): Violation | null {
+  const { properties = {}, required = [] } = schema
+  const unknown = Object.keys(value).find((name) => !Object.hasOwn(properties, name))
+  if (unknown !== undefined) {
+    return { path: prefix + unknown.slice(0, shownCharactersMax), value, schema, isUnknown: true }
+  }
+  for (const [name, field] of Object.entries(properties)) {
+    if (!(name in value) && !required.includes(name)) continue
+    const violation = findViolation(field, Reflect.get(value, name), prefix + name)
+    if (violation !== null) return violation
+  }
+  return null
+}
+
+function parameterError({ path, value, schema, isUnknown }: Violation): AnnealError {
+  const error = (message: string) => new AnnealError('bad_parameter', message, { parameter: path })
+  if (isUnknown) return error(`${show(path)} is not a parameter of this call: ${takes(schema)}`)
+  if (Array.isArray(value)) return error(`${path} is given ${value.length} times: give it once`)
+  return error(`${path} is ${show(value)}: it must be ${allowed(schema)}`)
+}
+
+function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
+  const field = isUnknown ? path : path || 'the body'
+  const problem = isUnknown
+    ? `not a field of this call: ${takes(schema)}`
+    : `${show(value)}: it must be ${allowed(schema)}`
+  return new AnnealError('bad_body', `${field} is ${problem}`, { field })
+}
+
+function takes({ properties = {} }: Schema): string {
+  return `it takes ${Object.keys(properties).join(', ') || 'none'}`
+}
+
+/** Completes "it must be". */
+function allowed(schema: Schema): string {
+  const { type, anyOf, minimum, maximum, maxItems } = schema
+  if (schema['x-takes'] !== undefined) return schema['x-takes']
+  if (schema.const !== undefined) return String(schema.const)
+  if (schema.enum !== undefined) return schema.enum.join(' or ')
+  if (anyOf !== undefined) return anyOf.map(allowed).join(' or ')
+  if (type === 'integer') return `a whole number from ${minimum} to ${maximum}`
+  if (type === 'boolean') return 'true or false'
+  if (type === 'null') return 'null'
+  if (type === 'array') return `a list of at most ${maxItems} entries`
+  return type === 'object' ? 'a JSON object' : 'a string'
+}
+
+function show(value: unknown): string {
+  if (value === undefined) return 'missing'
+  if (Array.isArray(value)) return `a list of ${value.length} entries`
+  if (typeof value === 'object' && value !== null) return 'a JSON object'
+  if (typeof value !== 'string') return String(value)
+  const isShort = value.length <= shownCharactersMax
+  return JSON.stringify(isShort ? value : `${value.slice(0, shownCharactersMax)}…`)
+}

@@ -1,0 +1,81 @@
+import type { ErrorCode } from '../core/errors.ts'
+import type { Plain } from '../core/protobuf.ts'
+import type * as schema from '../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { RequestFrame, ResponseFrame } from '../repair/anti-entropy/messages.ts'
+import type { BucketTable } from '../ring/bucket-table.ts'
+import type { ClusterMetadata } from '../ring/cluster-metadata.ts'
+import type { FullDisk } from '../server/process/full-disk.ts'
+import type { Meta } from '../storage/versions/version.ts'
+
+/** One request or response on a peer link. peer.proto documents every field. */
+export interface Frame<Body extends Request | Response = Request | Response> {
+  readonly id: number
+  readonly epoch: string
+  readonly body: Body
+}
+
+export type Request =
+  | Ping
+  | ReadRequest
+  | ReplicateRequest
+  | RequestFrame
+  | Body<'legacyAntiEntropy'>
+  | StoreHintRequest
+  | CoordinateRequest
+  | Body<'inspect'>
+  | ListKeysRequest
+  | GossipRequest
+  | PeerCheckRequest
+  | ReportRequest
+  | Body<'survey'>
+  | Body<'fetchBuckets'>
+
+export type Response =
+  | Pong
+  | ReadReply
+  | Acknowledged
+  | Coordinated
+  | Inspected
+  | KeysListed
+  | Body<'gossiped', { metadata: ClusterMetadata }>
+  | ResponseFrame
+  | Body<'peerCheckReply'>
+  | Reported
+  | Surveyed
+  | Body<'bucketsFetched', { buckets: BucketTable }>
+  | Failure
+
+type Bodies = schema.Frame['body']
+
+/** The generated message of one kind. The codecs convert the fields named in `Converted` to the types given there. */
+type Body<Kind extends Bodies['case'], Converted = unknown> = Readonly<{ kind: Kind } & Converted> &
+  Omit<Plain<Extract<Bodies, { case: Kind }>['value']>, keyof Converted>
+
+export type Ping = Body<'ping', { fullDisk: FullDisk | null }>
+export type Pong = Body<'pong', { fullDisk: FullDisk | null }>
+export type ReadRequest = Body<'read'>
+export type ReadReply = Body<'readReply'>
+export type ReplicateRequest = Body<'replicate'>
+export type StoreHintRequest = Body<'storeHint'>
+export type Acknowledged = Body<'acknowledged'>
+export type CoordinateRequest = Body<
+  'coordinate',
+  { meta: Meta; ttlMs: number; contextTimeMs: number; notAfterMs: number }
+>
+export type Coordinated = Body<'coordinated', { contextTimeMs: number; expiresAtMs: number }>
+export type Inspected = Body<'inspected'>
+export type ListKeysRequest = Body<'listKeys'>
+export type KeysListed = Body<'keysListed'>
+export type GossipRequest = Body<'gossip', { metadata: ClusterMetadata | null }>
+export type PeerCheckRequest = Body<'peerCheck'>
+export type ReportRequest = Body<'report'>
+export type Reported = Body<'reported'>
+export type Surveyed = Body<'surveyed'>
+export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
+
+export type ListedKey = Plain<schema.ListedKey>
+
+/** The state that a node announces in every heartbeat. */
+export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest'>
+
+export type { FullDisk }
