@@ -13,7 +13,7 @@ export interface Release {
 export const previousRelease: Release = { name: 'release 0.1.0', commit: '2883e11' }
 
 /** The last commit of each protocol version from which a cluster can be upgraded. */
-export const olderReleases = [previousRelease, { name: 'protocol version 4', commit: '462860e' }]
+export const olderReleases = [previousRelease, { name: 'protocol version 4', commit: '7b4ec3b' }]
 
 export const repository = join(import.meta.dirname, '../..')
 const run = promisify(execFile)
