@@ -4,7 +4,6 @@ import type * as schema from '../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../repair/anti-entropy/messages.ts'
 import type { BucketTable } from '../ring/bucket-table.ts'
 import type { ClusterMetadata } from '../ring/cluster-metadata.ts'
-import type { FullDisk } from '../server/process/full-disk.ts'
 import type { Meta } from '../storage/versions/version.ts'
 
 /** One request or response on a peer link. peer.proto documents every field. */
@@ -78,4 +77,9 @@ export type ListedKey = Plain<schema.ListedKey>
 /** The state that a node announces in every heartbeat. */
 export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest'>
 
-export type { FullDisk }
+/** The state of a disk that refuses values. */
+export interface FullDisk {
+  readonly freeBytes: number
+  readonly minFreeBytes: number
+  readonly acceptsDeletes: boolean
+}

@@ -2,17 +2,11 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { FullDisk } from '../../wire/frames.ts'
 
 export interface DiskSpace {
   readonly freeBytes: number
   readonly totalBytes: number
-}
-
-/** The state of a disk that refuses values. */
-export interface FullDisk {
-  readonly freeBytes: number
-  readonly minFreeBytes: number
-  readonly acceptsDeletes: boolean
 }
 
 interface DiskWatchOptions {

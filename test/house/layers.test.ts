@@ -2,23 +2,40 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { after, before, describe, test } from 'node:test'
 
 const root = join(import.meta.dirname, '../..')
 
-/** The floors with what each may import besides its own files; everything else must be refused. */
-const mayImport: Readonly<Record<string, readonly string[]>> = {
-  core: [],
-  ring: ['core'],
-  storage: ['core'],
-  proto: ['core', 'ring', 'storage'],
-  repair: ['core', 'ring', 'storage', 'proto'],
-  server: ['core', 'ring', 'storage', 'proto', 'repair', 'client'],
-  client: []
+/** From the top down. A folder imports only from the layers below its own. */
+const layers = [
+  ['test'],
+  ['bin'],
+  ['cli'],
+  ['dashboard', 'bench'],
+  ['server/http'],
+  ['server/node'],
+  ['server/requests'],
+  ['server/replica'],
+  ['server/peers'],
+  ['server/cluster'],
+  ['server/process'],
+  ['api'],
+  ['config'],
+  ['wire'],
+  ['repair'],
+  ['storage', 'ring'],
+  ['proto'],
+  ['core']
+]
+const pureLayers = ['core', 'ring', 'storage', 'proto', 'wire', 'repair']
+const folders = [...layers.flat(), 'client']
+
+function mayImport(folder: string, target: string): boolean {
+  const depthOf = (name: string) => layers.findIndex((layer) => layer.includes(name))
+  if (target === 'client') return depthOf(folder) <= depthOf('bench')
+  return folder !== 'client' && depthOf(folder) < depthOf(target)
 }
-const pureFloors = ['core', 'ring', 'storage', 'proto', 'repair']
-const folders = [...Object.keys(mayImport), 'test']
 
 const imports = 'lint/style/noRestrictedImports'
 const globals = 'lint/style/noRestrictedGlobals'
@@ -27,7 +44,7 @@ const properties = 'lint/nursery/noJsRestrictedProperties'
 interface Sample {
   readonly path: string
   readonly source: string
-  /** The rule that must refuse the sample; null where nothing may. */
+  /** The rule that must refuse the sample; null if the sample is allowed. */
   readonly refusedBy: string | null
 }
 
@@ -44,14 +61,20 @@ const sampleOf = (
 
 function importSamples(): Sample[] {
   const samples: Sample[] = []
-  for (const [folder, allowed] of Object.entries(mayImport)) {
+  for (const folder of folders) {
     for (const target of folders.filter((other) => other !== folder)) {
-      const rule = allowed.includes(target) ? null : imports
-      const from = `'../${target}/target.ts'`
+      const rule = mayImport(folder, target) ? null : imports
+      const path = `${relative(folder, target)}/target.ts`
+      const name = target.replace('/', '-')
       samples.push(
-        sampleOf(folder, `import-${target}`, `export { target } from ${from}\n`, rule),
-        sampleOf(folder, `type-${target}`, `export type { Target } from ${from}\n`, rule),
-        sampleOf(folder, `lazy-${target}`, `export const lazy = () => import(${from})\n`, rule)
+        sampleOf(folder, `import-${name}`, `export { target } from '${path}'\n`, rule),
+        sampleOf(
+          `${folder}/inner`,
+          `type-${name}`,
+          `export type { Target } from '../${path}'\n`,
+          rule
+        ),
+        sampleOf(folder, `lazy-${name}`, `export const lazy = () => import('${path}')\n`, rule)
       )
     }
   }
@@ -72,7 +95,7 @@ const deniedGlobals = ['Date', 'performance', 'setTimeout', 'setInterval', 'setI
   'globalThis'
 ])
 
-function pureFloorSamples(folder: string): Sample[] {
+function pureLayerSamples(folder: string): Sample[] {
   const fileName = (name: string): string => name.toLowerCase().replace(/[^a-z0-9]+/g, '-')
   return [
     ...inputOutputModules.map((name) =>
@@ -106,16 +129,22 @@ function pureFloorSamples(folder: string): Sample[] {
 
 const codeSamples: readonly Sample[] = [
   sampleOf(
-    'storage',
+    'storage/leveldb',
     'level',
     "import { Level } from 'level'\nimport { statfs } from 'node:fs/promises'\nexport const open = [Level, statfs]\n",
     null
   ),
   sampleOf(
-    'server',
+    'server/node',
     'clock',
     "export { setTimeout as wait } from 'node:timers/promises'\nexport const now = () => Date.now()\n",
     null
+  ),
+  sampleOf(
+    'server/node',
+    'long',
+    `export function f(): void {\n${'  f()\n'.repeat(59)}}\n`,
+    'lint/complexity/noExcessiveLinesPerFunction'
   ),
   sampleOf('client', 'package', "export * from 'fastify'\n", imports),
   sampleOf('client', 'file-system', "export * from 'node:fs'\n", imports),
@@ -133,54 +162,64 @@ const codeSamples: readonly Sample[] = [
     'lint/suspicious/noImportCycles'
   ),
   sampleOf(
-    'server',
+    'server/node',
     'floating',
     'async function work(): Promise<void> {}\nexport function start(): void {\n  work()\n}\n',
     'lint/nursery/noFloatingPromises'
   ),
   sampleOf(
-    'server',
+    'server/node',
     'misused',
     'async function ready(): Promise<boolean> {\n  return true\n}\nexport const word = () => (ready() ? 1 : 2)\n',
     'lint/nursery/noMisusedPromises'
   ),
-  sampleOf('server', 'any', 'export const open: any = 1\n', 'lint/suspicious/noExplicitAny'),
+  sampleOf('server/node', 'any', 'export const open: any = 1\n', 'lint/suspicious/noExplicitAny'),
   sampleOf(
-    'server',
+    'server/node',
     'non-null',
     'export const f = (a?: string): string => a!\n',
     'lint/style/noNonNullAssertion'
   ),
-  sampleOf('server', 'default', 'export default 1\n', 'lint/style/noDefaultExport'),
-  sampleOf('server', 'enum', 'export enum State {\n  Up\n}\n', 'lint/style/noEnum'),
+  sampleOf('server/node', 'default', 'export default 1\n', 'lint/style/noDefaultExport'),
+  sampleOf('server/node', 'enum', 'export enum State {\n  Up\n}\n', 'lint/style/noEnum'),
   sampleOf(
-    'server',
+    'server/node',
     'parameter',
     'export class A {\n  constructor(readonly b: number) {}\n}\n',
     'lint/style/noParameterProperties'
   ),
   sampleOf(
-    'server',
+    'server/node',
     'unused-import',
     "import { target } from './target.ts'\nexport const a = 1\n",
     'lint/correctness/noUnusedImports'
   ),
   sampleOf(
-    'server',
+    'server/node',
     'unused-variable',
     'export function f(): void {\n  const a = 1\n}\n',
     'lint/correctness/noUnusedVariables'
   ),
   sampleOf(
-    'server',
+    'server/node',
     'type-import',
     "import { Target } from './target.ts'\nexport const f = (a: Target): Target => a\n",
     'lint/style/useImportType'
   ),
-  sampleOf('server', 'bare-module', "export * from 'fs'\n", 'lint/style/useNodejsImportProtocol'),
-  sampleOf('server', 'CamelCase', 'export const a = 1\n', 'lint/style/useFilenamingConvention'),
   sampleOf(
-    'server',
+    'server/node',
+    'bare-module',
+    "export * from 'fs'\n",
+    'lint/style/useNodejsImportProtocol'
+  ),
+  sampleOf(
+    'server/node',
+    'CamelCase',
+    'export const a = 1\n',
+    'lint/style/useFilenamingConvention'
+  ),
+  sampleOf(
+    'server/node',
     'missing-package',
     "export * from 'left-pad'\n",
     'lint/correctness/noUndeclaredDependencies'
@@ -199,9 +238,9 @@ const codeSamples: readonly Sample[] = [
   )
 ]
 
-const samples = [...importSamples(), ...pureFloors.flatMap(pureFloorSamples), ...codeSamples]
+const samples = [...importSamples(), ...pureLayers.flatMap(pureLayerSamples), ...codeSamples]
 
-/** Runs the project's own linter configuration over the samples; answers with the rules that spoke, by path. */
+/** Runs the project's own linter configuration over the samples; returns the violated rules, by path. */
 async function lint(directory: string): Promise<ReadonlyMap<string, ReadonlySet<string>>> {
   const biome = join(root, 'node_modules/@biomejs/biome/bin/biome')
   const flags = ['lint', '--error-on-warnings', '--reporter=json', '--max-diagnostics=none']
@@ -221,25 +260,25 @@ async function lint(directory: string): Promise<ReadonlyMap<string, ReadonlySet<
   return rules
 }
 
-describe('the linter keeps the floors', () => {
+describe('the linter keeps the layers', () => {
   let directory = ''
-  let spoke: ReadonlyMap<string, ReadonlySet<string>> = new Map()
+  let violated: ReadonlyMap<string, ReadonlySet<string>> = new Map()
 
   before(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'anneal-floors-'))
+    directory = await mkdtemp(join(tmpdir(), 'anneal-layers-'))
     for (const name of ['biome.json', 'package.json', '.gitignore']) {
       await cp(join(root, name), join(directory, name))
     }
     const target = 'export const target = 1\nexport interface Target {\n  readonly id: string\n}\n'
     for (const folder of folders) {
-      await mkdir(join(directory, folder))
+      await mkdir(join(directory, folder), { recursive: true })
       await writeFile(join(directory, folder, 'target.ts'), target)
     }
     for (const { path, source } of samples) {
       await mkdir(dirname(join(directory, path)), { recursive: true })
       await writeFile(join(directory, path), source)
     }
-    spoke = await lint(directory)
+    violated = await lint(directory)
   })
 
   after(() => rm(directory, { recursive: true, force: true }))
@@ -248,7 +287,7 @@ describe('the linter keeps the floors', () => {
     const here = samples.filter((sample) => sample.path.startsWith(`${folder}/`))
     test(`${folder}/: ${here.length} samples are refused or accepted as they should be`, () => {
       const wrong = here.filter(({ path, refusedBy }) => {
-        const rules = spoke.get(path) ?? new Set()
+        const rules = violated.get(path) ?? new Set()
         return refusedBy === null ? rules.size > 0 : !rules.has(refusedBy)
       })
       assert.deepEqual(wrong, [], 'each of these was judged otherwise than `refusedBy` says')
@@ -256,6 +295,6 @@ describe('the linter keeps the floors', () => {
   }
 
   test('the files that the samples import are clean themselves', () => {
-    for (const folder of folders) assert.ok(!spoke.has(`${folder}/target.ts`), folder)
+    for (const folder of folders) assert.ok(!violated.has(`${folder}/target.ts`), folder)
   })
 })
