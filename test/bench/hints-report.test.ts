@@ -19,7 +19,7 @@ const measured: MeasuredHints = {
   proof: { equal: true, partitions: 256, rows: 5000, sampledKeys: 300, findings: [] }
 }
 
-test('stretches of one name are one, which names the worst of them', () => {
+test('phases with the same name are merged, and the worst is reported', () => {
   const { phases, hintsPerSecond } = summarizeHints(measured)
   assert.equal(hintsPerSecond, 2000)
   assert.deepEqual(
@@ -31,7 +31,7 @@ test('stretches of one name are one, which names the worst of them', () => {
   )
 })
 
-test('the table has what users noticed and what was proven', () => {
+test('the table shows foreground latency and the proof', () => {
   const text = formatHintsReport(summarizeHints(measured))
   assert.match(text, /delivered per second +2,000\n/)
   assert.match(text, / {2}down +2 +0\.10 +0\.20 +0\.20\n {2}draining +3 +0\.10 +0\.25 +0\.25\n/)

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { runBench } from './run-bench.ts'
 
-test('every hint is handed over, with what users notice before, meanwhile and afterwards', async () => {
+test('every hint is delivered, and every phase reports foreground latency', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))
   try {
     const size = '--hints 300 --value-bytes 50 --connections 4'.split(' ')
@@ -23,7 +23,7 @@ test('every hint is handed over, with what users notice before, meanwhile and af
       assert.ok(operations > 0 && worst.p99Ms >= p99Ms && p99Ms > 0, name)
     }
     assert.deepEqual(errors, {})
-    // The keys of the users are there too.
+    // The rows include the keys of the foreground load.
     assert.deepEqual([proof.equal, proof.rows, proof.findings], [true, 600, []])
     assert.deepEqual(await readdir(directory), [])
   } finally {

@@ -17,7 +17,7 @@ function resultOf(latenciesMs: readonly number[], errors: [string, number][] = [
   }
 }
 
-test('a run has rates, latencies and costs of what succeeded', () => {
+test('rates, latencies and CPU times count only successful operations', () => {
   const run = summarizeRun(resultOf([0.1, 0.1, 0.1, 0.2], [['503', 9]]), {
     server: 8000,
     generator: 400
@@ -31,7 +31,7 @@ test('a run has rates, latencies and costs of what succeeded', () => {
   assert.deepEqual(run.errors, { 503: 9 })
 })
 
-test('a run without a success has no cost for each', () => {
+test('a run without a success has no CPU time per operation', () => {
   const run = summarizeRun(resultOf([], [['connect', 3]]), { server: 8000, generator: 400 })
   assert.equal(run.opsPerSecond, 0)
   assert.equal(run.serverCpuMicrosPerOp, null)
@@ -67,7 +67,7 @@ test('the table shows medians with their range, and all errors', () => {
   assert.match(text, /errors +3 x 503\n$/)
 })
 
-test('an unknown cost is said to be unknown', () => {
+test('the table says when server CPU was not measured', () => {
   const text = formatWorkload(
     summarizeWorkload('get', [summarizeRun(resultOf([1]), { server: null, generator: 400 })])
   )

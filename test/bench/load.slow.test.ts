@@ -51,7 +51,7 @@ test('errors are shown by status and fail the command', async () => {
   assert.match(stdout, /\d x 503\n/)
 })
 
-test('errors leave one JSON document all the same', async () => {
+test('a run with errors still prints one JSON document', async () => {
   stub.intercept = (request, response) => {
     if (request.method === 'GET') response.writeHead(503, { 'content-length': 0 }).end()
     return response.headersSent
@@ -72,7 +72,7 @@ test('a cluster that cannot be filled is an error, not a figure', async () => {
   assert.match(stderr, /keys could not be written to bucket bench-put: 50 x 507/)
 })
 
-test('a node that is not there is named', async () => {
+test('the error names an unreachable node', async () => {
   const { url } = stub
   await stub.close()
   const { stderr, code } = await bench('--node', url, ...quick)
@@ -90,7 +90,7 @@ test('a signal ends the benchmark, with the exit code of the signal', async () =
   assert.match(await errors, /interrupted by SIGINT/)
 })
 
-test('options that make no sense are refused with what would', async () => {
+test('invalid options are rejected with the allowed values', async () => {
   const cases: [string[], RegExp][] = [
     [['--runs', '0'], /from 1 to 100/],
     [['--connections', '2.5'], /whole number/],

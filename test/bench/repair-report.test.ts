@@ -37,7 +37,7 @@ test('a scenario has medians of what was measured, and ratios of each run', () =
   assert.equal(report.p99DuringMs, null)
 })
 
-test('where there was nothing to ship there are no ratios', () => {
+test('ratios are null if there was nothing to repair', () => {
   const idle = { dataBytes: 0, rowsShipped: 0, rowsNeeded: 0 }
   const report = summarizeScenario({ ...scenario, name: '0', stale: 0 }, [runOf(idle)])
   assert.equal(report.rowsShippedOverNeeded, null)
@@ -46,7 +46,7 @@ test('where there was nothing to ship there are no ratios', () => {
   assert.match(text, /shipped \/ needed +-\n/)
 })
 
-test('what users noticed is shown where there were any, and errors are added up', () => {
+test('scenarios under load show foreground latency and total errors', () => {
   const at = (p99Ms: number) => ({ operations: 100, p50Ms: 1, p99Ms })
   const foreground = { before: at(4), during: at(6), errors: { 503: 2 } }
   const loaded = { ...scenario, name: '1000+load', underLoad: true }
@@ -58,7 +58,7 @@ test('what users noticed is shown where there were any, and errors are added up'
   assert.match(text, /all replicas hold equal bytes \(256 roots over 5,000 keys/)
 })
 
-test('replicas that differ are not said to be equal', () => {
+test('the report shows that replicas differ', () => {
   const proof = { ...equalProof, equal: false, findings: ['the roots of partition 7 differ'] }
   const scenarios = [summarizeScenario(scenario, [runOf()])]
   const text = formatRepairReport({ fillSeconds: 1, scenarios, proof })

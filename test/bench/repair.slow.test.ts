@@ -30,7 +30,7 @@ test('every scenario is repaired exactly, proven and reported, and nothing is le
     assert.ok(none.indexBytes.median > 0)
     assert.equal(few.rowsShipped.median, 5)
     assert.ok(few.dataBytes.median >= 5 * 50)
-    // The keys of the load are there too.
+    // The rows include the keys of the foreground load.
     assert.equal(empty.rowsShipped.median, 600)
     assert.equal(empty.rowsShippedOverNeeded.median, 1)
     assert.ok(loaded.rowsShipped.min >= 7)
@@ -45,7 +45,7 @@ test('every scenario is repaired exactly, proven and reported, and nothing is le
   }
 })
 
-test('scenarios that cannot be are refused before anything starts', async () => {
+test('invalid scenarios are rejected before a node starts', async () => {
   const tooMany = await runBench('repair', '--keys', '10', '--scenarios', '3,11')
   assert.equal(tooMany.code, 2)
   assert.match(tooMany.stderr, /scenario 11 exceeds --keys 10/)

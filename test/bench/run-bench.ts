@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { program } from '../house/program.ts'
 
-/** What `anneal bench` says to these arguments. */
+/** Runs `anneal bench` as a process. */
 export async function runBench(...args: string[]) {
   const child = spawn(process.execPath, [program, 'bench', ...args])
   const [stdout, stderr] = await Promise.all([

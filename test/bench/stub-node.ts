@@ -3,9 +3,8 @@ import { parseArgs } from 'node:util'
 import { StubServer } from './stub-server.ts'
 
 /**
- * Stands in for `anneal start`: serves the stub's routes at `--http`, and leaves on SIGTERM or when its standard input
- * ends. Its data directory appears when it has started. STUB_FAILS names a node that gives up at once, STUB_HANGS one that
- * never becomes ready.
+ * A fake `anneal start`. It creates its data directory, serves the stub routes, and exits on SIGTERM or when stdin
+ * ends. STUB_FAILS names a node that exits at once, STUB_HANGS one that never becomes ready.
  */
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -30,7 +29,7 @@ if (process.env['ANNEAL_PARENT_PIPE'] === '1') {
 await mkdir(`${values.data}`, { recursive: true })
 if (values.id !== process.env['STUB_HANGS']) {
   const stub = new StubServer()
-  // As if the other nodes had told it.
+  // A real node would learn this by gossip.
   stub.buckets.set('/buckets/bench-put', { conflict: 'lww' })
   await stub.listen(Number(values.http?.split(':')[1]))
 }

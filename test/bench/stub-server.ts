@@ -2,14 +2,14 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 
-/** Answers a data call instead of the stub, when it returns true. `count` numbers the data calls from 1. */
+/** Returns true if it has handled the data request. `count` numbers those requests from 1. */
 export type Intercept = (
   request: IncomingMessage,
   response: ServerResponse,
   count: number
 ) => boolean
 
-/** The routes of a node that a benchmark uses, over a map in memory, with what was asked counted. */
+/** Serves the routes that benchmarks use from memory, and counts the requests. */
 export class StubServer {
   readonly calls = new Map<string, number>()
   /** The paths of the data calls, by connection, in the order of arrival. */
@@ -84,7 +84,7 @@ export class StubServer {
   }
 }
 
-/** Null when the client went away in the middle. */
+/** Returns null if the client disconnects. */
 async function readBody(request: IncomingMessage): Promise<Buffer | null> {
   const pieces: Buffer[] = []
   try {

@@ -6,7 +6,7 @@ import { run } from './fake-terminal.ts'
 const carts = { bucket: 'carts', conflict: 'siblings', ttl: null, r: null, w: 'all' }
 const sessions = { bucket: 'sess\u001b[2Jions', conflict: 'lww', ttl: 5400, r: 1, w: null }
 
-test('buckets lists those that have properties, for people and for programs', async (t) => {
+test('buckets lists the configured buckets as text and as JSON', async (t) => {
   const node = await startFakeNode(t, (_, response) =>
     sendJson(response, 200, { buckets: [carts, sessions] })
   )
@@ -23,7 +23,7 @@ test('buckets lists those that have properties, for people and for programs', as
   assert.deepEqual(document, { buckets: [carts, sessions] })
 })
 
-test('bucket shows one, and changes what is given and nothing else', async (t) => {
+test('bucket shows the properties and changes only the given ones', async (t) => {
   const node = await startFakeNode(t, ({ method, body }, response) =>
     sendJson(response, 200, method === 'PUT' ? { ...carts, ...JSON.parse(body) } : carts)
   )

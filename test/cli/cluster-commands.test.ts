@@ -8,7 +8,7 @@ function status(cluster: FakeCluster, ...more: readonly string[]): Promise<Outco
   return run(['status', '--node', cluster.urls[0] ?? '', ...more])
 }
 
-test('status shows every member, the balance and what they say', async (t) => {
+test('status shows every member and the balance', async (t) => {
   const cluster = await startCluster(t, [{}, {}])
   const { exitCode, stdout, stderr } = await status(cluster)
   assert.deepEqual([exitCode, stderr], [0, ''])
@@ -61,14 +61,14 @@ test('status is degraded by a member that is not ready, and says why', async (t)
   assert.match(stdout, /problem: n1 is not ready: members: 1 known, 3 expected\n/)
 })
 
-test('status only notes that a member is gone which was never let into the ring', async (t) => {
+test('status only notes an unreachable joining member', async (t) => {
   const cluster = await startCluster(t, [{}], [deadAddress], 'joining')
   const { exitCode, stdout } = await status(cluster)
   assert.equal(exitCode, 0)
   assert.match(stdout, /note: gone does not answer/)
 })
 
-test('what was never let into the ring and is gone keeps neither hints nor a quarantine', async (t) => {
+test('hints and quarantine ignore an unreachable joining member', async (t) => {
   const cluster = await startCluster(t, [{}], [deadAddress], 'joining')
   const { exitCode, stdout } = await run(['hints', '--node', cluster.urls[0] ?? ''])
   assert.deepEqual([exitCode, stdout], [0, 'no hints: no node keeps writes for another\n'])
@@ -121,7 +121,7 @@ test('ring lists partitions and sums up the balance', async (t) => {
   assert.deepEqual(document.balance[1], { node: 'n2', owned: 1, held: 3, ownedPercent: 33.3 })
 })
 
-test('key shows the replicas side by side, and 3 when one is unreachable', async (t) => {
+test('key shows the replicas side by side, and exits with 3 if one is unreachable', async (t) => {
   const version = { etag: '"e1"', tombstone: false, lastModified: 'then', bytes: 5 }
   const replicas = [
     { node: 'n1', state: 'ok', digest: 'aa', versions: [version] },
@@ -145,7 +145,7 @@ test('key shows the replicas side by side, and 3 when one is unreachable', async
   assert.ok(!three.stdout.includes('\u001b'))
 })
 
-test('a node that answers with nonsense is told from an Anneal node', async (t) => {
+test('a response from another kind of server is reported as such', async (t) => {
   const node = await startFakeNode(t, (_, response) => response.end('<html>hello</html>'))
   const { exitCode, stderr } = await run(['status', '--node', node.url])
   assert.equal(exitCode, 1)

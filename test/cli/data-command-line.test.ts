@@ -16,7 +16,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** Runs a command against one node, within this process: a process for each would take most of the time. */
+/** Runs a command in this process, which is much faster than spawning one. */
 function anneal(url: string, ...args: readonly string[]): Promise<Outcome> {
   return run(args, { env: { ANNEAL_NODE: url } })
 }
@@ -30,7 +30,7 @@ function lengthOf(list: unknown): number {
   return Array.isArray(list) ? list.length : -1
 }
 
-test('what put stores, get gives back, byte for byte, and delete takes away', async () => {
+test('put, get and delete round-trip a value byte for byte', async () => {
   const value = randomBytes(100_000)
   const stored = await runAnneal(['put', 'cli', 'bin/ary', '-', '--node', n1], { stdin: value })
   assert.deepEqual([stored.exitCode, stored.stderr], [0, ''])
@@ -52,7 +52,7 @@ test('what put stores, get gives back, byte for byte, and delete takes away', as
   assert.equal(document['deleted'], true)
 })
 
-test('siblings are listed, counted, and settled by the next put', async () => {
+test('get lists siblings and the next put resolves them', async () => {
   await anneal(n1, 'put', 'cli', 'twice', 'one')
   await anneal(n2, 'put', 'cli', 'twice', 'two', '--blind')
   const shown = await anneal(n1, 'get', 'cli', 'twice')
@@ -69,7 +69,7 @@ test('siblings are listed, counted, and settled by the next put', async () => {
   assert.equal((await anneal(n1, 'get', 'cli', 'twice')).stdout, 'both')
 })
 
-test('status, ring, key and doctor show the cluster, for people and for programs', async () => {
+test('status, ring, key and doctor show the cluster as text and as JSON', async () => {
   await anneal(n1, 'put', 'cli', 'key', 'v', '--w', 'all')
   const [status, ring, key, doctor] = await Promise.all([
     anneal(n1, 'status'),
@@ -103,7 +103,7 @@ test('status, ring, key and doctor show the cluster, for people and for programs
   assert.equal(asDoctor['exitCode'], 0)
 })
 
-test('mistakes end with a sentence and the exit code for their kind', async () => {
+test('each kind of error has a message and its exit code', async () => {
   const cases: readonly (readonly [args: readonly string[], exitCode: number, words: RegExp])[] = [
     [['get', 'cli', 'never'], 1, /never.*no such key/],
     [['get', 'cli'], 2, /missing.*key/],
@@ -128,7 +128,7 @@ test('mistakes end with a sentence and the exit code for their kind', async () =
   }
 })
 
-test('with a node gone the commands that judge say degraded', async () => {
+test('commands report a degraded cluster while a node is down', async () => {
   const [, , third] = cluster.nodes
   assert.ok(third !== undefined)
   await third.end('SIGKILL')

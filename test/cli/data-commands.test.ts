@@ -22,7 +22,7 @@ test('get writes the bytes of the value and nothing else', async (t) => {
   assert.equal(node.requests[0]?.headers['causal-context'], 'c0')
 })
 
-test('get adds a newline on a terminal only, and only where there is none', async (t) => {
+test('get adds a missing final newline only on a terminal', async (t) => {
   const node = await startFakeNode(t, (request, response) =>
     sendValue(response, request.url.endsWith('ends') ? 'x\n' : 'x', 'c')
   )
@@ -52,7 +52,7 @@ test('get --json gives one document, with the value in base64', async (t) => {
   })
 })
 
-test('get tells a key that never was from one that was deleted', async (t) => {
+test('get distinguishes an unknown key from a deleted one', async (t) => {
   const node = await startFakeNode(t, (request, response) =>
     sendMissing(response, request.url.endsWith('gone') ? 'c9' : undefined)
   )
@@ -67,7 +67,7 @@ test('get tells a key that never was from one that was deleted', async (t) => {
   assert.deepEqual(JSON.parse(stdout), expected)
 })
 
-test('get lists siblings on stderr and fails; --json has them whole', async (t) => {
+test('get lists siblings on stderr and fails; --json prints them in full', async (t) => {
   const node = await startFakeNode(t, (_, response) =>
     sendSiblings(response, ['one', 'two\u001b[2J'], 'c2')
   )
@@ -115,7 +115,7 @@ test('put --ttl takes a time with its unit, 0 for never, and says when the value
   assert.equal(JSON.parse(stdout).expires, '2026-11-21T12:07:34.000Z')
 })
 
-test('get, put and delete take the same quorums, each where it has a meaning', async (t) => {
+test('get, put and delete accept both quorums and send the relevant one', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'GET') sendValue(response, 'old', 'c1')
     else response.writeHead(204, { 'causal-context': 'c2', etag: '"e2"' }).end()
@@ -138,7 +138,7 @@ test('get, put and delete take the same quorums, each where it has a meaning', a
   ])
 })
 
-test('put onto siblings settles them and says so', async (t) => {
+test('put reports the siblings that it replaces', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'GET') sendSiblings(response, ['a', 'b'], 'c2')
     else response.writeHead(204, { 'causal-context': 'c3', etag: '"e3"' }).end()
@@ -160,7 +160,7 @@ test('put onto siblings settles them and says so', async (t) => {
   assert.equal(node.requests[1]?.headers['causal-context'], 'c2')
 })
 
-test('delete leaves alone what comes after it found nothing', async (t) => {
+test('delete sends no request if its read finds nothing', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'GET') sendMissing(response)
     else response.writeHead(204, { 'causal-context': 'c', etag: '"e"' }).end()
@@ -192,7 +192,7 @@ test('put and delete do not read with --blind, nor with --context', async (t) =>
   ])
 })
 
-test('delete covers what was read, a deleted key included', async (t) => {
+test('delete sends the context of its read, even for a deleted key', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'GET') sendMissing(response, 'c1')
     else response.writeHead(204, { 'causal-context': 'c2' }).end()
@@ -202,7 +202,7 @@ test('delete covers what was read, a deleted key included', async (t) => {
   assert.equal(node.requests[1]?.headers['causal-context'], 'c1')
 })
 
-test('a cluster that cannot do it now gives 3, one that calls it a mistake 2, any other refusal 1', async (t) => {
+test('an unavailable cluster exits with 3, a bad request with 2, other errors with 1', async (t) => {
   const refusals = [
     [503, 'quorum_unavailable', 3],
     [504, 'timeout', 3],
@@ -220,7 +220,7 @@ test('a cluster that cannot do it now gives 3, one that calls it a mistake 2, an
   }
 })
 
-test('wrong usage gives 2 and asks nobody', async (t) => {
+test('wrong usage exits with 2 and sends no request', async (t) => {
   const node = await startFakeNode(t, (_, response) => response.end())
   const env = { ANNEAL_NODE: node.url }
   const wrong = [
@@ -251,7 +251,7 @@ test('wrong usage gives 2 and asks nobody', async (t) => {
   assert.equal(node.requests.length, 0)
 })
 
-test('the node to ask is that of the flag, else of the environment where that names one', () => {
+test('--node overrides ANNEAL_NODE, and an empty variable is ignored', () => {
   const usual = ['http://127.0.0.1:8801']
   assert.deepEqual(nodeUrls({}, { env: {} }), usual)
   assert.deepEqual(nodeUrls({}, { env: { ANNEAL_NODE: '' } }), usual)

@@ -10,14 +10,14 @@ export interface FakeMember {
   readonly epoch?: string
   /** Ids of members that this one sees as down. */
   readonly doubts?: readonly string[]
-  /** What it lacks to be ready. */
+  /** Why the member is not ready. */
   readonly reason?: string
   readonly date?: Date
   /** Answers with an error instead of its status. */
   readonly isBroken?: boolean
   /** Lines of /metrics; without them it has none. */
   readonly metrics?: readonly string[]
-  /** What /admin/repair says of background repair, and of what was found equal. */
+  /** Overrides for /admin/repair. */
   readonly repair?: {
     readonly background: object
     readonly summary: object
@@ -25,11 +25,11 @@ export interface FakeMember {
   }
   readonly hints?: readonly object[]
   readonly uptimeSeconds?: number
-  /** The ring that it shows has a partition that nobody holds, and no other. */
+  /** The member's ring has a single partition, without replicas. */
   readonly homeless?: boolean
 }
 
-/** Nodes that answer as members of one cluster; `absent` are members at addresses where nobody answers. */
+/** Starts fake members of one cluster. The `absent` ones are unreachable. */
 export async function startCluster(
   t: TestContext,
   members: readonly FakeMember[],

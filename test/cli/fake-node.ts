@@ -3,7 +3,7 @@ import type { TestContext } from 'node:test'
 
 export interface Request {
   readonly method: string
-  /** Path and query, as they came. */
+  /** The raw path and query. */
   readonly url: string
   readonly headers: IncomingMessage['headers']
   readonly body: string
@@ -13,11 +13,11 @@ export type Handler = (request: Request, response: ServerResponse) => void
 
 export interface FakeNode {
   readonly url: string
-  /** Everything that was asked, in order. */
+  /** All requests, in order. */
   readonly requests: readonly Request[]
 }
 
-/** An HTTP server on a free port that answers as `handler` says, for as long as a test runs. */
+/** Starts an HTTP server on a free port for the duration of a test. */
 export async function startFakeNode(t: TestContext, handler: Handler): Promise<FakeNode> {
   const requests: Request[] = []
   const server = createServer((incoming, response) => {
@@ -48,12 +48,11 @@ export function sendJson(response: ServerResponse, status: number, document: obj
   response.end(JSON.stringify(document))
 }
 
-/** A problem as a node writes it. */
+/** Sends a problem+json response. */
 export function sendProblem(response: ServerResponse, status: number, code: string): void {
   sendJson(response, status, { code, status, title: code, detail: `this is ${code}` })
 }
 
-/** What a bucket may be asked for when it holds nothing. */
 export function sendMissing(response: ServerResponse, context?: string): void {
   if (context !== undefined) {
     response.setHeader('causal-context', context)
@@ -89,8 +88,5 @@ export function sendSiblings(
   sendJson(response, 300, { siblings })
 }
 
-/**
- * An address that refuses every connection: nobody serves this port, and it lies below those that the operating system
- * hands out, so that no other test gets it.
- */
+/** An address that refuses connections. Its port is below the ephemeral range, so no other test gets it. */
 export const deadAddress = '127.0.0.1:2'

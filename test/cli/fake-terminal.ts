@@ -14,7 +14,7 @@ export interface Surroundings {
   readonly isInteractive?: boolean
 }
 
-/** Runs one command line in this process; `stdin: null` stands for a terminal at which nobody types. */
+/** Runs a command line in this process. `stdin: null` makes stdin a terminal without input. */
 export async function run(args: readonly string[], around: Surroundings = {}): Promise<Outcome> {
   const out: string[] = []
   const err: string[] = []

@@ -12,7 +12,7 @@ const run = promisify(execFile)
 const host = '127.0.0.1'
 const purpose = 'a test'
 
-test('to see whether an address is free nobody is let in who comes there', async (t) => {
+test('checking an address accepts no connections', async (t) => {
   let listened = 0
   const count = () => listened++
   const listens = 'tracing:net.server.listen:asyncStart'
@@ -25,7 +25,7 @@ test('to see whether an address is free nobody is let in who comes there', async
   assert.equal(listened, 0)
 })
 
-test('an address that is in use, and one of another machine, are named with what they are for', async (t) => {
+test('addresses that are in use or not local are reported with their purpose', async (t) => {
   const server = createServer()
   await once(server.listen(0, host), 'listening')
   t.after(() => server.close())
@@ -43,7 +43,7 @@ test('an address that is in use, and one of another machine, are named with what
   })
 })
 
-test('two test processes are not given the same ports, nor is one of them twice', async () => {
+test('test processes never get the same port twice', async () => {
   const own = await freePorts(600)
   const module = new URL('../support/free-ports.ts', import.meta.url).href
   const script = `const { freePorts } = await import('${module}')

@@ -15,7 +15,7 @@ function flatten(command: Command, place: string[]): { command: Command; place: 
 
 const tree = flatten(createProgram(blankTerminal), [])
 
-/** The words of a line as a shell would pass them on: quotes taken away, and everything from a redirection on. */
+/** Splits a line like a shell, dropping quotes and redirections. */
 function wordsOf(line: string): readonly string[] {
   const words = [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)]
   const end = words.findIndex(([, , , plain]) => plain !== undefined && /^[<>|]/.test(plain))
@@ -23,7 +23,7 @@ function wordsOf(line: string): readonly string[] {
   return kept.map(([, double, single, plain]) => double ?? single ?? plain ?? '')
 }
 
-/** Parses a command line with everything that checks it, and does nothing of what it says. Errors: rejects. */
+/** Parses and validates a command line without running it. */
 async function parse(args: readonly string[]): Promise<readonly string[]> {
   const program = createProgram(blankTerminal)
   let reached: readonly string[] = []
@@ -49,7 +49,7 @@ function isRunnable(place: readonly string[]): boolean {
   return place.length > 0 && place.join(' ') !== 'bench'
 }
 
-test('there are commands to be looked at', () => {
+test('the tests below cover more than 20 commands', () => {
   assert.ok(tree.length > 20, `${tree.length}`)
 })
 
@@ -89,7 +89,7 @@ test('an example with a mistake would be found', async () => {
   await assert.rejects(parse(['put', 'b', 'k', '--w', 'most']), /argument 'most' is invalid/)
 })
 
-test('a misspelt subcommand is named with those that there are', async () => {
+test('a misspelt subcommand lists the valid ones', async () => {
   for (const [group = '', word = '', known = ''] of [
     ['repair', 'statsu', 'status'],
     ['quarantine', 'dorp', 'drop'],
@@ -101,7 +101,7 @@ test('a misspelt subcommand is named with those that there are', async () => {
   }
 })
 
-test('options of a group are understood before and behind its subcommands', async () => {
+test('options of a group work before and after its subcommand', async () => {
   const dead = 'http://127.0.0.1:2'
   for (const args of [
     ['repair', '--node', dead, 'status', '--json'],
@@ -117,7 +117,7 @@ test('options of a group are understood before and behind its subcommands', asyn
   assert.match(demo.stderr, /no demo running on that port/)
 })
 
-test('help knows subcommands, and says so where there is no such command', async () => {
+test('help finds subcommands and rejects unknown ones', async () => {
   const { exitCode, stdout } = await run(['help', 'repair', 'pause'])
   assert.equal(exitCode, 0)
   assert.match(stdout, /^Usage: anneal repair pause /)

@@ -4,7 +4,7 @@ import { after, before, test } from 'node:test'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { runAnneal } from '../support/run-anneal.ts'
 
-/** The fields that a command may print at a place of its document, one set for each line of the reference. */
+/** The documented fields by command and path, one set for each row of the reference. */
 type Documented = Map<string, string[][]>
 
 const reference = new URL('../../docs/reference/json-output.md', import.meta.url)
@@ -30,7 +30,7 @@ function readReference(text: string): Documented {
   return lines
 }
 
-/** Runs the command and holds every place of what it prints against the reference. */
+/** Runs the command and compares its output with the reference. */
 async function assertAsDocumented(command: string, ...args: readonly string[]): Promise<void> {
   const node = cluster.node(1).url
   const words = command.split(' ')

@@ -49,7 +49,7 @@ function runProcess(file: string, args: readonly string[], env = process.env): P
   })
 }
 
-test('the help of the program lists exactly what there is', async () => {
+test('the help lists all commands', async () => {
   const { exitCode, stdout } = await run(['--help'])
   assert.equal(exitCode, 0)
   const listed = [...stdout.matchAll(/^ {2}([a-z]+)( [<[]| {2,})/gm)].map((match) => match[1])
@@ -68,7 +68,7 @@ test('the program runs as a process, with its version and its exit codes', async
   assert.match(start.stderr, /ANNEAL_REPAIR__INTERVALMS.*did you mean ANNEAL_REPAIR__INTERVAL_MS/)
 })
 
-test('a Node that is too old is told so in one line', async (t) => {
+test('an unsupported Node.js gets a one-line error', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'anneal-old-node-'))
   t.after(() => rm(folder, { recursive: true }))
   const pretend = join(folder, 'pretend.cjs')
@@ -85,13 +85,15 @@ test('a Node that is too old is told so in one line', async (t) => {
   }
 })
 
-test('the file that old Nodes read has nothing that they cannot parse', () => {
+test('the entry point uses only syntax that old Node.js versions parse', () => {
   const source = readFileSync(program, 'utf8')
   assert.doesNotMatch(source, /\?\.|\?\?|^await |^import [^(]|node:|#[a-z]+ in /m)
 })
 
 const oldNode = '/usr/bin/node'
-test('the Node of this system, if old, is told so', { skip: !existsSync(oldNode) }, async (t) => {
+test('the system Node.js gets that error if it is too old', {
+  skip: !existsSync(oldNode)
+}, async (t) => {
   const { stdout } = await runProcess(oldNode, ['--version'])
   const [major = 0, minor = 0] = stdout.slice(1).split('.').map(Number)
   if (major > 22 || (major === 22 && minor >= 18)) return t.skip(`${stdout.trim()} is not old`)
@@ -114,8 +116,8 @@ test('demo names the port that is taken and starts nothing', async (t) => {
   assert.match(stderr, /--http-port/)
 })
 
-test('demo does not go on without the options that npm has kept', async () => {
-  // Both end at once, whatever is said: `npm start --data=./x` and `npm start --data ./x`.
+test('demo refuses to start if npm consumed an option', async () => {
+  // These are `npm start --data=./x` and `npm start --data ./x`. Neither can start a demo, even if the check is broken.
   const impossible = ['--http-port', '65535']
   for (const [args, value] of [
     [impossible, './x'],
@@ -127,7 +129,7 @@ test('demo does not go on without the options that npm has kept', async () => {
   }
 })
 
-test('demo says once where its data cannot be kept, and comes to an end', async (t) => {
+test('demo reports an unusable data directory once and exits', async (t) => {
   const file = join(await mkdtemp(join(tmpdir(), 'anneal-program-')), 'file')
   t.after(() => rm(dirname(file), { recursive: true }))
   writeFileSync(file, '')
@@ -136,7 +138,7 @@ test('demo says once where its data cannot be kept, and comes to an end', async 
   const { exitCode, stderr } = await run(['demo', ...ports, '--data', ''])
   assert.equal(exitCode, 2)
   assert.match(stderr, /--data <dir>.* is invalid\. It takes a directory/)
-  // Below /proc nothing can be made, and Node.js goes on trying for ever. In a process of its own: it would stop the tests.
+  // A recursive mkdir under /proc never returns, so a regression must hang a child process and not this one.
   for (const data of [file, ...(existsSync('/proc/self') ? ['/proc/none'] : [])]) {
     const ended = await runProcess(process.execPath, [program, 'demo', '--data', data, ...ports])
     assert.equal(ended.exitCode, 1, ended.stderr)
@@ -166,7 +168,7 @@ test('demo plans nodes that know each other and expect each other', () => {
   assert.equal(demoEnvironment(1, { [replicas]: '2' })[replicas], '2')
 })
 
-test('tables align by what is seen, and escape what should not be', () => {
+test('tables align by visible width, and control characters are escaped', () => {
   const coloured = '\u001b[31mab\u001b[39m'
   assert.equal(
     table(

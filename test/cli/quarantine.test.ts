@@ -8,11 +8,11 @@ const entry = (id: string, from: string) => ({
   ...{ reason: 'r', etag: 'e', tombstone: false, bytes: 3, lastModified: '' }
 })
 
-/** Two nodes: of three versions that n2 still had, the first was brought to n1 before it was found out. */
+/** Starts two nodes. n2 has three versions in quarantine, and n1 has a copy of the first. */
 async function startNodes(
   t: TestContext,
   others: readonly string[] = [],
-  /** Why the version with the id `a` is neither restored nor dropped. */
+  /** The error with which restoring or dropping version `a` fails. */
   refusal: string | null = null
 ): Promise<{ url: string; asked: string[] }> {
   const kept = [[entry('a', 'n2')], [entry('a', 'n2'), entry('b', 'n2'), entry('c', 'n1')]]
@@ -50,7 +50,7 @@ async function startNodes(
   return { url: urls[0] ?? '', asked }
 }
 
-test('a version has one line, with the node that still had it and all that keep it', async (t) => {
+test('each version has one line, with its source and its holders', async (t) => {
   const { url } = await startNodes(t)
   const { stdout } = await run(['quarantine', '--node', url])
   const lines = stdout.trim().split('\n')
@@ -59,7 +59,7 @@ test('a version has one line, with the node that still had it and all that keep 
   assert.match(lines[2] ?? '', /^b +b\/key b +n2 +n2 /)
 })
 
-test('versions are dropped by their ids, or all that one node still had', async (t) => {
+test('versions are dropped by id or by source node', async (t) => {
   const { url, asked } = await startNodes(t)
   const some = await run(['quarantine', 'drop', 'a', 'c', '--node', url])
   assert.deepEqual([some.exitCode, some.stdout], [0, 'dropped a\ndropped c\n'])
@@ -71,7 +71,7 @@ test('versions are dropped by their ids, or all that one node still had', async 
   assert.equal(JSON.parse(all.stdout).versions.length, 3)
 })
 
-test('a member that does not answer may have more, which is said', async (t) => {
+test('the command warns that an unreachable member may hold more', async (t) => {
   const { url } = await startNodes(t, [deadAddress])
   const { stdout, stderr, exitCode } = await run(['quarantine', 'drop', '--all', '--node', url])
   assert.equal(stdout.match(/dropped/g)?.length, 3)
@@ -81,7 +81,7 @@ test('a member that does not answer may have more, which is said', async (t) => 
   assert.match(restored.stderr, /n3 did not answer.* drop their copies of the restored versions/)
 })
 
-test('each version is restored once, and dropped wherever else it is', async (t) => {
+test('one holder restores a version and the others drop it', async (t) => {
   const { url, asked } = await startNodes(t)
   await run(['quarantine', 'restore', 'a', '--node', url])
   assert.deepEqual(asked, ['n1 POST /admin/quarantine/a/restore', 'n2 DELETE /admin/quarantine/a'])
@@ -96,14 +96,14 @@ for (const code of ['precondition_failed', 'bad_request', 'too_many_siblings', '
   })
 }
 
-test('what somebody else has dropped meanwhile is no failure', async (t) => {
+test('a version that was dropped concurrently is not an error', async (t) => {
   const { url, asked } = await startNodes(t, [], 'not_found')
   const all = await run(['quarantine', 'drop', '--all', '--node', url])
   assert.deepEqual([all.exitCode, all.stderr], [0, ''])
   assert.equal(asked.length, 4)
 })
 
-test('nothing is done where one of the ids is unknown, or none is given', async (t) => {
+test('nothing changes if an id is unknown or none is given', async (t) => {
   const { url, asked } = await startNodes(t)
   assert.equal((await run(['quarantine', 'drop', 'a', 'x', '--node', url])).exitCode, 1)
   assert.equal((await run(['quarantine', 'drop', '--node', url])).exitCode, 2)

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { Terminal } from '../../cli/common/terminal.ts'
 import { createProgram } from '../../cli/program.ts'
 
-/** Nothing of the machine may show in the reference, or it would differ from one to the next. */
+/** A fixed terminal, so that the reference is the same on every machine. */
 export const blankTerminal: Terminal = {
   env: {},
   isInteractive: false,
@@ -13,7 +13,7 @@ export const blankTerminal: Terminal = {
   readStdin: () => Promise.resolve(new Uint8Array())
 }
 
-/** Described on the page about benchmarks, with what the figures mean. */
+/** docs/how-to/benchmark.md describes `bench`. */
 const describedElsewhere = new Set(['bench', 'help'])
 
 /** The help of the program and of every command, as Markdown. */

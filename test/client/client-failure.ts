@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { AnnealClientError } from '../../client/client-error.ts'
 
-/** The error that the call ends with. Errors: AssertionError where it succeeds, or fails in another way. */
+/** Asserts that the call rejects with AnnealClientError, and returns the error. */
 export async function failureOf(call: Promise<unknown>): Promise<AnnealClientError> {
   try {
     await call

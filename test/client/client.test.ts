@@ -18,7 +18,7 @@ const nobody = `http://${deadAddress}`
 
 type LookupAll = (error: Error | null, addresses: readonly dns.LookupAddress[]) => void
 
-test('a value comes with everything the server says about it', async (t) => {
+test('get returns the value with all its metadata', async (t) => {
   const node = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c1'))
   const result = await new AnnealClient({ nodes: [node.url] }).get('b', 'k')
   assert.equal(result.kind, 'value')
@@ -47,7 +47,7 @@ test('siblings and missing keys are results, not errors', async (t) => {
   assert.deepEqual(await client.get('b', 'never'), never)
 })
 
-test('put sends what it is given and returns what it can be followed up with', async (t) => {
+test('put sends its options and returns the context and the ETag', async (t) => {
   const node = await startFakeNode(t, (_, response) =>
     response.writeHead(204, { 'causal-context': 'c2', etag: '"e"' }).end()
   )
@@ -70,7 +70,7 @@ test('put sends what it is given and returns what it can be followed up with', a
   assert.equal(request?.headers['causal-context'], 'c1')
 })
 
-test('batch encodes values, list turns pages', async (t) => {
+test('batch encodes values, and list paginates', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'POST') sendJson(response, 200, { results: [{ status: 204 }] })
     else sendJson(response, 200, { keys: ['a', 'b'], cursor: 'next' })
@@ -86,7 +86,7 @@ test('batch encodes values, list turns pages', async (t) => {
   assert.equal(node.requests[1]?.url, '/kv/b?prefix=x+y&limit=2')
 })
 
-test('a call that its caller gives up ends with that, and no other node is asked', async (t) => {
+test('an aborted call rejects without trying another node', async (t) => {
   const controller = new AbortController()
   const reason = new Error('the user has left')
   const silent = await startFakeNode(t, () => {
@@ -105,7 +105,7 @@ test('a call that its caller gives up ends with that, and no other node is asked
   assert.equal(silent.requests.length, 2)
 })
 
-test('what is no node is not taken for one, whatever it answers', async (t) => {
+test('responses from another kind of server are errors', async (t) => {
   for (const status of [200, 204, 404]) {
     const page = status === 204 ? '' : '<h1>It works!</h1>'
     const other = await startFakeNode(t, (_, response) => response.writeHead(status).end(page))
@@ -117,7 +117,7 @@ test('what is no node is not taken for one, whatever it answers', async (t) => {
   }
 })
 
-test('what no request can carry is refused before anything is sent', async (t) => {
+test('invalid arguments are rejected before anything is sent', async (t) => {
   const node = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c1'))
   const client = new AnnealClient({ nodes: [node.url] })
   const strange: unknown[] = [undefined, null, 1, { a: 1 }, ['a'], new ArrayBuffer(3)]
@@ -143,7 +143,7 @@ test('what no request can carry is refused before anything is sent', async (t) =
   assert.equal(node.requests.length, 0)
 })
 
-test('a client for no node, or for what is no URL, is not made', () => {
+test('the constructor rejects an empty list and invalid URLs', () => {
   for (const nodes of [[], [''], ['ftp://a'], ['http://'], ['8802']]) {
     assert.throws(() => new AnnealClient({ nodes }), TypeError)
   }
@@ -159,7 +159,7 @@ test('an error carries the fields of the problem', async (t) => {
   assert.equal(error.node, node.url)
 })
 
-test('the next node is tried when one is gone or not ready, and kept', async (t) => {
+test('the client fails over from an unavailable node and stays with the next', async (t) => {
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const unready = await startFakeNode(t, (_, response) => sendProblem(response, 503, 'not_ready'))
   for (const bad of [nobody, unready.url]) {
@@ -171,7 +171,7 @@ test('the next node is tried when one is gone or not ready, and kept', async (t)
   assert.equal(good.requests.length, 4)
 })
 
-test('the next node is tried where one is overloaded, unless that one may have stored the write', async (t) => {
+test('the client fails over from an overloaded node, unless it may have stored the write', async (t) => {
   const overloaded = (stored: object) => (_: unknown, response: ServerResponse) =>
     sendJson(response, 503, { code: 'overloaded', title: 't', detail: 'd', ...stored })
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
@@ -183,7 +183,7 @@ test('the next node is tried where one is overloaded, unless that one may have s
   assert.equal((await failureOf(client().put('b', 'k', 'v'))).code, 'overloaded')
 })
 
-test('a head that is refused without a reason is tried elsewhere', async (t) => {
+test('HEAD fails over after an error without a body', async (t) => {
   const unready = await startFakeNode(t, (_, response) => response.writeHead(503).end())
   const good = await startFakeNode(t, (_, response) => sendValue(response, '', 'c'))
   const client = new AnnealClient({ nodes: [unready.url, good.url] })
@@ -199,7 +199,7 @@ test('every node is tried before a call fails', async (t) => {
   assert.equal((await failureOf(alone.get('b', 'k'))).code, 'unreachable')
 })
 
-test('where no node serves, one that said why is believed before one that cannot be reached', async (t) => {
+test('if all nodes fail, a refusal is reported in preference to a connection error', async (t) => {
   const unready = await startFakeNode(t, (_, response) => sendProblem(response, 503, 'not_ready'))
   for (const nodes of [
     [unready.url, nobody],
@@ -211,13 +211,13 @@ test('where no node serves, one that said why is believed before one that cannot
       assert.deepEqual([code, status, node], ['not_ready', 503, unready.url])
     }
   }
-  // Whoever may have the write already is what its caller has to know of.
+  // The caller must learn that a node may have applied the write.
   const cut = await startFakeNode(t, (_, response) => response.destroy())
   const client = new AnnealClient({ nodes: [unready.url, cut.url] })
   assert.equal((await failureOf(client.put('b', 'k', 'v'))).code, 'unreachable')
 })
 
-test('a node that does not answer fails one write, and no more', async (t) => {
+test('a silent node fails only one write', async (t) => {
   const silent = await startFakeNode(t, () => {})
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const client = new AnnealClient({ nodes: [silent.url, good.url], timeoutMs: 1500 })
@@ -227,7 +227,7 @@ test('a node that does not answer fails one write, and no more', async (t) => {
   assert.deepEqual([silent.requests.length, good.requests.length], [1, 1])
 })
 
-test('a node that does not answer fails one call, also of who gives calls less time', async (t) => {
+test('a silent node fails only one call, even if the caller aborts early', async (t) => {
   const impatient = new AbortController()
   const silent = await startFakeNode(t, () => impatient.abort())
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
@@ -238,7 +238,7 @@ test('a node that does not answer fails one call, also of who gives calls less t
   assert.equal(silent.requests.length, 1)
 })
 
-test('a write that something else refuses without a reason is not repeated', async (t) => {
+test('a write is not retried after an error without a body', async (t) => {
   const proxy = await startFakeNode(t, (_, response) => response.writeHead(503).end())
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const client = new AnnealClient({ nodes: [proxy.url, good.url] })
@@ -258,7 +258,7 @@ test('a write that may have arrived is not repeated, a read is', async (t) => {
   assert.equal(unsent.sent, false)
 })
 
-test('a write is tried elsewhere where a node has two addresses and no connection to either comes about', async (t) => {
+test('a write fails over if connecting fails on both addresses of a node', async (t) => {
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const addresses = [
     { address: 'fe80::1', family: 6 },
@@ -272,13 +272,13 @@ test('a write is tried elsewhere where a node has two addresses and no connectio
   assert.equal(good.requests.length, 1)
 })
 
-test('a node that never answers is given up', async (t) => {
+test('a call to a silent node times out', async (t) => {
   const silent = await startFakeNode(t, () => {})
   const client = new AnnealClient({ nodes: [silent.url], timeoutMs: 50 })
   assert.match((await failureOf(client.status())).message, /no answer in time/)
 })
 
-test('a call is waited for longer than the server may take, and never shorter than usual', async (t) => {
+test('the timeout of a call can extend that of the client but not shorten it', async (t) => {
   const node = await startFakeNode(t, (request, response) => {
     if (request.method === 'POST') sendJson(response, 200, { results: [] })
     else if (request.method === 'GET') sendValue(response, 'v', 'c1')
@@ -307,7 +307,7 @@ test('a call is waited for longer than the server may take, and never shorter th
   }
 })
 
-test('a quarantine of more than one page is shown whole', async (t) => {
+test('quarantine returns all pages', async (t) => {
   const ids = Array.from({ length: 2003 }, (_, i) => String(i).padStart(5, '0'))
   const node = await startFakeNode(t, ({ url }, response) => {
     const query = new URL(url, 'http://any').searchParams

@@ -21,7 +21,7 @@ function clientOf(index: number): AnnealClient {
   return clients[index % clients.length] ?? assert.fail('there is no such node')
 }
 
-test('what was read, a value or none, is replaced with the context of that read', async () => {
+test('a write with the context of a read replaces the value that was read', async () => {
   for (const [i, text] of ['first', 'second', 'third'].entries()) {
     const { context } = await clientOf(i).get('profiles', 'ada')
     await clientOf(i + 1).put('profiles', 'ada', text, { context })
@@ -31,7 +31,7 @@ test('what was read, a value or none, is replaced with the context of that read'
   }
 })
 
-test('meta of any language comes back, with one value and with siblings', async () => {
+test('non-ASCII metadata round-trips, with one value and with siblings', async () => {
   const meta = { place: 'Zürich', dinosaur: '🦕', plain: 'x' }
   await clientOf(0).put('metas', 'one', 'a', { meta, contentType: 'text/plain' })
   const one = await clientOf(1).get('metas', 'one')
@@ -45,7 +45,7 @@ test('meta of any language comes back, with one value and with siblings', async 
   assert.deepEqual(etags.sort(), [one.etag, written.etag].sort())
 })
 
-test('many who count up one after the other, each on the ETag that it read, lose no count', async () => {
+test('conditional increments on the ETag lose no update', async () => {
   await clientOf(0).put('counters', 'visits', '0', { ifNoneMatch: '*' })
   const countUp = async (i: number): Promise<void> => {
     for (;;) {
@@ -70,7 +70,7 @@ test('many who count up one after the other, each on the ETag that it read, lose
   })
 })
 
-test('a batch gives values as they were written, and siblings where there are several', async () => {
+test('a batch returns values and siblings', async () => {
   const bytes = Uint8Array.from({ length: 256 }, (_, byte) => byte)
   const ofBucket = { bucket: 'batches' }
   await clientOf(0).put('batches', 'two', 'a')
@@ -94,7 +94,7 @@ test('a batch gives values as they were written, and siblings where there are se
   assert.ok(siblings.some(({ etag }) => etag === two?.etag))
 })
 
-test('a bucket is set to keep the last write only, and what is not given is the default again', async () => {
+test('setBucket sets lww and resets omitted properties', async () => {
   const defaults = { conflict: 'siblings', ttl: null, r: null, w: null }
   assert.deepEqual(await clientOf(0).bucket('last'), defaults)
   const lww = { ...defaults, conflict: 'lww', w: 'all' } as const
@@ -114,7 +114,7 @@ test('the application in the guide does what it says', async (t) => {
   const root = join(import.meta.dirname, '../..')
   const page = readFileSync(join(root, 'docs/how-to/write-an-application.md'), 'utf8')
   const [block] = codeBlocks(page).filter(({ language }) => language === 'ts')
-  // Imports of the package by its own name need it to be built.
+  // Importing the package by name would need a build.
   const program = block?.lines
     .join('\n')
     .replace("'anneal-client'", `'${join(root, 'client/index.ts')}'`)

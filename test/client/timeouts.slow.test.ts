@@ -5,15 +5,15 @@ import { AnnealClient } from '../../client/client.ts'
 import { deadAddress, sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
 import { failureOf } from './client-failure.ts'
 
-test('a node is given the time that it takes until it says what is wrong', async (t) => {
-  // As long as a node waits for its replicas that was told nothing else.
+test('the client waits long enough for a node to report its own timeout', async (t) => {
+  // The default time that a node waits for its replicas.
   const answer = (response: ServerResponse) => sendProblem(response, 504, 'timeout')
   const slow = await startFakeNode(t, (_, response) => setTimeout(answer, 5100, response))
   const client = new AnnealClient({ nodes: [slow.url, `http://${deadAddress}`] })
   assert.equal((await failureOf(client.get('b', 'k'))).code, 'timeout')
 })
 
-test('a read has the time of one call for all nodes together', async (t) => {
+test('one timeout covers a read across all nodes', async (t) => {
   const silent = await Promise.all([1, 2, 3].map(() => startFakeNode(t, () => {})))
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const urls = silent.map(({ url }) => url)

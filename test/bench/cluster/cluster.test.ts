@@ -44,7 +44,7 @@ function isRunning({ pid }: { pid: number }): boolean {
   }
 }
 
-/** For what nobody announces: the effects that other processes have. */
+/** Polls, because other processes emit no events here. */
 async function until(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await sleep(5)
 }
@@ -77,7 +77,7 @@ test('one node stops and restarts with its data', async () => {
   assert.ok(!stopped.some(isRunning))
 })
 
-test('a node that gives up is named with what it said, and the others do not stay', async () => {
+test('a failed start names the node, quotes its output and cleans up', async () => {
   process.env['STUB_FAILS'] = 'n2'
   await assert.rejects(
     run(async () => {}),

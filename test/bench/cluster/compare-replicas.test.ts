@@ -16,7 +16,7 @@ const tree: TreeStatus = { partition: 0, keys: 7, root: 'aa', verified: true }
 const good: Replica = { trees: [tree, { ...tree, partition: 1 }], state: 'ok', digest: 'd1' }
 const { signal } = new AbortController()
 
-/** Proves over nodes that hold these; every node must have been asked to recompute, and for itself alone. */
+/** Compares fake nodes, and checks that each was asked to verify its trees and to read locally. */
 async function prove(...replicas: Replica[]) {
   const asked: string[] = []
   const servers = await Promise.all(replicas.map((replica) => serve(replica, asked)))
@@ -56,7 +56,7 @@ test('equal roots and equal digests everywhere are a proof', async () => {
   assert.deepEqual(proof, { equal: true, partitions: 2, rows: 14, sampledKeys: 1, findings: [] })
 })
 
-test('a root, a count of keys, a digest or a key that is not the same is found', async () => {
+test('a differing root, key count or digest, or a missing key, is reported', async () => {
   const cases: [Replica, RegExp][] = [
     [{ ...good, trees: [tree, { ...tree, partition: 1, root: 'bb' }] }, /partition 1 differ/],
     [
@@ -80,12 +80,12 @@ test('a root, a count of keys, a digest or a key that is not the same is found',
   }
 })
 
-test('a key that all have lost is no proof', async () => {
+test('a key that all replicas have lost fails the comparison', async () => {
   const lost = { ...good, state: 'missing', digest: null }
   assert.equal((await prove(lost, lost)).equal, false)
 })
 
-test('a tree that was not what its rows add up to is no proof, even if the roots are the same', async () => {
+test('a tree that does not match its rows fails the comparison, even with equal roots', async () => {
   const { verified: _, ...unverified } = tree
   const damaged = { ...good, trees: [{ ...unverified, verified: false, leaves: [3, 9] }] }
   const proof = await prove(damaged, damaged)

@@ -11,7 +11,7 @@ test('user and system time are the fields 14 and 15, whatever the name of the pr
   assert.equal(parseCpuMicros('42 (node) S 1 2'), null)
 })
 
-test('time is told for running processes on Linux and for nothing else', async () => {
+test('CPU time is known only for running processes on Linux', async () => {
   const own = await readCpuMicros([process.pid])
   const used = process.cpuUsage()
   // The two clocks differ by their granularity, 10 ms each for user and system time.

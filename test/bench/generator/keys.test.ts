@@ -9,7 +9,7 @@ function take(source: KeySource | undefined, count: number): number[] {
   return Array.from({ length: count }, () => source?.() ?? Number.NaN)
 }
 
-test('seed and number of a connection decide its keys, whatever process it is in', () => {
+test('the seed and the connection number determine the keys, on any thread', () => {
   fc.assert(
     fc.property(seeds, fc.integer({ min: 0, max: 50 }), (seed, number) => {
       const selection = { kind: 'random', count: 1e9, seed } as const
@@ -35,7 +35,7 @@ test('random keys are all used, about equally often', () => {
       const counts = new Map<number, number>()
       for (const key of take(source, 8000)) counts.set(key, (counts.get(key) ?? 0) + 1)
       assert.deepEqual([...counts.keys()].toSorted(), [0, 1, 2, 3, 4, 5, 6, 7])
-      // 1000 each with a standard deviation of 30: eight of them.
+      // The mean is 1000 and the standard deviation 30. This allows eight deviations.
       for (const count of counts.values()) assert.ok(Math.abs(count - 1000) < 240)
     }),
     { numRuns: 20 }

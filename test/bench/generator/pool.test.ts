@@ -19,7 +19,7 @@ function planOf(port: number, changes: Partial<LoadPlan> = {}): LoadPlan {
   }
 }
 
-test('the shares of the threads together are the whole, and none is without a connection', () => {
+test('the shares add up to the plan, and each has a connection', () => {
   const counts = fc.integer({ min: 1, max: 100 })
   fc.assert(
     fc.property(counts, counts, counts, (connections, keyCount, threads) => {
@@ -38,7 +38,7 @@ test('the shares of the threads together are the whole, and none is without a co
   )
 })
 
-test('several threads count together what the server has counted', async () => {
+test('the counts of several threads add up to those of the server', async () => {
   const stub = new StubServer()
   await stub.listen()
   const pool = new GeneratorPool(2, new AbortController().signal)
@@ -60,7 +60,7 @@ test('several threads count together what the server has counted', async () => {
   }
 })
 
-test('a run that is given up rejects with the reason, and the pool can be stopped', async () => {
+test('an aborted run rejects, and the pool still stops', async () => {
   const stub = new StubServer()
   await stub.listen()
   const abort = new AbortController()

@@ -53,7 +53,7 @@ test('responses are read the same however they are cut into pieces', () => {
           for (let at = 0; at < bytes.length; ) {
             assert.equal(complete, false)
             const size = Math.min(sizes.next().value ?? 1, bytes.length - at)
-            // What lies beyond the length is of an earlier read and must not be looked at.
+            // The reader must ignore stale bytes beyond the length.
             const buffer = Buffer.concat([
               bytes.subarray(at, at + size),
               Buffer.from('\r\n\r\nold')
@@ -73,7 +73,7 @@ test('responses are read the same however they are cut into pieces', () => {
   )
 })
 
-test('what is not one response of known length is refused, and named', () => {
+test('malformed responses are rejected with a reason', () => {
   const cases: [string, RegExp][] = [
     ['HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n', /without Content-Length/],
     ['HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nab', /more bytes/],

@@ -40,7 +40,7 @@ function succeeded(result: LoadResult): number {
   return mergeLatencies(result.sections).count
 }
 
-test('each key is written once, over connections that are kept', () =>
+test('each key is written once, over keep-alive connections', () =>
   withStub(async (stub) => {
     const result = await runLoad(planOf(stub.port))
     assert.equal(succeeded(result), 500)
@@ -98,7 +98,7 @@ test('an update writes with the context that it has read', () =>
     assert.ok([...stub.values.values()].every((value) => value.length === 100))
   }))
 
-test('answers of 400 and above are errors by their status, and no latencies', () =>
+test('statuses from 400 count as errors and record no latency', () =>
   withStub(async (stub) => {
     stub.intercept = (_request, response, count) => {
       if (count % 5 !== 0) return false
@@ -126,7 +126,7 @@ test('siblings are an answer; a missing key or a value of another length is an e
     assert.equal(succeeded(result), 449)
   }))
 
-test('a connection closed instead of an answer is an error, and another one goes on', () =>
+test('a connection that closes before the response counts as an error and is reopened', () =>
   withStub(async (stub) => {
     stub.intercept = (request, response, count) => {
       if (count % 50 === 0) request.socket.destroy()
@@ -155,7 +155,7 @@ test('a server that closes after every answer loses no operation', () =>
     assert.equal(result.reconnects, 40)
   }))
 
-test('an operation without an answer ends with its time limit', () =>
+test('an unanswered operation times out', () =>
   withStub(async (stub) => {
     stub.intercept = (_request, _response, count) => count === 1
     const keys = { kind: 'each', from: 0, to: 20 } as const
@@ -174,7 +174,7 @@ test('an unreachable server is an error and ends with the run', async () => {
   assert.deepEqual(Object.keys(result.errors), ['connect'])
 })
 
-test('what is no HTTP is an error of its own', async () => {
+test('a response that is not HTTP counts as malformed', async () => {
   const server = createServer((socket) => {
     socket.on('error', () => {})
     socket.once('data', () => socket.end('220 mail.example ESMTP\r\n\r\n'))
@@ -186,7 +186,7 @@ test('what is no HTTP is an error of its own', async () => {
   await once(server.close(), 'close')
 })
 
-test('latencies are told for each section, and a run without end ends when it is told to', () =>
+test('latencies are recorded by section, and finish ends an unlimited run', () =>
   withStub(async (stub) => {
     const control = new LoadControl()
     stub.intercept = (_request, _response, count) => {
@@ -198,7 +198,7 @@ test('latencies are told for each section, and a run without end ends when it is
     const result = await runLoad(endless, control)
     const counts = result.sections.map((section) => section.count)
     assert.equal(counts.length, 3)
-    // What is under way at a mark is counted where it ends.
+    // An operation counts in the section in which it ends.
     assert.ok(Math.abs((counts[0] ?? 0) - 100) <= connections, String(counts))
     assert.ok(Math.abs((counts[1] ?? 0) - 150) <= connections, String(counts))
     assert.equal(stub.count('PUT'), succeeded(result))
@@ -217,11 +217,11 @@ test('operations that a slow response delays count from when they were due', () 
     assert.ok(mergeLatencies(result.sections).min >= 175_000)
   }))
 
-test('a load with a rate takes the time that it takes, and does all of it', () =>
+test('a paced load completes every operation and does not exceed its rate', () =>
   withStub(async (stub) => {
     const keys = { kind: 'each', from: 0, to: 100 } as const
     const result = await runLoad(planOf(stub.port, { keys, opsPerSecond: 500 }))
     assert.equal(succeeded(result), 100)
-    // The last of a hundred turns is due 198 ms after the first.
+    // The last of 100 operations is due 198 ms after the first.
     assert.ok(result.elapsedMs >= 197, String(result.elapsedMs))
   }))

@@ -11,9 +11,9 @@ import { blankTerminal } from '../reference.ts'
 
 type Shell = 'bash' | 'zsh' | 'fish'
 
-/** What each shell is told to do after it has read the script: to print the candidates for the line in `$LINE`. */
+/** For each shell, code that prints the candidates for `$LINE`. */
 const drivers: Readonly<Record<Shell, string>> = {
-  // Bash splits the line at these characters before it asks.
+  // Bash splits the line at these characters.
   bash: `
     split=\${LINE//=/ = }; split=\${split//:/ : }
     read -ra COMP_WORDS <<< "$split"
@@ -39,7 +39,7 @@ const starts: Readonly<Record<Shell, readonly string[]>> = {
   fish: ['--no-config', '-c']
 }
 
-/** A shell of this machine that has read its script; null where there is no such shell. */
+/** Loads the script into a shell. Returns null if the shell is not installed. */
 async function shellWithScript(t: TestContext, shell: Shell) {
   if (spawnSync(shell, ['--version']).status !== 0) return null
   const directory = mkdtempSync(join(tmpdir(), 'anneal-completion-'))
@@ -49,7 +49,7 @@ async function shellWithScript(t: TestContext, shell: Shell) {
   const { exitCode, stdout } = await run(['completion', shell])
   assert.equal(exitCode, 0)
   writeFileSync(script, stdout)
-  // Zsh has this only where completion was set up, which needs a home directory.
+  // Zsh defines this only after compinit, which needs a home directory.
   const before = shell === 'zsh' ? 'compdef() { : }; ' : ''
   return (line: string): readonly string[] => {
     const program = `${before}source ${script}\n${drivers[shell]}`
@@ -113,7 +113,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     assert.ok(tree.length > 20)
     for (const { path, options } of tree) {
       const place = path.split(' ').slice(1)
-      // A shell that is not here cannot be asked, but its script must at least know the place.
+      // Even without the shell, check that its script contains the command.
       assert.ok(place.length === 0 || stdout.includes(`' ${place.join(' ')}'`), place.join(' '))
       const found = complete?.(`anneal ${[...place, '-'].join(' ')}`) ?? []
       const names = complete === null ? [] : options.flatMap((option) => option.names)
@@ -122,7 +122,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
   })
 }
 
-test('completion knows three shells and says so', async () => {
+test('completion lists the supported shells', async () => {
   const { exitCode, stdout, stderr } = await run(['completion', 'tcsh'])
   assert.deepEqual([exitCode, stdout], [2, ''])
   assert.match(stderr, /bash, fish, zsh/)

@@ -7,7 +7,7 @@ import { jsonOf, send } from '../../support/http-request.ts'
 import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
-test('a running demo is killed, revived, made to differ and repaired from another terminal', async () => {
+test('kill, revive, diverge and repair control a demo from another terminal', async () => {
   const http = await portsInARow(6)
   const ports = ['--http-port', `${http}`]
   const child = spawnAnneal(['demo', ...ports, '--peer-port', `${http + 3}`])
@@ -31,7 +31,7 @@ test('a running demo is killed, revived, made to differ and repaired from anothe
     assert.deepEqual(await demo('revive'), { revived: ['n2'] })
     assert.equal((await fetch(`http://127.0.0.1:${http + 1}/livez`)).status, 200)
 
-    // A key from before is on the old copy too, and is nothing that has to be repaired.
+    // The old copy has the earlier key, so that key needs no repair.
     await send(`http://127.0.0.1:${http}`, 'PUT', '/kv/demo/old?w=all', { body: 'kept' })
     const divergence = await demo('diverge', '--keys', '40')
     assert.equal(divergence.diverged, 'n3')
@@ -46,7 +46,7 @@ test('a running demo is killed, revived, made to differ and repaired from anothe
       JSON.stringify(jsonOf(await send(`http://127.0.0.1:${http}`, 'GET', '/admin/status')))
     assert.doesNotMatch(await status(), /paused by an operator/)
 
-    // Who was away while the others were told that repair goes on is told when it is back.
+    // A node that was down when repair resumed also resumes once it is revived.
     await demo('diverge', 'n2', '--keys', '5')
     assert.match(await status(), /paused by an operator/)
     await demo('kill', 'n1')

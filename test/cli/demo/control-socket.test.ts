@@ -33,7 +33,7 @@ test('a command arrives as it was sent; its lines and its result come back', asy
   assert.deepEqual(received, [kill])
 })
 
-test('what cannot be done is told with its exit code', async (t) => {
+test('a failed command returns its message and exit code', async (t) => {
   const path = await freshPath(t)
   const end = await listenForCommands(path, () => {
     throw new CliExit(exitCodes.usage, 'there is no n2')
@@ -45,7 +45,7 @@ test('what cannot be done is told with its exit code', async (t) => {
   )
 })
 
-test('where no demo runs, that is said; a socket that one has left behind is in nobody’s way', async (t) => {
+test('a missing demo is reported, and a leftover socket does not block a new one', async (t) => {
   const path = await freshPath(t)
   await assert.rejects(
     sendCommand(path, kill, () => {}),
@@ -74,7 +74,7 @@ test('a directory that others can reach is refused', async (t) => {
   await assert.rejects(listenForCommands(path, run), /can be reached by other users/)
 })
 
-test('whoever leaves before the end, or talks nonsense, does no harm', async (t) => {
+test('an early disconnect or invalid input does not affect the demo', async (t) => {
   const path = await freshPath(t)
   const begun = Promise.withResolvers<void>()
   const go = Promise.withResolvers<void>()
@@ -102,6 +102,6 @@ test('whoever leaves before the end, or talks nonsense, does no harm', async (t)
   assert.deepEqual(await sendCommand(path, kill, () => {}), { killed: 'n2' })
 })
 
-test('several demos are told apart by their first port', () => {
+test('the first port identifies a demo', () => {
   assert.notEqual(controlPath(8801), controlPath(8901))
 })

@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process'
 
 const startTimeoutMs = 120_000
 
-/** Everything on stdout up to and with the line that matches. Errors: rejects when the process ends first. */
+/** Returns stdout up to and including the matching line. Rejects if the process ends first. */
 export function printed(child: ChildProcess, wanted: RegExp): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = ''

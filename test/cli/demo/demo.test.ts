@@ -9,14 +9,14 @@ import { jsonOf, send } from '../../support/http-request.ts'
 import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
-/** What `npm start` runs. */
+/** The program behind `npm start`. */
 const starter = join(import.meta.dirname, '../../../deploy/program.js')
 
 function ended(child: ChildProcess): Promise<number | NodeJS.Signals | null> {
   return new Promise((resolve) => child.once('close', (code, signal) => resolve(signal ?? code)))
 }
 
-test('the demo says where it is, serves, and leaves nothing behind on Ctrl-C', async () => {
+test('the demo prints its URLs, serves requests, and cleans up on Ctrl-C', async () => {
   const http = await portsInARow(6)
   const ports = ['--http-port', `${http}`, '--peer-port', `${http + 3}`]
   const child = spawnAnneal(['demo', ...ports], {}, starter)
@@ -38,7 +38,7 @@ test('the demo says where it is, serves, and leaves nothing behind on Ctrl-C', a
     const status = await send(`http://127.0.0.1:${http + 2}`, 'GET', '/admin/status')
     assert.match(JSON.stringify(jsonOf(status)), /"zone":"z1"/)
 
-    // A second demo on these ports says which one is taken, and disturbs nothing.
+    // A second demo on these ports names the port in use and leaves the first alone.
     const second = await runAnneal(['demo', ...ports])
     assert.equal(second.exitCode, 1)
     assert.match(second.stderr, RegExp(`${http}\\b`))

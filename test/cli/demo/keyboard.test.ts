@@ -34,7 +34,7 @@ test('keys map to commands in either case, and other keys are ignored', () => {
   assert.deepEqual(kinds, ['kill', 'revive', 'diverge', 'repair', 'help', 'stop', 'stop', 'stop'])
 })
 
-test('keys are read one by one, and the terminal is given back', () => {
+test('keys are read one by one, and the terminal is restored', () => {
   const input = new FakeInput()
   const kinds: string[] = []
   const restore = readKeys(input, ({ kind }) => kinds.push(kind))

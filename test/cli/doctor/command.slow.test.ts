@@ -7,7 +7,7 @@ import { runAnneal } from '../../support/run-anneal.ts'
 let cluster: ClusterProcess
 
 before(async () => {
-  // A disk that is nearly full is one of which more is to be kept free than there is.
+  // Simulates a full disk by requiring more free space than exists.
   const set = ['repair.enabled=false', 'limits.minFreeDiskBytes=1TiB']
   cluster = await ClusterProcess.start({ set })
 })
@@ -25,7 +25,7 @@ async function examine(): Promise<{ exitCode: unknown; of: (name: string) => Che
   return { exitCode, of }
 }
 
-test('doctor finds in a real cluster that nodes refuse writes, that repair is disabled, and who was killed', async () => {
+test('doctor finds full disks, disabled repair and a killed node in a real cluster', async () => {
   const sound = await examine()
   assert.equal(sound.of('reachability').outcome, 'ok')
   assert.equal(sound.of('versions').outcome, 'ok')

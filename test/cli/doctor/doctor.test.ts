@@ -23,7 +23,7 @@ const figures = (free: number, size = 100 * gibi, refused = 0): readonly string[
 const background = { state: 'running', reason: null, intervalSeconds: 60 }
 const equal = { oldestEqualSeconds: 30, neverEqual: 0, partitions: {} }
 
-/** A member of which the doctor has nothing to say. */
+/** A member that passes every check. */
 const sound: FakeMember = {
   metrics: [...figures(50 * gibi), 'anneal_process_max_fds 65536', 'anneal_process_open_fds 90'],
   repair: { background, summary: equal }
@@ -34,7 +34,7 @@ function checksOf(outcome: Outcome): ReadonlyMap<string, Check> {
   return new Map(checks.map((check: Check) => [check.name, check]))
 }
 
-/** What the doctor says of a cluster with these members, by the name of the check. */
+/** Runs doctor on a fake cluster and returns its checks by name. */
 async function examine(
   t: TestContext,
   members: readonly FakeMember[],
@@ -46,7 +46,7 @@ async function examine(
   return (name) => {
     const check = checks.get(name)
     assert.ok(check !== undefined, `${name} in ${[...checks.keys()]}`)
-    // What is wrong comes with what to do about it, and nothing else does.
+    // Every warning and failure has advice, and no other check does.
     assert.equal(check.advice === '', check.outcome === 'ok', JSON.stringify(check))
     return check
   }
@@ -58,7 +58,7 @@ function temporaryDirectory(t: TestContext): string {
   return directory
 }
 
-test('doctor looks at the machine and the cluster, and leaves nothing on the disk', async (t) => {
+test('doctor checks the machine and the cluster, and leaves no file behind', async (t) => {
   const directory = temporaryDirectory(t)
   const cluster = await startCluster(t, [sound, sound])
   const args = ['doctor', '--data', directory, '--node', cluster.urls[0] ?? '']
@@ -116,7 +116,7 @@ test('low file limits of nodes: few allowed is a warning, nearly used up is a fa
       `anneal_process_open_fds ${open}`
     ]
   })
-  // What docker-compose.yml gives them.
+  // The limit in docker-compose.yml.
   assert.equal((await examine(t, [withFiles(16384, 90)]))('open files of nodes').outcome, 'ok')
   const few = (await examine(t, [sound, withFiles(1024, 90)]))('open files of nodes')
   assert.deepEqual([few.outcome, few.finding], ['warn', 'n2 may open 1024'])
@@ -143,7 +143,7 @@ test('damaged rows and versions in quarantine: doctor names the nodes that have 
   assert.equal(ofOthers('damage').finding, 'stored rows of n1, n2, n3 were damaged')
 })
 
-/** A machine on which all is well, but for what is given. */
+/** Probes of a healthy machine, with overrides. */
 const probes = (given: Partial<MachineProbes>): MachineProbes => ({
   space: async () => ({ free: 50 * gibi, size: 100 * gibi }),
   sync: async () => {},
@@ -151,7 +151,7 @@ const probes = (given: Partial<MachineProbes>): MachineProbes => ({
   ...given
 })
 
-test('full disk here: a warning near the limit, a failure where a node would refuse values', async (t) => {
+test('full local disk: a warning near the limit, a failure below it', async (t) => {
   const directory = temporaryDirectory(t)
   const disk = async (free: number) => {
     const checks = await checkMachine(
@@ -167,7 +167,7 @@ test('full disk here: a warning near the limit, a failure where a node would ref
   assert.match(full?.advice ?? '', /refuses values below 256 MiB; free space/)
 })
 
-test('full disk of a node: near the limit, below it, and where the node says that it refuses values', async (t) => {
+test('full disk of a node: near the limit, below it, and refusing values', async (t) => {
   const disks = async (metrics: readonly string[]) =>
     (await examine(t, [sound, { ...sound, metrics }]))('disks')
   const near = await disks(figures(0.5 * gibi))
@@ -197,7 +197,7 @@ test('slow fsync: the median decides between a warning and a failure', async (t)
   assert.equal((await fsync(300))?.outcome, 'fail')
 })
 
-test('doctor fails with 1 where the directory is not there, and says what to do', async (t) => {
+test('doctor exits with 1 and gives advice if the directory does not exist', async (t) => {
   const cluster = await startCluster(t, [sound])
   const args = ['doctor', '--data', '/nowhere/at/all', '--node', cluster.urls[0] ?? '']
   const outcome = await run(args)
@@ -226,7 +226,7 @@ test('the exit code of doctor is 1 for this machine, else 3 for the cluster, els
   assert.equal(exitCodeFor([check('fail', true), check('fail', false)]), 1)
 })
 
-test('skewed clocks: a few seconds are a warning, an hour is a failure, and who is ahead is said', async (t) => {
+test('clock skew: seconds are a warning, an hour is a failure, and the node is named', async (t) => {
   const ahead = (ms: number): FakeMember => ({ ...sound, date: new Date(Date.now() + ms) })
   const hour = (await examine(t, [sound, ahead(3_600_000)]))('clocks')
   assert.equal(hour.outcome, 'fail')
@@ -245,7 +245,7 @@ test('mixed versions are a warning that names them', async (t) => {
   assert.match(mixed.finding, /1\.0\.0, 2\.0\.0/)
 })
 
-test('stale repair: old comparisons, none at all, and repair that is held back', async (t) => {
+test('stale repair: verified long ago, never verified, and paused', async (t) => {
   const stale = { ...equal, oldestEqualSeconds: 4000 }
   const never = { oldestEqualSeconds: null, neverEqual: 512, partitions: {} }
   const paused = { ...background, state: 'paused', reason: 'paused by an operator' }
@@ -269,7 +269,7 @@ test('stale repair: old comparisons, none at all, and repair that is held back',
   assert.match(held('repair').finding, /n1: paused by an operator/)
 })
 
-test('hints that a node does not take although it is up are a warning; those for one that is down are not', async (t) => {
+test('old hints are a warning only if their target is up', async (t) => {
   const hints = [{ target: 'n2', count: 7, bytes: 700, oldestSeconds: 5000 }]
   const up = (await examine(t, [{ ...sound, hints }, sound]))('hints')
   assert.equal(up.outcome, 'warn')

@@ -41,7 +41,7 @@ const background = {
   intervalSeconds: 60
 }
 
-/** A node whose repair goes through these states, one at each question. */
+/** Starts a fake node that returns the next of these states on each poll. */
 function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) {
   let asked = 0
   return startFakeNode(t, ({ method, url }, response) => {
@@ -78,7 +78,7 @@ function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) 
 const untouched = { done: 0, total: 16 }
 const running = { state: 'running', finishedAt: null, underWay: 16, etaSeconds: 90 } as const
 
-test('repair waits for the end, and prints one JSON document where stdout is no terminal', async (t) => {
+test('repair waits for the end, and prints JSON if stdout is not a terminal', async (t) => {
   const node = await startNode(t, [running, {}])
   const { exitCode, stdout, stderr } = await run([
     'repair',
@@ -128,7 +128,7 @@ test('repair draws no bar with NO_COLOR or --json', async (t) => {
   assert.deepEqual(JSON.parse(json.stdout), finished)
 })
 
-test('the share that is done never falls, and is no guess from the first messages', () => {
+test('progress never decreases and ignores the first estimates', () => {
   const progress = new RepairProgress(0)
   const shares = [
     { atMs: 10, eta: 0.1 },
@@ -145,7 +145,7 @@ test('the share that is done never falls, and is no guess from the first message
   assert.equal(progress.observe(finished, 18_000).fraction, 1)
 })
 
-test('what is left with peers whose turn has not come is not taken for done', () => {
+test('progress accounts for peers whose session has not started', () => {
   const progress = new RepairProgress(0)
   const first: RepairRunStatus = {
     ...{ ...finished, ...running, partitions: untouched },
@@ -161,7 +161,7 @@ test('what is left with peers whose turn has not come is not taken for done', ()
   assert.match(progressLine(second, later), /^ 75 % {2}20s left/)
 })
 
-test('repair --watch tells the progress on stderr', async (t) => {
+test('repair --watch prints progress on stderr', async (t) => {
   const node = await startNode(t, [running, {}])
   const { stdout, stderr } = await run(['repair', '--watch', '--node', node.url])
   assert.match(stderr, /^100 % .* 16\/16 partitions/m)
@@ -191,7 +191,7 @@ test('repair pause, status and cancel', async (t) => {
   assert.equal(JSON.parse(cancelled.stdout).state, 'cancelled')
 })
 
-test('hints asks every member, and says who does not answer', async (t) => {
+test('hints asks every member and names the unreachable ones', async (t) => {
   const node = await startFakeNode(t, ({ url, headers }, response) => {
     const http = headers.host ?? ''
     const member = { http, peer: 'p:1', zone: '', region: '', state: 'normal', up: true }
@@ -220,7 +220,7 @@ test('hints asks every member, and says who does not answer', async (t) => {
   assert.equal(nodes[1].hints, null)
 })
 
-test('a command that fails says with --json why, in one document', async (t) => {
+test('with --json, a failed command prints one error document', async (t) => {
   const node = await startFakeNode(t, ({ url, headers }, response) => {
     if (url === '/admin/quarantine') return sendJson(response, 200, [])
     const http = headers.host ?? ''
