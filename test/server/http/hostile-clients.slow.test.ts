@@ -165,7 +165,9 @@ test('stalled readers are disconnected when memory is short, and slow readers ar
     connection.socket.pause()
     connection.send('GET /kv/a/deaf HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(40))
   }
-  const write = async () => (await put(node.url, '/kv/a/other', randomBytes(mebi))).status
+  // A new key each time: a few blind writes to one key would reach its limit for siblings.
+  let writes = 0
+  const write = async () => (await put(node.url, `/kv/a/o${writes++}`, randomBytes(mebi))).status
   try {
     await node.until('is full', async () => (await write()) === 503)
     await node.until('takes writes again', async () => (await write()) === 204)

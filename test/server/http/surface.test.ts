@@ -65,7 +65,7 @@ test('metrics use the exposition format, name their units, and change', async ()
   }
   // Buckets are cumulative, and +Inf counts everything.
   const buckets = [...metrics.samples].filter(([name]) =>
-    name.startsWith('anneal_http_request_duration_seconds_bucket{operation="put"')
+    /^anneal_http_request_duration_seconds_bucket\{.*operation="put"/.test(name)
   )
   const counts = buckets.map(([, value]) => value)
   assert.deepEqual(

@@ -160,13 +160,16 @@ test('a node that served reads on a full disk accepts writes once there is room'
       assert.equal(answer.status, 200, describe(answer))
     }
   }
-  // New keys in overlapping tables. Reading them later triggers a seek compaction.
   await inBatches(
     Array.from({ length: 3000 }, (_, i) => {
       const value = randomBytes(1500).toString('base64')
       return { op: 'put', bucket: 'b', key: `k${i}`, value }
     })
   )
+  // Flush one more overlapping table, with too few reads to trigger its seek compaction. The reads below trigger it.
+  for (let i = 0; i < 8; i++) {
+    assert.equal((await put(node.url, `/kv/b/large${i}`, randomBytes(valueBytes))).status, 204)
+  }
   const leave = async (bytes: number) => {
     const left = (await freeBytes()) - bytes
     if (left <= 0) return
