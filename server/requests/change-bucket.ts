@@ -53,6 +53,14 @@ export async function changeBucket(
   )
 }
 
+/** Resets a bucket. Stores no record for an unknown bucket, unless this node may have missed it. */
+export async function resetBucket(node: Coordinator, bucket: string): Promise<void> {
+  const { cluster, peers } = node
+  const isConnected = node.servesData && cluster.others.every(({ id }) => peers.isUp(id))
+  if (isConnected && cluster.metadata.buckets.get(bucket) === undefined) return
+  await changeBucket(node, bucket, null)
+}
+
 function replicate(
   { cluster, peers, config }: Coordinator,
   bucket: string,

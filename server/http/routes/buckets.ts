@@ -7,7 +7,7 @@ import type { Config } from '../../../config/schema.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
-import { changeBucket } from '../../requests/change-bucket.ts'
+import { changeBucket, resetBucket } from '../../requests/change-bucket.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
@@ -49,7 +49,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     await checkStillWanted(node, request.raw)
-    if (cluster.metadata.buckets.get(bucket) !== undefined) await changeBucket(node, bucket, null)
+    await resetBucket(node, bucket)
     return reply.code(204).send()
   })
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { BucketRecord } from '../../../ring/bucket-record.ts'
 import { BucketTable } from '../../../ring/bucket-table.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket, resetBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
 const count = 3000
@@ -119,4 +119,15 @@ it('a member with a new disk confirms no change before it has found its cluster'
   await cluster.settle(alone.start())
   const change = changeBucket(cluster.nodeAt(0), 'b', lww)
   await assert.rejects(cluster.settle(change), { code: 'not_ready' })
+})
+
+it('a reset of an unknown bucket stores nothing, and an isolated node does not confirm it', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await cluster.start())
+  const node = cluster.nodeAt(0)
+  await cluster.settle(resetBucket(node, 'b'))
+  assert.equal(node.cluster.metadata.buckets.size, 0)
+  for (const other of cluster.nodes.slice(1)) other.crash()
+  await cluster.time.advance(5000)
+  await assert.rejects(cluster.settle(resetBucket(node, 'b')), { code: 'quorum_unavailable' })
 })
