@@ -3,25 +3,23 @@ import { allHints, isHintRowKey } from '../hints/hint-row.ts'
 import type { Database, DatabaseOperation } from '../rows/database.ts'
 import { isDeletion, leafRange, pieceOf, type RowRange, valuesOfRange } from '../rows/keys.ts'
 
-/** The ring in so many equal pieces. */
+/** The ring is divided into `2 ** pieceBits` equal pieces. */
 const pieceBits = 10
 const pieceCount = 2 ** pieceBits
-/** One call of the database, which cannot be broken off, is to take about as long. */
+/** The target duration of one compaction, which cannot be interrupted. */
 const callMs = 500
 
 /**
- * Gives the space of deleted rows back. LevelDB only notes that a row is deleted, and drops it when it merges the tables in
- * which the row and the note are, which it does as more is written. On a full disk hardly anything is written, so that
- * deleting keys would free nothing. This merges the places where something was deleted, and no others: whatever is merged is
- * written anew.
+ * Frees the space of deleted rows by compacting the ranges that had deletions. LevelDB compacts only as more data is
+ * written, so on a full disk a delete alone would free nothing.
  */
 export class SpaceReclaim {
   readonly #database: Pick<Database, 'compact'>
   readonly #clock: Clock
-  /** Whether rows were deleted in a piece since it was merged. What happened before the start is not known. */
+  /** Pieces with deletions since their last compaction. At the start, any piece may have some. */
   readonly #isDue = new Uint8Array(pieceCount).fill(1)
   #areHintsDue = true
-  /** So many neighbouring pieces are merged at once: a small store is done in a few calls, a large one in many. */
+  /** The number of adjacent pieces per compaction. Adapts to `callMs`. */
   #width = 1
 
   constructor(database: Pick<Database, 'compact'>, clock: Clock) {
@@ -29,7 +27,7 @@ export class SpaceReclaim {
     this.#clock = clock
   }
 
-  /** To be told of every batch that is written. */
+  /** Call this for every batch. */
   note(operations: readonly DatabaseOperation[]): void {
     for (const { type, key } of operations) {
       if (!isDeletion(type, key)) continue
@@ -38,10 +36,7 @@ export class SpaceReclaim {
     }
   }
 
-  /**
-   * Merges some of what is due, using up to `freeBytes` for a while. Answers false where nothing is due, or where that could
-   * take more.
-   */
+  /** Compacts some pieces. Returns false if none is due or `freeBytes` might not suffice. */
   async mergeSome(freeBytes: number): Promise<boolean> {
     const first = this.#isDue.indexOf(1)
     if (first >= 0) return this.#compactPieces(first, freeBytes)
@@ -55,7 +50,7 @@ export class SpaceReclaim {
   async #compactPieces(first: number, freeBytes: number): Promise<boolean> {
     let end = first + 1
     while (end < pieceCount && end < first + this.#width && this.#isDue[end] === 1) end++
-    // Before they are merged: what is deleted meanwhile may not be merged along.
+    // Clear first, because the compaction may miss concurrent deletions.
     this.#isDue.fill(0, first, end)
     const startedMs = this.#clock.monotonic()
     const objects = leafRange({ partition: 0, first, end }, 1, pieceCount)

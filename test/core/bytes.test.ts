@@ -44,7 +44,7 @@ describe('varint', () => {
     }
   })
 
-  test('a number that goes on for ever is refused', () => {
+  test('an unterminated number is refused', () => {
     assert.throws(() => new ByteReader(Buffer.alloc(64, 0xff)).varint(), DecodeError)
   })
 
@@ -55,7 +55,7 @@ describe('varint', () => {
   })
 })
 
-/** One thing that can be written, with how it is read back. */
+/** A value with its encoder and decoder. */
 type Piece =
   | readonly ['uint8' | 'uint32' | 'uint48' | 'varint', number]
   | readonly ['bytes' | 'lengthPrefixed', Uint8Array]
@@ -96,7 +96,7 @@ function read(reader: ByteReader, [kind, value]: Piece): number | string | Uint8
 }
 
 describe('writer and reader', () => {
-  test('what was written comes back, whatever the first capacity was', () => {
+  test('values round-trip with any initial capacity', () => {
     fc.assert(
       fc.property(fc.array(pieces), fc.nat({ max: 300 }), (written, capacity) => {
         const writer = new ByteWriter(capacity)
@@ -110,7 +110,7 @@ describe('writer and reader', () => {
     )
   })
 
-  test('bytes that end early are refused wherever they end, and nothing beyond the end is read', () => {
+  test('truncated input is refused without reading past its end', () => {
     fc.assert(
       fc.property(fc.array(pieces, { minLength: 1, maxLength: 6 }), (written) => {
         const writer = new ByteWriter()
@@ -140,7 +140,7 @@ describe('writer and reader', () => {
   })
 })
 
-test('the order of bytes is that of 48-bit numbers written in them', () => {
+test('48-bit numbers sort like their bytes', () => {
   const numbers = fc.nat({ max: 2 ** 48 - 1 })
   fc.assert(
     fc.property(numbers, numbers, (a, b) => {

@@ -6,7 +6,7 @@ import { toHex } from '../../core/bytes.ts'
 import { checksum64, createHasher, digestBytes, hash64, hash128 } from '../../core/hash.ts'
 import { lawRuns } from './law-runs.ts'
 
-// Around 1024 bytes BLAKE3 goes from one chunk to a tree of them, and 16 KiB are handed over at a time.
+// BLAKE3 switches to a tree above 1024 bytes, and the library hashes 16 KiB at a time.
 const content = fc.oneof(
   fc.uint8Array({ maxLength: 200 }),
   fc
@@ -26,7 +26,7 @@ test('the digest of parts is BLAKE3 of their concatenation', () => {
   )
 })
 
-test('parts that just fit together, and just not, are hashed as if they were one', () => {
+test('parts at the buffer boundaries hash like their concatenation', () => {
   const short = Buffer.alloc(384, 'short')
   for (const length of [1279, 1280, 1281, 15_999, 16_000, 16_001]) {
     const long = Buffer.alloc(length, 'long')
@@ -51,7 +51,7 @@ test('a keyed digest is keyed BLAKE3', async () => {
   )
 })
 
-test('a digest stays what it was when the next one is computed', () => {
+test('a later digest does not overwrite an earlier one', () => {
   const first = hash128(Buffer.from('one'))
   const before = toHex(first)
   hash128(Buffer.from('two'))

@@ -6,7 +6,6 @@ import { deriveKeys } from '../../core/secrets.ts'
 
 const message = Buffer.from('the same message')
 
-/** What each key makes of the same message. */
 async function digestsOf(clusterName: string, secret: string): Promise<string[]> {
   const { handshake, context, tree } = await deriveKeys(clusterName, secret)
   return [handshake, context, tree].map((hasher) => toHex(hasher(message).subarray(0, 16)))

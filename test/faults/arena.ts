@@ -20,7 +20,7 @@ export interface ArenaOptions {
 const settleMs = 500
 const attemptsMax = 4
 
-/** Where one scenario takes place: a cluster, clients that keep it busy, and the oracle that judges what they see. */
+/** The cluster, the clients and the oracle of one scenario. */
 export class Arena {
   readonly directory: string
   readonly rounds: number
@@ -29,7 +29,7 @@ export class Arena {
   readonly say: (text: string) => void
   readonly oracle = new Oracle()
   roundsDone = 0
-  /** The longest time that equal replicas took after a fault, with no client there. */
+  /** The longest time that the replicas took to converge without clients. */
   longestHealingMs = 0
   readonly #undo: (() => Promise<void> | void)[] = []
   #cluster: FaultCluster | null = null
@@ -60,10 +60,7 @@ export class Arena {
     return this.#cluster
   }
 
-  /**
-   * Starts the cluster and the clients, and gives them time for a few writes. `lwwShare`: of their calls, those on keys
-   * where the latest write wins.
-   */
+  /** Starts the cluster and the clients. `lwwShare` is the fraction of calls on `lww` keys. */
   async begin(lwwShare = 0): Promise<void> {
     const { nodes } = this.cluster
     await this.cluster.start()
@@ -73,25 +70,24 @@ export class Arena {
     await sleep(settleMs)
   }
 
-  /** The clients pause, so that what a scenario does now is all that happens; `judge` lets them go on. */
+  /** Pauses the clients until `judge` resumes them. */
   async quiet(): Promise<void> {
     await this.#load?.stop()
   }
 
-  /** The clients go on. */
   resume(): void {
     this.#load?.start()
   }
 
-  /** Lets the clients go on for a while. */
+  /** Runs the clients for a while. */
   async pass(minMs: number, maxMs = minMs): Promise<void> {
     await sleep(this.random.between(minMs, maxMs))
   }
 
   /**
-   * After a fault: every node is started and ready, and the clients pause. First the replicas must become equal by
-   * themselves; only then everything is read, which would repair it, and judged. The clients go on. Where a node that may
-   * do so ends meanwhile, `replace` is to bring it back, and the judgement begins anew.
+   * Checks the cluster after a fault. Starts all nodes, pauses the clients, and waits for the replicas to converge
+   * before it reads all keys, because reads would repair them. If a node exits as its fault allows, `replace` restarts
+   * it and the check starts over.
    */
   async judge(
     replace: (node: LaunchedProcess) => Promise<unknown> = async () => {}
@@ -110,7 +106,7 @@ export class Arena {
     this.#load?.start()
   }
 
-  /** False where a node ended while it started, healed or was read, or did not answer in time. */
+  /** False if a node exited or timed out. */
   async #isWhole(): Promise<boolean> {
     const { nodes } = this.cluster
     const { findings } = this.oracle
@@ -130,13 +126,13 @@ export class Arena {
     return isWhole
   }
 
-  /** False where a node ended meanwhile. */
+  /** False if a node exited. */
   async #heals(): Promise<boolean> {
     const outcome = await watchHealing(this.cluster.nodes)
     if (outcome.kind === 'nodeEnded') return false
     const { wrong, equalAfterMs, leavesFound } = outcome
     if (wrong !== null) this.oracle.findings.surprise(`round ${this.roundsDone + 1}: ${wrong}`)
-    // Where nothing was forgotten, and nothing damaged, the trees are exact whatever has ended the processes.
+    // Without data loss or damage, the trees must be exact after any crash.
     const isExact = leavesFound === 0 || this.oracle.copiesLost > 0
     this.expect(isExact, `round ${this.roundsDone + 1}: ${leavesFound} leaves were not their rows`)
     this.longestHealingMs = Math.max(this.longestHealingMs, equalAfterMs)
@@ -148,24 +144,24 @@ export class Arena {
     this.say(`round ${this.roundsDone} of ${this.rounds}: ${text}`)
   }
 
-  /** What does not hold is a finding, and the scenario goes on. */
+  /** Records a failed condition as a finding and continues. */
   expect(condition: boolean, otherwise: string): void {
     if (!condition) this.oracle.findings.surprise(otherwise)
   }
 
-  /** Something to take away again when the scenario is over, in the reverse order, after the processes. */
+  /** Registers a cleanup. Cleanups run in reverse order, after the processes have ended. */
   undo(action: () => Promise<void> | void): void {
     this.#undo.push(action)
   }
 
   async close(): Promise<void> {
-    // The processes first: a client that waits for one that is stopped would wait for long.
+    // End the processes first, so that no client waits for a paused one.
     await this.#cluster?.stop()
     await this.#load?.stop()
     for (const action of this.#undo.reverse()) await action()
   }
 
-  /** As `close`, for when there is no time to wait. */
+  /** Like `close`, without waiting. */
   abandon(): void {
     this.#cluster?.abandon()
   }

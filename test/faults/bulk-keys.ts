@@ -5,20 +5,17 @@ import { bucket, type CallOutcome, type Oracle } from './oracle.ts'
 const writers = 12
 const attemptsMax = 20
 
-/** Nothing but a tombstone is there. */
+/** The node holds only a tombstone. */
 export function isBuried({ state, versions }: ReplicaSeen): boolean {
   return state === 'ok' && versions.length > 0 && versions.every(({ tombstone }) => tombstone)
 }
 
-/** Not even a tombstone is there. */
+/** The node holds nothing, not even a tombstone. */
 export function isForgotten({ state }: ReplicaSeen): boolean {
   return state === 'missing'
 }
 
-/**
- * Many keys that nobody else writes, so that a scenario knows how many must differ. They are under the same oracle as
- * those of the clients.
- */
+/** Keys that only the scenario writes, so that it knows how many must differ. The oracle checks them too. */
 export class BulkKeys {
   readonly #oracle: Oracle
   readonly #names: readonly string[]
@@ -32,7 +29,7 @@ export class BulkKeys {
     return this.#names.length
   }
 
-  /** Each key gets one new value, which replaces what is there. `largeShare`: of 4 KiB or more. */
+  /** Overwrites each key. `largeShare` is the fraction of values of 4 KiB or more. */
   write(nodes: readonly ServerProcess[], largeShare = 0): Promise<void> {
     return this.#change(nodes, (node, name, known, index) =>
       this.#oracle.put(node, this.#oracle.historyOf(name), known, index < largeShare * this.count)
@@ -45,7 +42,7 @@ export class BulkKeys {
     )
   }
 
-  /** How many of them are as `is` says, by what this node itself holds. */
+  /** Counts the keys whose local state on the node satisfies `is`. */
   async countHeld(node: ServerProcess, is: (held: ReplicaSeen) => boolean): Promise<number> {
     let count = 0
     await this.#each(async (name) => {
@@ -54,7 +51,7 @@ export class BulkKeys {
     return count
   }
 
-  /** Whether all of them are so; cheap where the first is not. */
+  /** Whether all keys match. Returns early if the first does not. */
   async areAll(node: ServerProcess, is: (held: ReplicaSeen) => boolean): Promise<boolean> {
     const [first] = this.#names
     if (first === undefined || !is(await heldBy(node, bucket, first))) return false

@@ -13,8 +13,8 @@ const lwwKeys = 20
 const rememberedMax = 8
 
 /**
- * Clients at a constant modest load: reads, writes with and without what was read before, deletes; a few hot keys and
- * many cold ones. A client that a node has failed asks others for a while, as client libraries do.
+ * A steady load of reads, blind and causal writes, and deletes, on a few hot keys and many cold ones. A client avoids a
+ * failing node for a while.
  */
 export class ClientLoad {
   readonly #nodes: readonly ServerProcess[]
@@ -25,10 +25,10 @@ export class ClientLoad {
   #running: Promise<unknown> | null = null
   #isOver = false
   #lastAcknowledgedMs = 0
-  /** The longest time in which not one write was acknowledged while the clients were trying. */
+  /** The longest time without an acknowledged write while the clients were running. */
   longestGapMs = 0
 
-  /** `lwwShare`: of all calls, those on keys where the latest write wins. */
+  /** `lwwShare` is the fraction of calls on `lww` keys. */
   constructor(
     nodes: readonly ServerProcess[],
     oracle: Oracle,
@@ -106,14 +106,14 @@ export class ClientLoad {
     return outcome
   }
 
-  /** Mostly the latest that any client was told of the key, now and then something older. */
+  /** Usually the key's latest context, sometimes an older one. */
   #recall(key: string): Knowledge | null {
     const memories = this.#memories.get(key) ?? []
     if (memories.length === 0) return null
     return this.#random.chance(0.8) ? (memories.at(-1) ?? null) : this.#random.pick(memories)
   }
 
-  /** A delete without a context explains any absence, so only the purged keys, which are few, ever get one. */
+  /** A delete without a context would excuse any loss, so only a few keys get one. */
   #anyKey(): string {
     if (this.#random.chance(this.#lwwShare)) return `${lwwPrefix}${this.#random.int(lwwKeys)}`
     const dice = this.#random.int(100)

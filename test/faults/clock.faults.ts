@@ -3,7 +3,7 @@ import type { Arena } from './arena.ts'
 import { libfaketimePath } from './prerequisites.ts'
 import type { Scenario } from './scenario.ts'
 
-/** From one to the next: forwards, far forwards, back to the truth, behind it, far behind it. */
+/** The offsets in order: ahead, far ahead, correct, behind, far behind. */
 const offsets = ['+30s', '+2h', '+400d', '+0', '-30s', '-2h', '-400d', '+0', '+1d', '-1d']
 const lastsMs = 2500
 const sawtoothSteps = 12
@@ -22,11 +22,11 @@ export const clockScenario: Scenario = {
     const offsetFile = `${arena.directory}/offset`
     setClock(offsetFile, '+0')
     await arena.plan({
-      // By its own clock each replica decides when to let a tombstone go: none may be that old by any of them.
+      // No clock may consider a tombstone old enough to collect.
       set: [`tombstones.graceMs=${graceMs}`],
       launcherOf: (node) => (node === victimNumber ? fakeTime(offsetFile) : null)
     })
-    // Where the latest write wins, the clock decides, but never against a write that had seen the other one.
+    // With `lww` the clock decides, but never against causality.
     await arena.begin(lwwShare)
     while (arena.roundsDone < arena.rounds) {
       const offset = offsets[arena.roundsDone]
@@ -51,7 +51,7 @@ async function sawtooth(arena: Arena, offsetFile: string): Promise<void> {
   }
 }
 
-/** Without this a library that was not loaded would pass for a node that does not care. */
+/** Proves that libfaketime was loaded. */
 async function checkClock(arena: Arena, offset: string): Promise<void> {
   const [, sign, digits, unit] = /^([+-])(\d+)([shd]?)$/.exec(offset) ?? []
   const seconds = Number(`${sign}${digits}`) * (unit === 'd' ? 86_400 : unit === 'h' ? 3600 : 1)
@@ -64,13 +64,13 @@ async function checkClock(arena: Arena, offset: string): Promise<void> {
   )
 }
 
-/** In one step, so that nobody reads half a file. */
+/** Atomically, so that the node never reads half a file. */
 function setClock(offsetFile: string, offset: string): void {
   writeFileSync(`${offsetFile}.new`, `${offset}\n`)
   renameSync(`${offsetFile}.new`, offsetFile)
 }
 
-/** Timers must go by a clock that never jumps; only the time of day is to be wrong. */
+/** Fake only the wall clock. Timers need the monotonic one. */
 function fakeTime(offsetFile: string): string {
   const settings = [
     `LD_PRELOAD=${libfaketimePath()}`,

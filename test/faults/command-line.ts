@@ -1,18 +1,18 @@
 import { parseArgs } from 'node:util'
 
 export interface CommandLine {
-  /** Names of scenarios; empty: all. */
+  /** The scenarios to run. Empty means all. */
   readonly only: readonly string[]
-  /** Instead of each scenario's own number; null: that. */
+  /** Overrides each scenario's number of rounds. */
   readonly rounds: number | null
   readonly isQuick: boolean
   readonly seed: string
   readonly help: boolean
-  /** Null in the process that a person has started; otherwise the directory that it has made, and will remove. */
+  /** The temporary directory, inside the namespaces. Null in the outer process. */
   readonly inside: string | null
 }
 
-/** Errors: throws with what is wrong, in words for the person who typed it. */
+/** Throws a usage error for invalid arguments. */
 export function parseCommandLine(
   args: readonly string[],
   scenarios: readonly string[]

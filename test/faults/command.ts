@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 
-/** Runs a command to its end and resolves with its output. Errors: rejects with what it said on stderr. */
+/** Runs a command and resolves with its output. Rejects with its stderr. */
 export function runCommand(command: string, ...args: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(command, args, (error, stdout, stderr) => {

@@ -8,8 +8,8 @@ const cases = (['SIGTERM', 'SIGKILL'] as const).flatMap((signal) =>
 )
 
 /**
- * Bits flipped in, and ends cut off, the files of one node's database while the node is stopped. It may start with what
- * is left, or refuse to with a message that says what to do; then the directory is moved away, as the message says.
+ * Flips bits in, and truncates, the database files of a stopped node. The node may start or refuse with advice, which
+ * the scenario then follows.
  */
 export const damageScenario: Scenario = {
   name: 'damage',

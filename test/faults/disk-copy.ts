@@ -1,7 +1,7 @@
 import { cpSync, rmSync } from 'node:fs'
 import type { LaunchedProcess } from './launched-process.ts'
 
-/** A copy of a node's data directory at one moment, to be put back later, as an operator does with a backup. */
+/** A backup of a node's data directory. */
 export class DiskCopy {
   readonly #node: LaunchedProcess
   readonly #place: string
@@ -19,7 +19,7 @@ export class DiskCopy {
     return new DiskCopy(node, place)
   }
 
-  /** The node must not run. What it has stored since is gone. */
+  /** Restores the copy. The node must be stopped. */
   putBack(): void {
     rmSync(this.#node.settings.data, { recursive: true, force: true })
     cpSync(this.#place, this.#node.settings.data, { recursive: true })

@@ -4,7 +4,7 @@ import { bucket } from './oracle.ts'
 const linesShown = 6
 const telling = /damage|quarantin|incarnation|behind|refus/i
 
-/** What every node holds of a key, and has set aside of it, and said about its disk lately, for people. */
+/** Describes each node's row and quarantine for a key, and its recent log lines about the disk. */
 export async function evidenceOf(nodes: readonly ServerProcess[], key: string): Promise<string> {
   const path = `/admin/keys/${bucket}/${encodeURIComponent(key)}?local=true`
   const lines: string[] = [`${key}, as each node has it now:`]

@@ -5,7 +5,7 @@ import { addressesIn, launcherIn, Network, type NetworkRules } from './network.t
 import { type ExchangeSeen, exchangesOf } from './node-admin.ts'
 import type { Scenario } from './scenario.ts'
 
-/** Two nodes that ship rows to each other at the moment. */
+/** Two nodes in a session that is shipping rows. */
 interface Pair {
   readonly began: LaunchedProcess
   readonly answers: LaunchedProcess
@@ -19,7 +19,7 @@ interface Interruption {
 const nodes = 3
 const keys = 400
 const largeShare = 0.2
-/** An exchange over what one node has missed takes some seconds, so that it can be met in the middle. */
+/** Slow enough to interrupt a session. */
 const bytesPerSecond = 96 * 1024
 const metSeconds = 60
 const shortMs = 2000
@@ -52,7 +52,7 @@ const interruptions: readonly Interruption[] = [
   }
 ]
 
-/** Whatever ends an exchange in the middle, the next ones bring both sides together, and no exchange hangs. */
+/** Interrupts anti-entropy sessions. Later sessions must converge, and none may hang. */
 export const exchangeScenario: Scenario = {
   name: 'exchange',
   what: 'kill -9 of either side, cuts and freezes in the middle of an exchange',
@@ -117,7 +117,7 @@ function shippedIn({ rowsSent, rowsReceived }: ExchangeSeen): number {
   return rowsSent + rowsReceived
 }
 
-/** After the replicas are equal an exchange takes a moment; what is older was in progress when it was interrupted. */
+/** Sessions between equal replicas are short, so an older one was interrupted and hangs. */
 async function expectNoneHangs(arena: Arena): Promise<void> {
   const startedBefore = Date.now() - longMs
   for (const node of arena.cluster.nodes) {

@@ -8,11 +8,11 @@ import { LaunchedProcess } from './launched-process.ts'
 export interface FaultClusterOptions {
   readonly directory: string
   readonly nodes?: number
-  /** For every node, as after `--set`. */
+  /** `--set` arguments for every node. */
   readonly set?: readonly string[]
-  /** What one node is started with besides; nodes are counted from 1. */
+  /** Additional settings for one node, counted from 1. */
   readonly setOf?: (node: number) => readonly string[]
-  /** The command that a node is started by; null: none. */
+  /** A command prefix for starting a node, or null. */
   readonly launcherOf?: (node: number) => string | null
   /** host:port of HTTP and of the peers; by default free ports on loopback. */
   readonly addressesOf?: (node: number) => { readonly http: string; readonly peer: string }
@@ -20,7 +20,7 @@ export interface FaultClusterOptions {
 
 const readySeconds = 120
 
-/** Real server processes under faults. Data directories are those of the options, so that a scenario can mount there. */
+/** A cluster of real server processes. A scenario may mount file systems on its data directories. */
 export class FaultCluster {
   readonly nodes: readonly LaunchedProcess[]
   readonly directory: string
@@ -30,7 +30,6 @@ export class FaultCluster {
     this.directory = directory
   }
 
-  /** Nothing runs yet. */
   static async plan(options: FaultClusterOptions): Promise<FaultCluster> {
     const { directory, nodes: count = 3, set = [], setOf, launcherOf, addressesOf } = options
     const ports = await freePorts(count * 2)
@@ -68,15 +67,15 @@ export class FaultCluster {
     return node
   }
 
-  /** Starts what does not run, and waits as `ready` does. */
+  /** Starts the stopped nodes and waits for `ready`. */
   async start(): Promise<void> {
     for (const node of this.nodes) if (!node.isRunning) node.spawn()
     await this.ready()
   }
 
   /**
-   * Resolves once every node is ready and sees all others up, with the milliseconds that this took. Errors: rejects when
-   * one ends instead, or it takes longer than two minutes; both with the end of its log.
+   * Waits until every node is ready and sees all others, and returns the milliseconds taken. Rejects with the log's
+   * tail if a node exits or two minutes pass.
    */
   async ready(): Promise<number> {
     const sinceMs = performance.now()
@@ -92,12 +91,12 @@ export class FaultCluster {
     return performance.now() - sinceMs
   }
 
-  /** Ends every process at once, also those that are stopped. */
+  /** Kills all processes, including paused ones. */
   async stop(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.end('SIGKILL')))
   }
 
-  /** As `stop`, for when there is no time to wait; removes the data as well. */
+  /** Like `stop`, without waiting. Also removes the data. */
   abandon(): void {
     for (const node of this.nodes) node.signal('SIGKILL')
     rmSync(this.directory, { recursive: true, force: true })

@@ -23,10 +23,7 @@ const patterns: Record<FileKind, RegExp> = {
 }
 const flipsMax = 40
 
-/**
- * Damages LevelDB files of one kind in this directory, which no process may have open. Answers with what was done, for
- * people; null where there is no such file with anything in it.
- */
+/** Damages one kind of file in a closed LevelDB. Returns a description, or null if there is no such file. */
 export function damageFiles(
   database: string,
   file: FileKind,
@@ -36,7 +33,7 @@ export function damageFiles(
   const names = readdirSync(database).filter((name) => patterns[file].test(name))
   const paths = names.map((name) => join(database, name)).filter((path) => statSync(path).size > 0)
   if (paths.length === 0) return null
-  // Half the tables, so that some of what is damaged is in use; there is only one log and one manifest.
+  // Damage half of the tables, so that some damage is read. There is only one log and one manifest.
   const chosen = paths.filter((_, index) => index === 0 || random.chance(0.5))
   for (const path of chosen) {
     if (kind === 'bits') flipBits(path, random)

@@ -3,17 +3,17 @@ import type { KeyHistory } from '../sim/key-history.ts'
 const shownMax = 8
 const eventsShown = 25
 
-/** What was counted and what was found wrong in one scenario. */
+/** The counts and violations of one scenario. */
 export class Findings {
   acknowledged = 0
   unanswered = 0
   /** Acknowledged writes that are gone, by key and write. */
   readonly lost = new Set<string>()
-  /** Reads with bytes that nobody wrote to that key. */
+  /** Reads that returned bytes never written to that key. */
   wrongBytes = 0
-  /** Overwritten or deleted values that came back, by key and what was said. */
+  /** Resurrected values, by key and message. */
   readonly returned = new Set<string>()
-  /** Everything else that must not be: an unknown answer, a node that does not become ready, a missing message. */
+  /** Other violations, such as an unexpected response or a node that stays unready. */
   readonly surprises = new Set<string>()
   readonly #reports: string[] = []
 
@@ -27,12 +27,12 @@ export class Findings {
     }
   }
 
-  /** The keys of which anything was found wrong. */
+  /** The keys with violations. */
   get wrongKeys(): ReadonlySet<string> {
     return new Set([...this.lost, ...this.returned].map((entry) => entry.split(' ')[0] ?? ''))
   }
 
-  /** More on what was found, for people. */
+  /** Details for the report. */
   explain(text: string): void {
     if (this.#reports.length < 2 * shownMax) this.#reports.push(text)
   }

@@ -19,8 +19,8 @@ const noticeSeconds = 30
 const victimNumber = 1
 
 /**
- * The disk of one node fills up. By default the node refuses writes in time and goes on reading; without that reserve
- * LevelDB meets the full disk, and the node has to stop, say why, and come back with everything once there is room.
+ * Fills one node's disk. With the default reserve the node refuses writes and serves reads. Without it the node must
+ * stop, say why, and recover all data once there is room.
  */
 export const fullDiskScenario: Scenario = {
   name: 'full-disk',
@@ -105,7 +105,7 @@ async function metByDatabase(arena: Arena, victim: LaunchedProcess, disk: string
   return `stopped by the full disk with exit code ${ending}, ${canStart ? 'could' : 'could not'} start on it, came back`
 }
 
-/** How the process ended, or `running` where it did not within a minute. */
+/** How the process ended, or `running` after a minute. */
 async function endOf(node: LaunchedProcess): Promise<number | string> {
   const untilMs = performance.now() + endSeconds * 1000
   while (node.isRunning && performance.now() < untilMs) {
@@ -114,13 +114,13 @@ async function endOf(node: LaunchedProcess): Promise<number | string> {
   return node.isRunning ? 'running' : node.ended
 }
 
-/** Random keys, so that what is written blindly again and again does not become siblings. */
+/** Random keys, so that blind writes create no siblings. */
 function put(node: LaunchedProcess, w: string, key: string = randomUUID()): Promise<KvAnswer> {
   const value = 'x'.repeat(valueBytes)
   return call(node.url, `/kv/${bucket}-disk/${key}?w=${w}`, { method: 'PUT', value })
 }
 
-/** Writes a file into the directory until so many bytes of its file system are left. */
+/** Fills the file system until the given number of bytes is left. */
 function fill(disk: string, leftBytes: number): void {
   const descriptor = openSync(ballastOf(disk), 'a')
   try {
@@ -128,7 +128,7 @@ function fill(disk: string, leftBytes: number): void {
     let wanted = bavail * bsize - leftBytes
     for (; wanted > 0; wanted -= mib) writeSync(descriptor, Buffer.alloc(Math.min(mib, wanted)))
   } catch (error) {
-    // Full is what it is to be; the server may have taken the last page first.
+    // The server may have taken the last page first.
     if (!(error instanceof Error && 'code' in error && error.code === 'ENOSPC')) throw error
   } finally {
     closeSync(descriptor)

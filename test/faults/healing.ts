@@ -6,10 +6,8 @@ import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
 export const graceMs = 1000
 
 /**
- * What every cluster of the suite is started with, but for what a scenario sets itself. Comparing often makes a run short;
- * that repair gives way to users is not what is judged here, where several suites may share a machine. A tombstone that
- * is proven everywhere counts as absent and is not shipped any more, so a node that has lost one would differ for as long
- * as the grace period lasts.
+ * The default settings of the suite. Frequent, unthrottled repair keeps runs short. The grace period is short because a
+ * proven tombstone is not shipped, so a node that lost one differs until it is collected.
  */
 const healingSettings: readonly string[] = [
   'repair.intervalMs=1000',
@@ -18,7 +16,7 @@ const healingSettings: readonly string[] = [
   `tombstones.graceMs=${graceMs}`
 ]
 
-/** The settings of a scenario and, of those above, the ones that it says nothing about. */
+/** Adds the defaults to a scenario's settings. */
 export function withHealingSettings(set: readonly string[]): readonly string[] {
   const nameOf = (setting: string) => setting.split('=')[0]
   const own = new Set(set.map(nameOf))
@@ -29,20 +27,20 @@ const pollMs = 100
 const equalMs = 90_000
 const roundSeconds = 60
 
-/** How it ended: with a node that ended, or with what is not as it should be; null where all is. */
+/** The outcome: an exited node, a violation, or null. */
 export type HealingOutcome =
   | { readonly kind: 'nodeEnded' }
   | {
       readonly kind: 'judged'
       readonly wrong: string | null
       readonly equalAfterMs: number
-      /** Leaves of trees that were not what the rows came to when the trees had become equal. */
+      /** Leaves that did not match their rows when the trees had converged. */
       readonly leavesFound: number
     }
 
 /**
- * Nobody reads or writes, and nobody asks for a repair. Within a minute and a half the trees of all nodes must be equal,
- * and be what the rows come to; after that every node takes part in further exchanges, and not one row is shipped.
+ * Waits without client traffic. Within 90 seconds all trees must be equal and match their rows. Further sessions must
+ * ship no row.
  */
 export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<HealingOutcome> {
   const sinceMs = performance.now()
@@ -56,7 +54,7 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
     try {
       last = describeDifference(await Promise.all(nodes.map((node) => treesOf(node, false))))
       if (last === '') {
-        // One after the other: which of them notices must not depend on who is asked first.
+        // Sequentially, so that the result does not depend on timing.
         const trees: (readonly TreeStatus[])[] = []
         for (const node of nodes) trees.push(await treesOf(node, true))
         leavesFound += trees.flat().reduce((sum, { leaves = [] }) => sum + leaves.length, 0)
@@ -78,8 +76,8 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
 }
 
 /**
- * Null where every node has compared itself with every other once more, and nobody has shipped a row. An exchange is
- * counted when it ends, and waits for differences that are young, so those that were under way have to end first.
+ * Null if every pair completes another session without shipping a row. Sessions are counted when they end, so those in
+ * progress must end first.
  */
 async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | null> {
   try {
@@ -93,7 +91,7 @@ async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | n
   }
 }
 
-/** Resolves once every pair has ended so many exchanges more, with what the metrics say then. */
+/** Waits until every pair has completed that many more sessions, and returns the metrics. */
 async function exchangesMore(
   nodes: readonly LaunchedProcess[],
   more: number
@@ -128,7 +126,7 @@ function exchangesEnded(reading: MetricsReading, peer: string): number {
   )
 }
 
-/** Empty where the same partitions have the same roots everywhere. */
+/** Empty if all replicas have the same roots. */
 function describeDifference(all: readonly (readonly TreeStatus[])[]): string {
   const [first = [], ...others] = all
   const rootOf = new Map(first.map(({ partition, root }) => [partition, root]))

@@ -10,7 +10,7 @@ const keys = 200
 const largeShare = 0.5
 /** Room for all small values and for a fraction of the large ones. */
 const hintBytesMax = 128 * 1024
-/** Hints are paced as repair is: so slow that a delivery can be met in the middle. */
+/** Slow enough to interrupt a delivery. */
 const bytesPerSecond = 32 * 1024
 const drainSeconds = 60
 
@@ -19,7 +19,7 @@ interface Case {
   readonly run: (arena: Arena, bulk: BulkKeys, parts: Parts) => Promise<string>
 }
 
-/** Who is away, who keeps hints for it, and both of these. */
+/** The absent node and the nodes that hold its hints. */
 interface Parts {
   readonly victim: LaunchedProcess
   readonly holders: readonly LaunchedProcess[]
@@ -34,7 +34,7 @@ const cases: readonly Case[] = [
   { what: 'hints on an old disk, after their deletes were collected', run: lateHints }
 ]
 
-/** Hints for a node that is down: they drain when it is back, stay within their bound, and never do harm. */
+/** Hints must drain when their target returns, stay within their limit, and resurrect nothing. */
 export const hintsScenario: Scenario = {
   name: 'hints',
   what: 'a node down with hints on: drained, overflowed, interrupted, and on an old disk',
@@ -123,7 +123,7 @@ async function targetEmpty(arena: Arena, bulk: BulkKeys, { victim, holders, node
   return `${count} hints drained`
 }
 
-/** The hints are handed over, and what they hold is deleted and forgotten; then the disk that has them comes back. */
+/** Delivers the hints, deletes and collects their keys, then restores a disk that still has the hints. */
 async function lateHints(arena: Arena, bulk: BulkKeys, { victim, holders, nodes }: Parts) {
   await missed(bulk, victim, holders)
   const holder = arena.random.pick(holders)
@@ -149,7 +149,7 @@ async function lateHints(arena: Arena, bulk: BulkKeys, { victim, holders, nodes 
   return `${count} old hints on ${holder.id}`
 }
 
-/** The writes that a node misses, and the hints that are kept of them. */
+/** Writes keys while the target is down. */
 async function missed(
   bulk: BulkKeys,
   victim: LaunchedProcess,

@@ -6,7 +6,7 @@ const writers = 3
 const valueBytes = 500_000
 const pauseMs = 200
 
-/** Writes large values for so long. What becomes of them shows when the replicas are compared. */
+/** Writes large values for the given time. The convergence check covers them. */
 export async function writeLargeValues(nodes: readonly ServerProcess[], ms: number): Promise<void> {
   const endMs = performance.now() + ms
   const write = async (_: unknown, writer: number) => {

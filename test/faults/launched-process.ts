@@ -6,19 +6,18 @@ const freezeMsMax = 10_000
 const lethal: readonly NodeJS.Signals[] = ['SIGKILL', 'SIGTERM']
 
 /**
- * A server process that may be started by way of another command, which must become it with `exec`: in a network
- * namespace, or with a library loaded first. Its pid is then the server's, and signals reach the server. It remembers
- * the times when it ended though nobody had told it to.
+ * A server process with an optional launcher, such as `ip netns exec`. The launcher must `exec` the server, so that
+ * signals reach it. Records unexpected exits.
  */
 export class LaunchedProcess extends ServerProcess {
-  /** Whether the fault of the moment allows it to end by itself. */
+  /** Whether the current fault allows the process to exit. */
   mayEnd = false
-  /** For people, each with the end of the log. */
+  /** Descriptions of the exits, each with the log's tail. */
   readonly unexpectedEndings: string[] = []
   readonly #launcher: string | null
   #wasTold = false
 
-  /** `command` is everything before the path of Node.js, as a shell would take it; null: nothing. */
+  /** `command` is the shell prefix before the path of Node.js, or null. */
   constructor(settings: ServerSettings, command: string | null) {
     super(settings)
     this.#launcher = command === null ? null : writeLauncher(`${settings.data}.launch`, command)
@@ -38,7 +37,7 @@ export class LaunchedProcess extends ServerProcess {
     super.signal(signal)
   }
 
-  /** Stops it, until SIGCONT, at a moment at which none of its threads waits for the kernel. */
+  /** Pauses the process at a moment when none of its threads is in a system call. */
   async freeze(): Promise<void> {
     this.signal('SIGSTOP')
     const deadline = performance.now() + freezeMsMax
@@ -48,7 +47,7 @@ export class LaunchedProcess extends ServerProcess {
     }
   }
 
-  // The state is what follows the name of the thread, which is in brackets and may have any characters.
+  // The state follows the thread's name, which is in brackets and may contain any character.
   #isStopped(): boolean {
     const threads = `/proc/${this.pid}/task`
     return readdirSync(threads).every((thread) =>
@@ -61,7 +60,7 @@ export class LaunchedProcess extends ServerProcess {
       super.spawn(set)
       return
     }
-    // A server process always runs the Node.js that runs this; nothing else starts a process in between.
+    // The server is spawned synchronously with this process's Node.js path.
     const { execPath } = process
     process.execPath = this.#launcher
     try {

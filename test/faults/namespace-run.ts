@@ -6,16 +6,15 @@ import { unshareArguments } from './prerequisites.ts'
 const runner = fileURLToPath(new URL('./run.ts', import.meta.url))
 
 /**
- * Runs the suite once more in mount, network and process namespaces of its own, and resolves with its exit code. When
- * its first process ends, however it ends, the kernel ends all others and takes every mount, loop device, network and
- * namespace away that was made in there: nothing can be left behind.
+ * Runs the suite in new mount, network and process namespaces, and resolves with its exit code. When it ends, the
+ * kernel removes all its processes, mounts, loop devices and networks.
  */
 export function runInNamespaces(args: readonly string[], directory: string): Promise<number> {
   const command = [process.execPath, runner, ...args, '--inside', directory]
   const child = spawn('unshare', [...unshareArguments, ...command], {
     stdio: ['pipe', 'inherit', 'inherit']
   })
-  // The suite ends with its stdin, which ends with this process at the latest.
+  // The suite exits when its stdin closes, so it cannot outlive this process.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => child.stdin.end())
   }
@@ -26,7 +25,7 @@ export function runInNamespaces(args: readonly string[], directory: string): Pro
   })
 }
 
-/** To be called first in there: a loopback of its own, and a place for named network namespaces that nobody else sees. */
+/** Sets up loopback and a private directory for network namespaces. Call it first. */
 export async function settleInNamespaces(): Promise<void> {
   await runCommand('mount', '-t', 'tmpfs', 'tmpfs', '/run')
   await runCommand('ip', 'link', 'set', 'lo', 'up')

@@ -7,18 +7,18 @@ const nodes = 3
 const lastsMs = 6000
 const briefMs = 800
 const slowMs = 12_000
-/** Longer than it takes to give a link up on which nothing is heard. */
+/** Longer than the timeout of a silent link. */
 const narrowMs = 25_000
 
 interface Fault {
   readonly what: string
   readonly ms: number
   readonly rules: (node: number) => NetworkRules
-  /** Large values are written meanwhile, and no node may take another for down. */
+  /** Writes large values meanwhile. No node may consider another down. */
   readonly isNarrow?: boolean
 }
 
-/** Every round one of these, between the nodes; clients reach all of them all the time. */
+/** One fault per round. Clients always reach all nodes. */
 const faults: readonly Fault[] = [
   { what: 'cut off from both others', ms: lastsMs, rules: (node) => ({ cut: bothWays(node) }) },
   { what: 'hears nobody, is heard', ms: lastsMs, rules: (node) => ({ cut: towards(node) }) },
@@ -52,7 +52,7 @@ const faults: readonly Fault[] = [
   }
 ]
 
-/** Partitions, cuts in one direction and bad lines between nodes that have a network namespace and a secret each. */
+/** Partitions, one-way cuts and bad links between nodes in separate network namespaces. */
 export const networkScenario: Scenario = {
   name: 'network',
   what: 'partitions, cuts in one direction, and late, lossy and narrow lines between network namespaces',

@@ -8,37 +8,34 @@ const switchProgram = fileURLToPath(new URL('./ethernet_switch.py', import.meta.
 const prefix = '10.77.0'
 const httpPort = 8801
 const peerPort = 9801
-/** The port of the suite itself, after which come those of the nodes, by their numbers. */
+/** The suite's switch port. The nodes' ports follow. */
 const suitePort = 0
 const suiteHost = 254
 
-/** A way from one node to another, in this direction only; nodes are counted from 1. */
+/** One direction between two nodes, counted from 1. */
 export type Path = readonly [from: number, to: number]
 
 export interface NetworkRules {
   readonly cut?: readonly Path[]
   readonly slow?: readonly Path[]
-  /** What is slow is late by this, give or take the jitter, and lost with this probability. */
+  /** The delay, jitter and loss probability of slow links. */
   readonly delayMs?: number
   readonly jitterMs?: number
   readonly loss?: number
   /** Whether jitter may change the order. */
   readonly reorders?: boolean
-  /** What is slow passes at this rate in each direction, and is lost where it would wait longer for its turn. */
+  /** The rate of slow links per direction. Frames that would queue longer are dropped. */
   readonly bytesPerSecond?: number
   readonly queueMs?: number
-  /** Larger frames of what is slow vanish; a full one has 1,514 bytes. */
+  /** Slow links drop larger frames. A full frame has 1,514 bytes. */
   readonly frameBytesMax?: number
 }
 
-/**
- * A network namespace for each node, with one address, behind a switch that this process controls. It exists within
- * the network namespace of the suite and ends with it; clients reach the nodes from there and are never cut off.
- */
+/** One network namespace per node, behind a switch that this process controls. Clients are never cut off. */
 export class Network {
   readonly #switch: ChildProcess
   readonly #lines: Interface
-  /** Rejects when the switch has ended, which nobody may wait beyond. */
+  /** Rejects when the switch exits. */
   readonly #ended: Promise<never>
 
   private constructor(child: ChildProcess, lines: Interface) {

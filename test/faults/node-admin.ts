@@ -9,7 +9,7 @@ export interface HintBacklog {
   readonly bytes: number
 }
 
-/** An exchange in progress, as the node that began it sees it. */
+/** A session in progress, as its initiator reports it. */
 export interface ExchangeSeen {
   readonly peer: string
   readonly startedAt: string
@@ -36,12 +36,12 @@ export async function exchangesOf(node: ServerProcess): Promise<readonly Exchang
   return sessions
 }
 
-/** Stops or goes on with the background repair of one node. */
+/** Pauses or resumes a node's background repair. */
 export async function setRepair(node: ServerProcess, order: 'pause' | 'resume'): Promise<void> {
   await answerOf(node, `/admin/repair/${order}`, 'POST')
 }
 
-/** What this node itself holds for a key; it asks nobody else. */
+/** Reads the node's own copy of a key. */
 export async function heldBy(
   node: ServerProcess,
   bucket: string,
@@ -62,7 +62,7 @@ export class MetricsReading {
     this.#samples = samples
   }
 
-  /** All samples of this name with these labels, added up; 0 where there is none. */
+  /** Sums the samples with this name and these labels. */
   sum(name: string, labels: Readonly<Record<string, string>> = {}): number {
     const wanted = Object.entries(labels).map(([label, value]) => `${label}="${value}"`)
     let sum = 0
@@ -83,7 +83,7 @@ export async function metricsOf(node: ServerProcess): Promise<MetricsReading> {
   return new MetricsReading(new Map(samples))
 }
 
-/** Errors: rejects where there is no answer in time, or one that is not 2xx. */
+/** Rejects on a timeout or a status other than 2xx. */
 async function answerOf<T>(node: ServerProcess, path: string, method = 'GET'): Promise<T> {
   const signal = AbortSignal.timeout(timeoutMs)
   const answer = await fetch(`${node.url}${path}`, { method, signal })

@@ -8,7 +8,7 @@ import type { Scenario } from './scenario.ts'
 interface Case {
   readonly victims: 1 | 2
   readonly signal: 'SIGTERM' | 'SIGKILL'
-  /** Whether nothing but the proof of the other replicas still speaks of the deletes when the old disk comes back. */
+  /** Whether the tombstones are collected before the old disk returns. */
   readonly collected: boolean
 }
 
@@ -23,8 +23,8 @@ const collectedSeconds = 120
 const attemptsMax = 10
 
 /**
- * The data directory of a node, or of two, is copied, and put back after much has been written and deleted. What was
- * deleted must not come back, whether the tombstones are still there or not, and what was acknowledged must survive.
+ * Restores old copies of one or two data directories. Deleted keys must stay deleted, and acknowledged writes must
+ * survive.
  */
 export const oldDiskScenario: Scenario = {
   name: 'old-disk',
@@ -65,7 +65,7 @@ async function travelBack(
   await arena.quiet()
   const copies = await copied(victims, signal)
   await cluster.start()
-  // Without exchanges nothing is proven, and so nothing is collected.
+  // Without anti-entropy nothing is proven or collected.
   if (!collected) await Promise.all(nodes.map((node) => setRepair(node, 'pause')))
   await deleted.delete(nodes)
   await replaced.write(nodes, 0.05)
@@ -80,7 +80,7 @@ async function travelBack(
   for (const copy of copies) copy.putBack()
   await cluster.start()
   if (!collected) await Promise.all(nodes.map((node) => setRepair(node, 'resume')))
-  // Now clients come, before the old disk has been compared with anything.
+  // The clients start before the old disk has been repaired.
   arena.resume()
   await arena.pass(500, 1500)
   await arena.judge()
@@ -112,7 +112,7 @@ async function forgottenEverywhere(arena: Arena, deleted: BulkKeys): Promise<voi
   }
 }
 
-/** Without repair only the writes themselves bring the tombstones to all nodes, and one may have come too late. */
+/** Without repair a replica may have missed a tombstone. */
 async function buriedEverywhere(arena: Arena, deleted: BulkKeys): Promise<void> {
   const { nodes } = arena.cluster
   const missing = async () => {
@@ -126,7 +126,7 @@ async function buriedEverywhere(arena: Arena, deleted: BulkKeys): Promise<void> 
   }
 }
 
-/** Of the nodes that run, since each was started. */
+/** Summed over the running nodes, since their starts. */
 async function alarmsAt(nodes: readonly LaunchedProcess[]): Promise<number> {
   const running = nodes.filter(({ isRunning }) => isRunning)
   const readings = await Promise.all(running.map(metricsOf))

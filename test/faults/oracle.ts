@@ -6,7 +6,7 @@ import type { ServerProcess } from '../support/server-process.ts'
 import { Findings } from './findings.ts'
 
 export const bucket = 'faults'
-/** Where the latest write wins, for the keys that begin with `lwwPrefix`. */
+/** The `lww` bucket, for keys that begin with `lwwPrefix`. */
 export const lwwBucket = 'faults-lww'
 export const lwwPrefix = 'lww/'
 const replicasMax = 3
@@ -16,30 +16,29 @@ const sweepMs = 120_000
 const pollMs = 50
 const sweepers = 12
 
-/** What a client has been given, and what it had been shown by then. */
+/** A client's context and the writes that it had seen. */
 export interface Knowledge {
   readonly token: string | undefined
   readonly seen: ReadonlySet<WriteId>
 }
 
-/** How a call ended: with what the client now knows, or not answered in a way that says anything. */
+/** The client's new knowledge, or no conclusive answer. */
 export type CallOutcome =
   | { readonly kind: 'answered'; readonly knowledge: Knowledge }
   | { readonly kind: 'failed'; readonly status: number }
 
 const nothingKnown: Knowledge = { token: undefined, seen: new Set() }
 
-/** Reads and writes over HTTP, held against the true history of each key. */
+/** Reads and writes over HTTP, and checks the responses against each key's true history. */
 export class Oracle {
   readonly findings = new Findings()
   readonly #histories = new Map<string, KeyHistory>()
   #lastId = 0
   #sweepEndsMs = 0
-  /** Nodes that may lack what they had confirmed: so many replicas more may be behind without a read meeting it. */
+  /** The number of nodes that may have lost acknowledged writes. */
   copiesLost = 0
   readonly #timeoutMs: number
 
-  /** `timeoutMs`: what each request is given. */
   constructor(timeoutMs = 2000) {
     this.#timeoutMs = timeoutMs
   }
@@ -107,9 +106,8 @@ export class Oracle {
   }
 
   /**
-   * After the faults: each acknowledged write is read from all replicas, through every node, or overwritten by what had
-   * seen it; and then every replica has it by itself. Answers whether it came to its end, which needs every node to
-   * answer within two minutes.
+   * The final check: every acknowledged write or a successor must be readable through every node, then from each
+   * replica alone. Returns false if a node does not answer within two minutes.
    */
   async sweep(nodes: readonly ServerProcess[]): Promise<boolean> {
     const waiting = [...this.#histories.values()].filter(({ events }) => events.length > 0)
@@ -135,7 +133,7 @@ export class Oracle {
       this.findings.add(history, where, history.judgeEnd(shown, this.copiesLost))
     }
     if (!(await this.#agree(history, nodes))) return false
-    // From here on every replica holds what was confirmed, or what had seen it.
+    // Every replica now holds each acknowledged write or a successor.
     for (const record of history.writes) {
       if (record.confirmations.length === 0) continue
       const confirmation = { replicas: replicasMax, copies: replicasMax }
@@ -144,7 +142,7 @@ export class Oracle {
     return true
   }
 
-  /** Whether the replicas show the same, each read alone; a read of all of them repairs what does not. */
+  /** Whether each replica alone returns the same values. A read from all replicas repairs differences. */
   async #agree(history: KeyHistory, nodes: readonly ServerProcess[]): Promise<boolean> {
     for (;;) {
       const alone = (node: ServerProcess) => this.#finalRead(nodes, node, history, 'one')
@@ -160,7 +158,7 @@ export class Oracle {
     }
   }
 
-  /** Tries until there is an answer; null where the time of the sweep is up, or one of the nodes is gone. */
+  /** Retries until there is a response. Null on timeout or if a node exits. */
   async #finalRead(
     nodes: readonly ServerProcess[],
     node: ServerProcess,
@@ -201,7 +199,7 @@ export class Oracle {
     return record
   }
 
-  /** A client that waits no longer than it has to: a node that is stopped takes the connection and never answers. */
+  /** Needs a timeout, because a paused node accepts connections and never answers. */
   async #call(
     node: ServerProcess,
     method: 'GET' | 'PUT' | 'DELETE',
@@ -242,12 +240,12 @@ export class Oracle {
 
 const noAnswer: KvAnswer = { status: 0, headers: {}, body: Buffer.alloc(0), ms: 0, failure: '' }
 
-/** The replicas that took part, by what the answer says of itself. */
+/** The replicas that the response names. */
 function replicasOf({ headers }: KvAnswer): number {
   return Number(/^(\d+)\//.exec(String(headers['x-replicas']))?.[1] ?? 0)
 }
 
-/** The writes whose values are shown; bytes that no client ever sent count as write -1. */
+/** Maps values to writes. Unknown bytes count as write -1. */
 function idsOf(answer: KvAnswer): WriteId[] {
   return valuesOf(answer).map((text) => {
     const id = Number(/^(\d+):/.exec(text)?.[1] ?? -1)

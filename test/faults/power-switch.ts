@@ -11,9 +11,8 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
 `
 
 /**
- * An ext4 in a file, on a loop device, whose power can be cut. The file system itself offers that, for tests of its own
- * recovery: from one moment on nothing reaches the device any more, neither data nor journal, and every further write
- * fails. What was not synced is then gone as it would be with the machine, and mounting it again replays the journal.
+ * An ext4 file system on a loop device, with a simulated power cut. After ext4's shutdown call no data or journal
+ * reaches the device, and writes fail. Mounting it again replays the journal.
  */
 export class PowerSwitch {
   readonly #image: string
@@ -38,7 +37,7 @@ export class PowerSwitch {
     await runCommand('python3', '-c', shutDown, this.#directory)
   }
 
-  /** Once nobody has a file open any more: back to what was on the device when the power went off. */
+  /** Remounts the file system as it was at the power cut. All files must be closed. */
   async recover(): Promise<void> {
     await this.remove()
     await this.on()

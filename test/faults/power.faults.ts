@@ -9,7 +9,7 @@ const noticesItself = 0.4
 const noticeSeconds = 30
 const nodes = 3
 
-/** The power of one node, or of all at the same moment, is cut: what was not synced is gone. */
+/** Cuts the power of one node or of all nodes at once. */
 export const powerScenario: Scenario = {
   name: 'power',
   what: 'loss of power, at one node or at all: what was not synced is gone',
@@ -31,7 +31,7 @@ export const powerScenario: Scenario = {
   }
 }
 
-/** The same with `durability: os`, to show that the arrangement does lose what was not synced. */
+/** The same with `durability: os`, to prove that the setup loses unsynced writes. */
 export const unsyncedPowerScenario: Scenario = {
   name: 'power-os',
   what: 'loss of power at all nodes with durability=os: this has to lose something',
@@ -68,8 +68,8 @@ async function begin(
 }
 
 /**
- * Either the processes go with the power, or they meet a disk that fails, and must stop. They stand still while it is cut:
- * of an fdatasync that is under way at that moment the file system says that it has succeeded, which it has not.
+ * The processes are killed, or meet a failing disk and must stop. They are paused during the cut, because ext4 would
+ * report a concurrent fdatasync as successful.
  */
 async function cutPower(
   arena: Arena,

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { runCommand, succeeds } from './command.ts'
 import type { Need } from './scenario.ts'
 
-/** What each need takes besides root, the Debian package that brings it, and how to see that it is there. */
+/** For each prerequisite, its Debian package and a check. */
 const programs: Partial<Record<Need, { package: string; isThere: () => Promise<boolean> }>> = {
   namespaces: { package: 'iproute2 util-linux', isThere: () => succeeds('ip', '-V') },
   python3: { package: 'python3', isThere: () => succeeds('python3', '--version') },
@@ -12,14 +12,14 @@ const programs: Partial<Record<Need, { package: string; isThere: () => Promise<b
 
 const namespaceFlags = ['--mount', '--net', '--pid', '--fork', '--propagation', 'private']
 
-/** The arguments of `unshare` for namespaces that take everything in them away when they end. */
+/** The arguments of `unshare`. */
 export const unshareArguments: readonly string[] = [
   ...namespaceFlags,
   '--kill-child',
   '--mount-proc'
 ]
 
-/** Where Debian puts the library that tells a process another time; null where it is not installed. */
+/** The path of libfaketime, or null if it is not installed. */
 export function libfaketimePath(): string | null {
   const directories = [
     '/usr/lib/x86_64-linux-gnu',
@@ -31,10 +31,7 @@ export function libfaketimePath(): string | null {
   return paths.find((path) => existsSync(path)) ?? null
 }
 
-/**
- * Installs what is missing where that is possible, and answers with the needs that cannot be met, each with why. `say`
- * is told what is installed.
- */
+/** Installs missing packages if possible, and returns the unmet needs with reasons. */
 export async function missingNeeds(
   needs: readonly Need[],
   say: (text: string) => void

@@ -5,7 +5,7 @@ import { databaseOf } from './row-damage.ts'
 
 const startSeconds = 60
 
-/** Starts a node whose files are damaged, and does what it says where it refuses. Answers with what it did, for people. */
+/** Starts a node with damaged files, follows its advice if it refuses, and describes the outcome. */
 export async function startDamaged(
   arena: Arena,
   node: LaunchedProcess,
@@ -16,7 +16,7 @@ export async function startDamaged(
     await node.until('is ready', () => node.isReady(), startSeconds)
     return `${before}started`
   } catch {
-    // LevelDB has ended the process without a word: the next one says what to do before it opens the database.
+    // LevelDB aborted the process. The next start logs advice before it opens the database.
     const isFirst = before === ''
     if (isFirst && (await node.end('SIGKILL')) === 'SIGABRT') {
       return startDamaged(arena, node, 'aborted, then ')
@@ -26,10 +26,7 @@ export async function startDamaged(
   }
 }
 
-/**
- * The node has ended, or should have: it must have said that the directory is to be moved away, which is done then. It
- * starts empty and becomes ready.
- */
+/** Checks that the node advised moving its directory away, does so, and restarts the node empty. */
 export async function replaceDatabase(arena: Arena, node: LaunchedProcess): Promise<void> {
   const ending = await node.end('SIGKILL')
   arena.expect(

@@ -11,7 +11,7 @@ export const removalScenario: Scenario = {
   quickRounds: 2,
   needs: [],
   async run(arena) {
-    // Small tables, so that a node without its directory soon wants to make one.
+    // Small tables, so that the node soon needs its directory.
     const cluster = await arena.plan({ set: ['storage.writeBufferBytes=65536'] })
     await arena.begin()
     while (arena.roundsDone < arena.rounds) {

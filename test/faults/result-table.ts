@@ -3,7 +3,7 @@ import type { Scenario } from './scenario.ts'
 
 export interface ScenarioResult {
   readonly scenario: Scenario
-  /** Why it could not be tried; null where it was. */
+  /** Why the scenario was skipped, or null. */
   readonly notTried: string | null
   readonly rounds: number
   readonly findings: Findings
@@ -12,11 +12,11 @@ export interface ScenarioResult {
   readonly seconds: number
 }
 
-/** Whether what was found is what has to be found. */
+/** Whether the findings are as expected. */
 export function isAsItShould({ scenario, notTried, findings }: ScenarioResult): boolean {
   if (notTried !== null) return true
   if (scenario.mustLose !== true) return findings.isClean
-  // An acknowledged write that is gone shows as well in the value that it had overwritten.
+  // A lost write may also show as the return of its predecessor.
   const hasLost = findings.lost.size + findings.returned.size > 0
   return hasLost && findings.wrongBytes === 0 && findings.surprises.size === 0
 }
@@ -33,7 +33,7 @@ const headings = [
   'seconds'
 ]
 
-/** A table in Markdown, so that it can be kept as it is. */
+/** Formats the results as a Markdown table. */
 export function renderTable(results: readonly ScenarioResult[]): string {
   const rows = results.map(cellsOf)
   const widths = headings.map((heading, column) =>

@@ -23,8 +23,8 @@ interface Case {
 }
 
 /**
- * What is done to two nodes comes after a stop in order. After a crash a node counts leaves anew that it had written to
- * lately, and rows that have gone from those by then leave no trace on it; two such nodes would outvote the third.
+ * Two nodes are damaged only after a clean stop. After a crash they would recount their dirty leaves and not notice the
+ * missing rows.
  */
 const cases: readonly Case[] = [
   { victims: 1, rot: 'removed', signal: 'SIGKILL' },
@@ -43,9 +43,8 @@ const scrubSeconds = 60
 const nothingSaved: SavedRows = new Map()
 
 /**
- * The data of one node, or of two, rots behind their backs. Nobody reads: the scrub has to find it, and the repair has to
- * fetch what is wrong or missing from whoever still has it. With two victims the third node has everything that all
- * three had before.
+ * Silently corrupts rows on one or two nodes. No client reads, so the scrub must find the damage and anti-entropy must
+ * repair it.
  */
 export const rotScenario: Scenario = {
   name: 'rot',
@@ -70,7 +69,7 @@ export const rotScenario: Scenario = {
       if (round === undefined) throw new RangeError('there is a case for each round')
       await arena.quiet()
       await bulk.write(cluster.nodes, largeShare)
-      // All three have all of it, so that two of them may forget.
+      // All three nodes have all rows, so two may lose them.
       await arena.judge()
       await arena.quiet()
       const first = arena.random.int(cluster.nodes.length)
@@ -137,7 +136,7 @@ function isOfRows(what: Rot): what is RowDamageKind {
   return what === 'removed' || what === 'flipped' || what === 'turned old'
 }
 
-/** Two whole rounds, of which the first may have begun before: after that nothing may be left for `verify` to find. */
+/** The first round may have started earlier. After the second, `verify` must find nothing. */
 async function scrubbed(arena: Arena, victim: LaunchedProcess): Promise<void> {
   const rounds = async () => (await metricsOf(victim)).sum('anneal_scrub_rounds_total')
   const before = await rounds()

@@ -6,10 +6,10 @@ import type { LaunchedProcess } from './launched-process.ts'
 export const rowDamageKinds = ['removed', 'flipped', 'turned old'] as const
 export type RowDamageKind = (typeof rowDamageKinds)[number]
 
-/** Of objects and of large values, by their keys in hexadecimal. */
+/** Rows by hexadecimal key. */
 export type SavedRows = ReadonlyMap<string, Buffer>
 
-/** Objects and large values: what a replica is there for. All else a node can do without, or work out again. */
+/** Objects and large values. A node can rebuild all other rows. */
 const dataRows = [
   { gte: Buffer.from('o'), lt: Buffer.from('p') },
   { gte: Buffer.from('v'), lt: Buffer.from('w') }
@@ -20,7 +20,7 @@ export function databaseOf(node: LaunchedProcess): string {
   return join(node.settings.data, 'db')
 }
 
-/** The rows as they are now; no process may have the database open. */
+/** Reads the rows of a closed database. */
 export function saveRows(database: string): Promise<SavedRows> {
   return within(database, async (level) => {
     const rows = new Map<string, Buffer>()
@@ -32,8 +32,7 @@ export function saveRows(database: string): Promise<SavedRows> {
 }
 
 /**
- * Damages half of the rows so that LevelDB itself finds nothing wrong: takes them away, flips a bit in each, or puts
- * back what they were in `old`. Trees, index and everything else stay as they are. Answers with how many were damaged.
+ * Deletes, corrupts or reverts half of the rows through LevelDB, so that its files stay valid. Returns their number.
  */
 export async function damageRows(
   database: string,

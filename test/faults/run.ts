@@ -79,7 +79,7 @@ function report(results: readonly ScenarioResult[]): void {
   }
 }
 
-/** Outside of namespaces nobody else ends the servers, above all not those that are stopped. */
+/** Outside namespaces the kernel does not end the servers. */
 function endWithSignals(directory: string): void {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(signal, () => {
@@ -96,5 +96,5 @@ try {
   console.error(error instanceof Error ? error.message : error)
   process.exitCode = usageCode
 }
-// A server that does not end must not keep the suite from ending; in namespaces it ends with the suite.
+// A hanging server must not block the exit.
 process.exit()

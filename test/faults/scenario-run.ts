@@ -6,10 +6,10 @@ import { Findings } from './findings.ts'
 import type { ScenarioResult } from './result-table.ts'
 import type { Scenario } from './scenario.ts'
 
-/** The scenario that runs at the moment, for whoever has to end everything at once. */
+/** The running scenario, for an abort. */
 let current: Arena | null = null
 
-/** Runs one scenario to its end and judges it. A scenario that throws has failed; nothing of it is left. */
+/** Runs and checks one scenario, then cleans up. An exception counts as a failure. */
 export async function runScenario(
   scenario: Scenario,
   { rounds, isQuick, seed }: CommandLine,

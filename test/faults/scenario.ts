@@ -3,15 +3,15 @@ import type { Arena } from './arena.ts'
 /** What a scenario needs beyond processes and files. */
 export type Need = 'namespaces' | 'python3' | 'ext4' | 'tun' | 'faketime'
 
-/** One kind of fault: how it is made, and what must hold while and after it. */
+/** One kind of fault and its checks. */
 export interface Scenario {
   readonly name: string
-  /** One line for people. */
+  /** A one-line description. */
   readonly what: string
   readonly rounds: number
   readonly quickRounds: number
   readonly needs: readonly Need[]
-  /** A scenario that shows that its fault is one: it fails where nothing is lost. */
+  /** A control scenario, which fails if nothing is lost. */
   readonly mustLose?: boolean
   run(arena: Arena): Promise<void>
 }

@@ -15,9 +15,8 @@ const gracesPassed = 4
 const collectedSeconds = 120
 
 /**
- * One of three nodes is away for longer than the grace period while keys are deleted. The others must keep the
- * tombstones until it is back and is proven to have them; then they are collected everywhere, and nothing that was
- * deleted comes back, also after every node was killed.
+ * Deletes keys while one node is away beyond the grace period. The others must keep the tombstones until that node has
+ * them. Then all collect them, and no key returns, even after `kill -9`.
  */
 export const tombstonesScenario: Scenario = {
   name: 'tombstones',
@@ -87,7 +86,7 @@ async function forgotten(arena: Arena, bulk: BulkKeys, when: string): Promise<vo
   }
 }
 
-/** Tombstones that wait for a replica that is not proven to have them, as the last sweep found them. */
+/** The unproven tombstones that the last sweep found. */
 async function notProven(node: LaunchedProcess): Promise<number> {
   return (await metricsOf(node)).sum('anneal_tombstones_waiting', { reason: 'not_proven' })
 }

@@ -2,7 +2,7 @@ import type { Database } from '../../storage/rows/database.ts'
 import { isObjectRowKey } from '../../storage/rows/keys.ts'
 import { memoryDatabase } from './open-store.ts'
 
-/** A database, and how often its rows were asked for. */
+/** A database that counts its reads. */
 export async function counted(): Promise<{
   database: Database
   asked: { rows: number; others: number }

@@ -13,7 +13,7 @@ export const levelOptions = {
 }
 export const keys = Array.from({ length: 3000 }, (_, i) => keyWithToken(i * 1_400_000, `key ${i}`))
 
-/** A LevelDB that is closed, and what its rows held before blocks of one table were made such as cannot be unpacked. */
+/** A closed LevelDB with corrupt blocks in one table, and its objects before the damage. */
 export interface DamagedLevel {
   readonly directory: string
   readonly objects: ReadonlyMap<string, Versions>

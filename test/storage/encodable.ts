@@ -4,7 +4,7 @@ import type { Versions } from '../../storage/versions/version.ts'
 import { type Dot, makeActor, type VersionVector } from '../../storage/versions/version-vector.ts'
 import { causalHistories, statesOf } from './versions/causal-history.ts'
 
-/** Objects from the course of some history. */
+/** Objects from a random history. */
 export const objects: fc.Arbitrary<Versions> = fc
   .tuple(causalHistories('siblings'), fc.nat())
   .map(([history, pick]) => statesOf(history, [pick])[0] ?? [])

@@ -1,10 +1,9 @@
 import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 
-/** A batch that was handed to the database and waits for the test to say what becomes of it. */
+/** A batch that waits for the test to release or fail it. */
 export interface HeldBatch {
   readonly operations: readonly DatabaseOperation[]
   readonly sync: boolean
-  /** It is written. */
   release(): Promise<void>
   fail(error: Error): void
 }

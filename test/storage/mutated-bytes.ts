@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 
-/** One way to spoil bytes. Positions are taken modulo the length. */
+/** One corruption. Positions are taken modulo the length. */
 type Mutation =
   | { readonly kind: 'flip'; readonly at: number; readonly bit: number }
   | { readonly kind: 'set'; readonly at: number; readonly byte: number }
@@ -28,9 +28,9 @@ export const mutations: fc.Arbitrary<readonly Mutation[]> = fc.array(mutation, {
   maxLength: 3
 })
 
-/** The bytes after all of the mutations; now and then they are the same as before. */
+/** Applies all mutations. The result may equal the input. */
 export function mutate(bytes: Uint8Array, all: readonly Mutation[]): Buffer {
-  return all.reduce<Buffer>((spoilt, one) => mutateOnce(spoilt, one), Buffer.from(bytes))
+  return all.reduce<Buffer>((corrupt, one) => mutateOnce(corrupt, one), Buffer.from(bytes))
 }
 
 function mutateOnce(bytes: Buffer, one: Mutation): Buffer {

@@ -14,11 +14,10 @@ import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { seededRandom } from '../oracle/seeded-random.ts'
 
-/** What a store told its owner. */
+/** The events that a store has emitted. */
 export interface Told {
   readonly batches: BatchReport[]
   readonly damage: { readonly key: ObjectKey; readonly reason: string }[]
-  /** The keys of damaged rows that are no objects. */
   readonly systemRowDamage: Buffer[]
   readonly failures: AnnealError[]
   incarnations: number
@@ -27,9 +26,9 @@ export interface Told {
 export interface OpenedStore {
   readonly store: Store
   readonly told: Told
-  /** Ends the turn of the event loop, as far as the store knows of one. */
+  /** Runs the store's end-of-tick callbacks. */
   readonly endTick: () => void
-  /** Ends turns until everything staged is written. */
+  /** Ends ticks until everything staged is written. */
   readonly settle: () => Promise<void>
 }
 
@@ -41,13 +40,13 @@ export async function openStore(
   options: Partial<StoreOptions> = {}
 ): Promise<OpenedStore> {
   const told: Told = { batches: [], damage: [], systemRowDamage: [], failures: [], incarnations: 0 }
-  const turn: (() => void)[] = []
+  const tick: (() => void)[] = []
   const store = await Store.open({
     database,
     timers: {
       set: () => ({}),
       clear() {},
-      atEndOfTick: (callback) => turn.push(callback)
+      atEndOfTick: (callback) => tick.push(callback)
     },
     random: seededRandom(++lastSeed),
     log: silent,
@@ -63,10 +62,10 @@ export async function openStore(
     ...options
   })
   const endTick = () => {
-    for (const callback of turn.splice(0)) callback()
+    for (const callback of tick.splice(0)) callback()
   }
   const settle = async () => {
-    while (turn.length > 0) {
+    while (tick.length > 0) {
       endTick()
       await store.drained()
     }
@@ -85,7 +84,7 @@ export function keyOf(name: string): ObjectKey {
   return makeObjectKey(Buffer.alloc(8), Buffer.from('bucket'), Buffer.from(name))
 }
 
-/** A put (or, with null, a delete) with everything that a test does not care about filled in. */
+/** A put, or a delete for null, with defaults. */
 export function writeOf(value: string | Uint8Array | null, fields: Partial<Write> = {}): Write {
   return {
     value: typeof value === 'string' ? Buffer.from(value) : value,
@@ -99,10 +98,9 @@ export function writeOf(value: string | Uint8Array | null, fields: Partial<Write
   }
 }
 
-/** What the values of a key may have together here. */
 export const objectBytesMax = 1024 * 1024
 
-/** What a minter is told of a row that there is not yet. */
+/** The dot generator's input for a missing row. */
 export const newRow: GeneratedOn = {
   localActor: null,
   context: emptyVector,
@@ -133,7 +131,7 @@ export function put(
   })
 }
 
-/** Merges what came from another replica. */
+/** Merges versions from another replica. */
 export function take(store: Store, key: ObjectKey, arrived: Versions): Mutation<null> {
   return store.mutate(key, (row) => {
     const versions = merge(row?.versions ?? [], arrived, 'siblings')
@@ -141,7 +139,7 @@ export function take(store: Store, key: ObjectKey, arrived: Versions): Mutation<
   })
 }
 
-/** The values of a row in some order that is always the same; null for tombstones. */
+/** The sorted values of a row, with null for tombstones. */
 export function valuesOf(store: Store, key: ObjectKey): (string | null)[] {
   const row = store.read(key)
   const versions = row === null ? [] : store.withValues(key, row.versions)

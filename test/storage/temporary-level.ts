@@ -29,7 +29,7 @@ export async function temporaryLevel(
   return { directory, database }
 }
 
-/** A store on a real LevelDB, with the turns of the real event loop. */
+/** A store on a real LevelDB and the real event loop. */
 export async function temporaryStore(
   t: TestContext,
   writeBufferBytes?: number

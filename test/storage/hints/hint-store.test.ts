@@ -66,7 +66,7 @@ async function open(
   return Object.assign(state, { hints })
 }
 
-/** What all the hints say, read one by one: what the sums have to come to. */
+/** Computes the expected totals by reading every hint. */
 async function recount(hints: HintStore) {
   const backlog = new Map<string, { count: number; bytes: number }>()
   const dots = new Map<string, number>()
@@ -127,7 +127,7 @@ const steps = fc.array(
   { maxLength: 40 }
 )
 
-test('hints in files that cannot be read are told of, wherever they are met', async () => {
+test('every scan reports unreadable hint files', async () => {
   const unreadable: unknown[] = []
   const database = await memoryDatabase()
   const { store, settle } = await openStore(database)
@@ -157,7 +157,7 @@ test('hints in files that cannot be read are told of, wherever they are met', as
 })
 
 describe('hints', () => {
-  it('leave only when the very object that they hold was acknowledged, through crashes', async () => {
+  it('are deleted only when their exact object was acknowledged, across crashes', async () => {
     const law = fc.asyncProperty(causalHistories('siblings'), steps, async (history, list) => {
       const states = history.states.filter((versions) => versions.length > 0)
       if (states.length === 0) return
@@ -165,7 +165,7 @@ describe('hints', () => {
       let database = new HeldDatabase(disk)
       let at = await open(database)
       database.holding = true
-      /** What was durable, and nobody has acknowledged since. */
+      /** The durable hints that are not acknowledged yet. */
       const owed = new Map<string, Versions>()
       const acknowledgedAt = new Map<string, number>()
       for (const [now, step] of list.entries()) {
@@ -262,7 +262,7 @@ describe('hints', () => {
     await fc.assert(law, lawRuns(150))
   })
 
-  it('are counted exactly where one changes right after its slice was read', async () => {
+  it('are counted exactly if one changes right after its slice was read', async () => {
     const disk = await memoryDatabase()
     const before = await open(disk)
     const [first, second] = await twoObjects()
@@ -304,7 +304,7 @@ describe('hints', () => {
     assert.deepEqual(sumsOf(hints, all), await recount(hints))
   })
 
-  it('are read a few at a time where they are large, whatever the size of those before', async (t) => {
+  it('are read in small slices if they are large', async (t) => {
     const { database: disk } = await temporaryLevel(t)
     const before = await open(disk)
     const [small] = await twoObjects()
@@ -334,7 +334,7 @@ describe('hints', () => {
     assert.ok(Math.max(...slices) < 5 * 1024 * 1024, `${slices}`)
   })
 
-  it('stay, and are counted again, where no file could be opened for a while', async () => {
+  it('survive a shortage of file descriptors and are recounted', async () => {
     const disk = await memoryDatabase()
     let isFlooded = false
     const check = () => {
@@ -347,7 +347,7 @@ describe('hints', () => {
         return disk.getSync(key)
       },
       slice: async (from, to, limit) => {
-        // Not the looks for targets, without which a node does not start.
+        // Spare the search for targets, which the start needs.
         if (limit > 1) check()
         return disk.slice(from, to, limit)
       }
@@ -370,7 +370,7 @@ describe('hints', () => {
     assert.deepEqual([...before.missed, ...after.missed], [])
   })
 
-  it('have a bound for each target, and nothing that is held goes when it is reached', async () => {
+  it('are limited per target, without eviction', async () => {
     const at = await open(await memoryDatabase(), { bytesPerTargetMax: 400 })
     const [first, second] = await twoObjects()
     assert.equal(at.hints.put('n1', keyOf('a'), first).kind, 'stored')
@@ -381,7 +381,7 @@ describe('hints', () => {
     assert.equal(at.hints.put('n2', keyOf('b'), first).kind, 'stored', 'another target has room')
   })
 
-  it('keep the time at which the target began to miss something', async () => {
+  it('keep the time of the first missed write', async () => {
     const at = await open(await memoryDatabase())
     const [first, second] = await twoObjects()
     at.hints.put('n1', keyOf('a'), first)
@@ -392,7 +392,7 @@ describe('hints', () => {
     assert.equal(at.hints.oldestMs('n1'), 0, 'a clock that went back')
   })
 
-  it('answer for every target that they are kept for', async () => {
+  it('are merged across targets for reads', async () => {
     const at = await open(await memoryDatabase())
     const [first, second] = await twoObjects()
     at.hints.put('n1', keyOf('a'), first)
@@ -419,7 +419,7 @@ describe('hints', () => {
     assert.equal((await disk.slice(allHints.from, allHints.to, 10)).length, 1)
   })
 
-  it('that are damaged when the node starts are told like others, also the first of a target', async () => {
+  it("that are damaged at the start are reported, even a target's first", async () => {
     const disk = await memoryDatabase()
     const before = await open(disk)
     const [first, second] = await twoObjects()
@@ -442,7 +442,7 @@ describe('hints', () => {
     assert.equal((await disk.slice(allHints.from, allHints.to, 10)).length, 1)
   })
 
-  it('of targets with names of any length and bytes stay apart', async () => {
+  it('stay separate for any target names', async () => {
     const disk = await memoryDatabase()
     const at = await open(disk)
     const [first] = await twoObjects()
@@ -462,12 +462,12 @@ describe('hints', () => {
 async function spoil(disk: Database, row: Buffer): Promise<void> {
   const bytes = disk.getSync(row)
   assert.ok(bytes !== undefined)
-  const spoilt = Buffer.from(bytes)
-  spoilt[spoilt.length - 1] = (spoilt[spoilt.length - 1] ?? 0) ^ 1
-  await disk.batch([{ type: 'put', key: row, value: spoilt }], { sync: true })
+  const corrupt = Buffer.from(bytes)
+  corrupt[corrupt.length - 1] = (corrupt[corrupt.length - 1] ?? 0) ^ 1
+  await disk.batch([{ type: 'put', key: row, value: corrupt }], { sync: true })
 }
 
-/** Two writes of one key that had not seen each other. */
+/** Two concurrent writes of one key. */
 async function twoObjects(): Promise<[Versions, Versions]> {
   const one = await openStore(await memoryDatabase())
   const two = await openStore(await memoryDatabase())

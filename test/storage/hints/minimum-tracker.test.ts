@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { MinimumTracker } from '../../../storage/hints/minimum-tracker.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
-test('the least of the numbers that were added more often than removed', () => {
+test('tracks the minimum of a multiset', () => {
   const steps = fc.array(fc.tuple(fc.boolean(), fc.nat(20)), { maxLength: 120 })
   fc.assert(
     fc.property(steps, (list) => {
@@ -27,7 +27,7 @@ test('the least of the numbers that were added more often than removed', () => {
   )
 })
 
-test('numbers that come and go behind a small one that stays', () => {
+test('handles many removals behind a constant minimum', () => {
   const tracker = new MinimumTracker()
   tracker.add(0)
   for (let value = 1; value <= 5000; value++) {

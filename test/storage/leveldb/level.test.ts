@@ -23,7 +23,7 @@ const options = {
 }
 
 describe('a LevelDB', () => {
-  test('holds rows over a close, and gives slices in the order of their bytes', async (t) => {
+  test('keeps rows across a restart and returns slices in key order', async (t) => {
     const parent = await mkdtemp(join(tmpdir(), 'anneal-level-'))
     t.after(() => rm(parent, { recursive: true, force: true }))
     const directory = join(parent, 'made', 'as', 'needed')
@@ -45,12 +45,12 @@ describe('a LevelDB', () => {
     await again.close()
   })
 
-  test('gives nothing of a range where it holds nothing at all', async (t) => {
+  test('returns an empty slice when it is empty', async (t) => {
     const { database } = await temporaryLevel(t)
     assert.deepEqual(await database.slice(Buffer.of(1), Buffer.of(9), 10), [])
   })
 
-  test('does the operations of a batch in their order', async (t) => {
+  test('applies the operations of a batch in order', async (t) => {
     const { database } = await temporaryLevel(t)
     const key = Buffer.of(1)
     await database.batch(
@@ -64,9 +64,9 @@ describe('a LevelDB', () => {
     assert.deepEqual(database.getSync(key), Buffer.of(2))
   })
 
-  test('merges nothing of a new directory that is given its objects in their order', async (t) => {
+  test('does not compact when a new directory receives objects in key order', async (t) => {
     const { directory, database } = await temporaryLevel(t)
-    // More than LevelDB leaves in the first level, of what does not compress.
+    // More incompressible data than the first level holds.
     const rows = 5000
     const name = { type: 'put', key: metaRowKey('name'), value: Buffer.of(1) } as const
     await database.batch([name], { sync: false })
@@ -82,13 +82,13 @@ describe('a LevelDB', () => {
     assert.equal(/Compacted .*/.exec(log)?.[0], undefined)
   })
 
-  test('that opens with a table which cannot be read is explained where somebody reads', async (t) => {
+  test('with an unreadable table gives advice on the first read', async (t) => {
     const { directory, database } = await temporaryLevel(t, 64 * 1024)
     const value = Buffer.alloc(1000, 1)
     for (let i = 0; i < 100; i++) {
       await database.batch([{ type: 'put', key: Buffer.of(1, i), value }], { sync: true })
     }
-    // What is closed writes no more tables and takes none away.
+    // A closed database creates and deletes no tables.
     await database.close()
     const tables = (await readdir(directory)).filter((name) => name.endsWith('.ldb'))
     assert.ok(tables.length > 0)
@@ -106,7 +106,7 @@ describe('a LevelDB', () => {
     assert.equal(explainFirstReads(directory, other), other)
   })
 
-  test('in use by another is refused with what to do', async (t) => {
+  test('that is locked is refused with advice', async (t) => {
     const { directory } = await temporaryLevel(t)
     await assert.rejects(openLevel(directory, options), (error) => {
       assert.ok(error instanceof AnnealError)
@@ -128,7 +128,7 @@ describe('a LevelDB', () => {
     await database.close()
   })
 
-  test('whose files are damaged is refused with what to do', async (t) => {
+  test('with damaged files is refused with advice', async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
     t.after(() => rm(directory, { recursive: true, force: true }))
     const database = await openLevel(directory, options)
@@ -141,7 +141,7 @@ describe('a LevelDB', () => {
     })
   })
 
-  test('where a file is in the way is refused with what to do', async (t) => {
+  test('whose path is a file is refused with advice', async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
     t.after(() => rm(directory, { recursive: true, force: true }))
     const file = join(directory, 'file')
@@ -154,7 +154,7 @@ describe('a LevelDB', () => {
   })
 })
 
-test('a store on LevelDB holds what it acknowledged over a clean stop', async (t) => {
+test('a store on LevelDB keeps acknowledged writes across a clean stop', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
@@ -170,12 +170,12 @@ test('a store on LevelDB holds what it acknowledged over a clean stop', async (t
   assert.deepEqual(valuesOf(second.store, keyOf('beside')), ['staged when the stop came'])
 })
 
-test('a walk to the end of objects, or of tombstones, meets a row before the values that were deleted', async (t) => {
+test('fences stop scans of objects and tombstones before the deleted values', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
   const ends = [objectsRange, tombstoneRange(0, 1)].map(({ to }) => to)
-  // The second time in a directory from before there were such rows.
+  // The second pass uses a directory without fences.
   for (const name of ['new', 'existing']) {
     const database = await openLevel(directory, options)
     const { store } = await openStore(database, { timers })

@@ -7,11 +7,9 @@ import { keyOf, put, writeOf } from '../open-store.ts'
 import { temporaryStore } from '../temporary-level.ts'
 
 /**
- * LevelDB 1.20 can return an old value, or a deleted key, where an iterator stays open across a compaction while its
- * keys are overwritten (https://github.com/google/leveldb/issues/320). The store therefore reads slices and keeps
- * nothing open; this overwrites rows while slices are read, and compares every read with what was last written.
- *
- * `ANNEAL_OVERWRITES=2000000` makes it as many operations.
+ * LevelDB 1.20 can return an old value or a deleted key if an iterator stays open across a compaction
+ * (https://github.com/google/leveldb/issues/320). This overwrites rows during scans and checks every read.
+ * `ANNEAL_OVERWRITES=2000000` sets the number of operations.
  */
 const overwrites = Number(process.env['ANNEAL_OVERWRITES'] ?? 100_000)
 const keyCount = 10_000
@@ -26,22 +24,22 @@ function numberBytes(operation: number): Buffer {
   return bytes
 }
 
-/** The number of the write that the row holds; -1 where there is none. */
+/** The number of the row's write, or -1. */
 function readNumber(store: Store, key: (typeof keys)[number]): number {
   const value = store.read(key)?.versions[0]?.value ?? null
   return value === null ? -1 : Buffer.from(value).readUInt32BE(0)
 }
 
-test(`${overwrites} overwrites beside a walk: every read gives what was last written`, async (t) => {
+test(`${overwrites} overwrites beside a scan: every read gives what was last written`, async (t) => {
   const { store } = await temporaryStore(t, 4 * 1024 * 1024)
   const random = seededRandom(320)
-  // What compresses well would never fill the levels of the tree.
+  // Compressible values would never fill the levels.
   const noise = Buffer.from(random.bytes(64 * 1024))
   const lastWritten = new Int32Array(keyCount).fill(-1)
   const everything = partitionRange(0, 1)
   let { from } = everything
   let wrong = 0
-  let walked = 0
+  let scanned = 0
 
   function overwrite(operation: number): void {
     const i = random.below(keyCount)
@@ -61,12 +59,12 @@ test(`${overwrites} overwrites beside a walk: every read gives what was last wri
     lastWritten[i] = operation
   }
 
-  /** One slice of a walk without end; what the database had for each row is checked against what the store says. */
+  /** Reads the next slice of an endless scan and checks it against the store. */
   async function walkOneSlice(): Promise<void> {
     const { rows, next } = await store.scan({ from, to: everything.to }, sliceRows)
     for (const { key, row } of rows) {
       const value = row?.versions[0]?.value ?? null
-      walked++
+      scanned++
       if (value === null || lastWritten[numberOf(key.key)] !== Buffer.from(value).readUInt32BE(0)) {
         wrong++
       }
@@ -90,5 +88,5 @@ test(`${overwrites} overwrites beside a walk: every read gives what was last wri
   await store.drained()
   for (const [i, key] of keys.entries()) if (readNumber(store, key) !== lastWritten[i]) wrong++
   assert.equal(wrong, 0, 'reads that gave something else than what was last written')
-  assert.ok(walked > overwrites, `only ${walked} rows were walked`)
+  assert.ok(scanned > overwrites, `only ${scanned} rows were scanned`)
 })

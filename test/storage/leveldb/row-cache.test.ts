@@ -9,7 +9,7 @@ import { lawRuns } from '../../core/law-runs.ts'
 import { counted } from '../counted-database.ts'
 import { memoryDatabase, openStore, put, valuesOf, writeOf } from '../open-store.ts'
 
-/** Keys of which several share a token, as a hash of 64 bits nearly never does. */
+/** Keys with colliding tokens. */
 function rowKey(number: number): Buffer {
   const token = Buffer.alloc(8)
   token.writeUInt32BE(number % 7, 4)
@@ -24,7 +24,7 @@ const step = fc.record({
 })
 
 describe('a row cache', () => {
-  test('gives what was put last or nothing, whatever is pushed out', () => {
+  test('returns the latest bytes or nothing', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 8, max: 40_000 }),
@@ -53,7 +53,7 @@ describe('a row cache', () => {
     )
   })
 
-  test('keeps the rows of the last round, and those whose bytes fit in their place', () => {
+  test('keeps recent rows and updates them in place', () => {
     const cache = new RowCache(64 * 1024)
     for (let key = 0; key < 1000; key++) cache.set(spreadKey(key), Buffer.alloc(400, key))
     const kept = [...Array(1000).keys()].filter((key) => cache.get(spreadKey(key)) !== undefined)
@@ -63,7 +63,7 @@ describe('a row cache', () => {
     for (const key of kept) assert.deepEqual(cache.get(spreadKey(key)), Buffer.alloc(400, 7))
   })
 
-  test('a row that all three replicas come to write pushes out no other', () => {
+  test('a row that grows by three writers evicts no other', () => {
     const cache = new RowCache(64 * 1024)
     const keys = Array.from({ length: 135 }, (_, i) => spreadKey(i))
     for (const key of keys) cache.set(key, Buffer.alloc(380))
@@ -77,7 +77,7 @@ describe('a row cache', () => {
     )
   })
 
-  test('pushes out rows that nobody has asked for before those in use', () => {
+  test('evicts unread rows first', () => {
     const cache = new RowCache(64 * 1024)
     const used = Array.from({ length: 30 }, (_, i) => spreadKey(i))
     for (const key of used) cache.set(key, Buffer.alloc(400))
@@ -90,7 +90,7 @@ describe('a row cache', () => {
     }
   })
 
-  test('what it gave stays as it was', () => {
+  test('returns copies', () => {
     const cache = new RowCache(1024)
     cache.set(rowKey(1), Buffer.from('one'))
     const given = cache.get(rowKey(1))
@@ -113,7 +113,7 @@ const operation = fc.record({
 })
 
 describe('a database with a row cache', () => {
-  test('answers as the database without it', async () => {
+  test('behaves like the plain database', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.integer({ min: 8, max: 4000 }),
@@ -134,7 +134,7 @@ describe('a database with a row cache', () => {
     )
   })
 
-  test('asks the database for a row once, and for rows of other kinds always', async () => {
+  test('caches object rows only', async () => {
     const { database, asked } = await counted()
     const cached = withRowCache(database, 1024)
     const meta = metaRowKey('name')
@@ -149,7 +149,7 @@ describe('a database with a row cache', () => {
     assert.equal(asked.rows, 1)
   })
 
-  test('keeps what was written while there is room', async () => {
+  test('caches written rows while there is room', async () => {
     const { database, asked } = await counted()
     const cached = withRowCache(database, 64 * 1024)
     const row = (i: number) => `row ${i}`.padEnd(400)
@@ -159,7 +159,7 @@ describe('a database with a row cache', () => {
     assert.equal(asked.rows, 0)
   })
 
-  test('pushes out no row in use for one that was only written', async () => {
+  test('evicts no row in use for one that was only written', async () => {
     const { database, asked } = await counted()
     const cached = withRowCache(database, 4096)
     await database.batch([putOf(rowKey(1), 'one')], { sync: true })
@@ -172,7 +172,7 @@ describe('a database with a row cache', () => {
     assert.equal(asked.rows, 2)
   })
 
-  test('knows nothing any more after a batch that failed', async () => {
+  test('is cleared by a failed batch', async () => {
     const { database, asked } = await counted()
     const cached = withRowCache(
       {
@@ -193,7 +193,7 @@ describe('a database with a row cache', () => {
     assert.equal(asked.rows, 1)
   })
 
-  test('a store that doubts what is on its disk reads it from there', async () => {
+  test('a store drops its cache when it suspects the disk', async () => {
     const { database, asked } = await counted()
     const { store, settle } = await openStore(withRowCache(database, 64 * 1024))
     const key = makeObjectKey(Buffer.alloc(8, 1), Buffer.from('b'), Buffer.from('k'))

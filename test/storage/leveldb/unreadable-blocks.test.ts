@@ -8,7 +8,7 @@ import { damagedLevel, keys, levelOptions } from '../damaged-level.ts'
 import { put, writeOf } from '../open-store.ts'
 import { keyWithToken, leavesOfRows, openWorld } from '../trees/tree-world.ts'
 
-/** Rows in tables of which one has blocks that cannot be unpacked any more. */
+/** A database with corrupt blocks in one table. */
 async function openDamaged(t: TestContext) {
   const { directory, objects } = await damagedLevel(t)
   const database = await openLevel(directory, levelOptions)
@@ -26,10 +26,10 @@ function isReadable(store: Store, key: (typeof keys)[number]): boolean {
 }
 
 describe('blocks of a table that cannot be read', () => {
-  test('keep nobody from walking, counting and comparing the rows around them', async (t) => {
+  test('do not prevent scans and recounts of the other rows', async (t) => {
     const { database, objects } = await openDamaged(t)
     const { store, trees, keeper, mismatches, told } = await openWorld(database)
-    put(store, keyWithToken(0, 'key 0'), writeOf('minted'))
+    put(store, keyWithToken(0, 'key 0'), writeOf('generated'))
     const lost = keys.filter((key) => !isReadable(store, key))
     assert.ok(lost.length > 5 && lost.length < keys.length / 2, `${lost.length} rows are lost`)
     await assert.rejects(
@@ -42,14 +42,14 @@ describe('blocks of a table that cannot be read', () => {
       await keeper.ready(partition)
     }
     assert.ok(mismatches.length + told.damage.length > 0, 'somebody was told')
-    assert.ok(told.incarnations > 0, 'what this node had minted may be among it')
+    assert.ok(told.incarnations > 0, 'what this node had generated may be among it')
     const held = Array.from({ length: trees.partitions }, (_, p) => trees.keysIn(p))
     assert.equal(
       held.reduce((sum, count) => sum + count, 0),
       keys.length - lost.length
     )
 
-    // What an exchange with another replica does.
+    // Repairs the rows as anti-entropy would.
     for (const key of lost) {
       const versions = objects.get(key.id) ?? []
       store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
@@ -71,15 +71,15 @@ describe('blocks of a table that cannot be read', () => {
   test('do not let an older copy of a row show through', async (t) => {
     const { database } = await openDamaged(t)
     const { store } = await openWorld(database)
-    const walked: { readonly id: string; readonly isWhole: boolean }[] = []
+    const scanned: { readonly id: string; readonly isWhole: boolean }[] = []
     let { from } = partitionRange(0, 1)
     for (;;) {
       const { rows, next } = await store.scan({ ...partitionRange(0, 1), from }, sliceRowsMax)
-      for (const { key, row } of rows) walked.push({ id: key.id, isWhole: row !== null })
+      for (const { key, row } of rows) scanned.push({ id: key.id, isWhole: row !== null })
       if (next === null) break
       from = next
     }
-    const whole = new Set(walked.filter(({ isWhole }) => isWhole).map(({ id }) => id))
+    const whole = new Set(scanned.filter(({ isWhole }) => isWhole).map(({ id }) => id))
     for (const key of keys) assert.equal(whole.has(key.id), isReadable(store, key))
   })
 })

@@ -56,7 +56,7 @@ function rowOf(versions: Versions, localActor: string | null): Row {
   return { versions, localActor, objectHash: hashObject(versions), objectBytes }
 }
 
-/** Spoilt bytes are refused with a DecodeError, or they say something that is written in just these bytes. */
+/** Corrupt bytes must throw DecodeError or be the canonical encoding of the result. */
 function assertCanonical<T>(
   bytes: Buffer,
   decode: (bytes: Buffer) => T,
@@ -73,7 +73,7 @@ function assertCanonical<T>(
   assert.ok(again.includes(toHex(bytes)), `${toHex(bytes)}\nis read as\n${again.join('\nor ')}`)
 }
 
-describe('what is encoded comes back', () => {
+describe('round trips', () => {
   test('objects, whole', () => {
     fc.assert(
       fc.property(objects, (versions) => {
@@ -85,7 +85,7 @@ describe('what is encoded comes back', () => {
     )
   })
 
-  test('objects, as rows have them, without the values that are kept apart', () => {
+  test('objects in row form, without large values', () => {
     fc.assert(
       fc.property(objects, (versions) => {
         const bytes = encodeObject(versions, 'row')
@@ -113,7 +113,7 @@ describe('what is encoded comes back', () => {
     )
   })
 
-  test('objects that may be passed on unseen: one value that lives for ever, the same bytes in both forms', () => {
+  test('plain objects, which have the same bytes in both forms', () => {
     fc.assert(
       fc.property(objects, (versions) => {
         const bytes = encodeObject(versions, 'row')
@@ -126,7 +126,7 @@ describe('what is encoded comes back', () => {
     )
   })
 
-  test('vectors, whatever order their entries came in', () => {
+  test('vectors with entries in any order', () => {
     fc.assert(
       fc.property(vectors, (vector) => {
         const backwards = new Map([...vector].reverse())
@@ -169,14 +169,14 @@ describe('what is encoded comes back', () => {
   })
 })
 
-describe('spoilt bytes', () => {
+describe('corrupt bytes', () => {
   test('of a row are always noticed', () => {
     fc.assert(
       fc.property(objects, fc.option(actors), mutations, (versions, localActor, spoil) => {
         const bytes = encodeRow(rowKey, rowOf(versions, localActor))
-        const spoilt = mutate(bytes, spoil)
-        if (equalBytes(spoilt, bytes)) return
-        assert.throws(() => decodeRow(rowKey, spoilt), DecodeError)
+        const corrupt = mutate(bytes, spoil)
+        if (equalBytes(corrupt, bytes)) return
+        assert.throws(() => decodeRow(rowKey, corrupt), DecodeError)
       }),
       lawRuns(1500)
     )
@@ -189,18 +189,19 @@ describe('spoilt bytes', () => {
         const bytes = encodeSealed(key, content)
         assert.deepEqual([...decodeSealed(key, bytes)], [...content])
         assert.throws(() => decodeSealed(metaRowKey('nama'), bytes), DecodeError)
-        const spoilt = mutate(bytes, spoil)
-        if (!equalBytes(spoilt, bytes)) assert.throws(() => decodeSealed(key, spoilt), DecodeError)
+        const corrupt = mutate(bytes, spoil)
+        if (!equalBytes(corrupt, bytes))
+          assert.throws(() => decodeSealed(key, corrupt), DecodeError)
       }),
       lawRuns(500)
     )
   })
 
-  test('of an object are refused, or are the one encoding of what they say', () => {
+  test('of an object are refused or canonical', () => {
     fc.assert(
       fc.property(objects, fc.constantFrom('whole', 'row'), mutations, (versions, form, spoil) => {
-        const spoilt = mutate(encodeObject(versions, form), spoil)
-        assertCanonical(spoilt, decodeObject, [
+        const corrupt = mutate(encodeObject(versions, form), spoil)
+        assertCanonical(corrupt, decodeObject, [
           (value) => encodeObject(value.map(withoutMissingValue), 'whole'),
           (value) => encodeObject(value, 'row')
         ])
@@ -209,15 +210,15 @@ describe('spoilt bytes', () => {
     )
   })
 
-  test('of an object from elsewhere are refused unless they only change a past', () => {
+  test("of a peer's object are refused unless they change only a causal context", () => {
     fc.assert(
       fc.property(objects, mutations, (versions, spoil) => {
         const bytes = encodeObject(versions, 'whole')
-        const spoilt = mutate(bytes, spoil)
+        const corrupt = mutate(bytes, spoil)
         const known = new Map(versions.map((v) => [toHex(v.contentHash), v]))
         let decoded: Versions = []
         try {
-          decoded = decodeForeignObject(spoilt)
+          decoded = decodeForeignObject(corrupt)
         } catch (thrown) {
           assert.ok(thrown instanceof DecodeError, `${thrown}`)
         }
@@ -234,7 +235,7 @@ describe('spoilt bytes', () => {
     )
   })
 
-  test('of a vector are refused, or are the one encoding of what they say', () => {
+  test('of a vector are refused or canonical', () => {
     fc.assert(
       fc.property(vectors, mutations, (vector, spoil) => {
         assertCanonical(mutate(vectorBytes(vector), spoil), vectorOf, [vectorBytes])
@@ -243,7 +244,7 @@ describe('spoilt bytes', () => {
     )
   })
 
-  test('of an identity are refused, or are the one encoding of what they say', () => {
+  test('of an identity are refused or canonical', () => {
     fc.assert(
       fc.property(identities, mutations, (identity, spoil) => {
         assertCanonical(mutate(encodeIdentity(identity), spoil), decodeIdentity, [encodeIdentity])
@@ -294,7 +295,7 @@ test('an object whose versions are out of order or come twice is refused', () =>
   }
 })
 
-test('a counter that no node can have minted is refused', () => {
+test('an impossible counter is refused', () => {
   const actor = makeActor('incarnat', 1)
   const vector = vectorBytes(new Map([[actor, 2 ** 48]]))
   assert.throws(() => vectorOf(vector), DecodeError)
@@ -313,7 +314,7 @@ test('the checksum of a row covers its key: a row under another key is refused',
   assert.throws(() => decodeRow(other, bytes), DecodeError)
 })
 
-/** Versions with bytes that compare by what is in them. */
+/** Normalises byte arrays for deep comparison. */
 function plain(versions: Versions): unknown[] {
   return versions.map(({ value, contentHash, ...rest }) => ({
     ...rest,
@@ -322,7 +323,7 @@ function plain(versions: Versions): unknown[] {
   }))
 }
 
-// Spoilt flags may say of any value that it is kept apart; such an object has no whole form.
+// Corrupt flags may omit any value, and such an object has no whole form.
 function withoutMissingValue(version: Version): Version {
   return version.value === null && !version.tombstone
     ? { ...version, value: Buffer.alloc(0) }

@@ -22,7 +22,7 @@ const parsers = new Map<number, (row: Buffer) => unknown>([
   [0x74, parseTombstoneRowKey],
   [0x68, parseHintRowKey]
 ])
-/** Rows of each kind under keys that end too early, or name lengths that they do not have. */
+/** Keys of each kind that are truncated or have wrong lengths. */
 const malformed = [
   Buffer.from('6f20000000000000000009', 'hex'),
   Buffer.from('6f2000000000000000ffff61', 'hex'),
@@ -35,7 +35,7 @@ const malformed = [
 ]
 
 describe('a key in which bits have flipped', () => {
-  test('is told from those that can be read, for whatever bytes', () => {
+  test('is malformed exactly if it cannot be parsed', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...parsers.keys()),
@@ -55,7 +55,7 @@ describe('a key in which bits have flipped', () => {
     )
   })
 
-  test('is none that anything here writes', () => {
+  test('is not confused with a valid key', () => {
     const key = keyWithToken(7, 'name')
     const written = [
       key.row,
@@ -94,7 +94,7 @@ describe('a key in which bits have flipped', () => {
     })
   }
 
-  test('tells that rows are missing in its range, and ends what this node has minted', async () => {
+  test('reports missing rows in its range and ends the incarnation', async () => {
     const database = await memoryDatabase()
     const unreadable: RowRange[] = []
     const { store, told } = await openStore(database, {
@@ -108,7 +108,7 @@ describe('a key in which bits have flipped', () => {
         onUnreadable: (range) => unreadable.push(range)
       }
     })
-    put(store, keyWithToken(0, 'minted'), writeOf('value'))
+    put(store, keyWithToken(0, 'generated'), writeOf('value'))
     const [row] = malformed
     assert.ok(row !== undefined)
     await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })
@@ -117,7 +117,7 @@ describe('a key in which bits have flipped', () => {
     const { rows } = await store.scan(range, 100)
     assert.deepEqual(
       rows.map(({ key }) => String(key.key)),
-      ['minted']
+      ['generated']
     )
     assert.deepEqual(unreadable, [range])
     assert.equal(told.incarnations, before + 1)

@@ -23,7 +23,7 @@ test('a quarantine is listed in whole pages, however large the values in it are'
   assert.equal(rest.length, 10)
 })
 
-test('an entry that is damaged is gone, for the count as well, and no later start finds it', async () => {
+test('a damaged entry is deleted and no longer counted', async () => {
   const database = { ...(await memoryDatabase()), close: async () => {} }
   const { store, settle, told } = await openStore(database)
   const quarantine = new QuarantineStore(store, 1e9)

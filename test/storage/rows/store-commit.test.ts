@@ -35,13 +35,13 @@ function watch(...promises: Promise<void>[]): string[] {
 }
 
 describe('group commit', () => {
-  test('two mutations of a key in one turn see each other and are one batch', async () => {
+  test('two mutations of a key in one tick see each other and share a batch', async () => {
     const { store, database, endTick, told } = await openHeld()
     const first = put(store, key, writeOf('one'))
     const second = put(store, key, writeOf('two'))
     assert.equal(second.result.versions.length, 2)
     assert.deepEqual(valuesOf(store, key), ['one', 'two'])
-    assert.equal(database.held.length, 0, 'nothing is written before the turn ends')
+    assert.equal(database.held.length, 0, 'nothing is written before the tick ends')
     endTick()
     assert.equal(database.held.length, 1)
     await database.next().release()
@@ -65,7 +65,7 @@ describe('group commit', () => {
     assert.equal((await rowsUnder(database, 'o')).length, 1)
   })
 
-  test('what comes while a batch is being written forms the next one', async () => {
+  test('mutations during a write form the next batch', async () => {
     const { store, database, endTick } = await openHeld()
     const settled = watch(put(store, key, writeOf('one')).durable)
     endTick()
@@ -116,7 +116,7 @@ describe('group commit', () => {
     assert.equal((await rowsUnder(database, 'o')).length, 0)
   })
 
-  test('a mutation that changes nothing is durable when what it saw is', async () => {
+  test('a mutation that changes nothing waits for the row that it read', async () => {
     const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
     const settled = watch(store.mutate(key, () => ({ next: null, result: null })).durable)
@@ -130,7 +130,7 @@ describe('group commit', () => {
     assert.deepEqual(settled, ['0 resolved'])
   })
 
-  test('batches are synced with `fsync` and only with it', async () => {
+  test('puts are synced only with `fsync`', async () => {
     for (const durability of ['fsync', 'os'] as const) {
       const { store, database, endTick } = await openHeld(durability)
       put(store, key, writeOf('one'))
@@ -139,7 +139,7 @@ describe('group commit', () => {
     }
   })
 
-  test('what `change` throws is thrown, and nothing has changed', async () => {
+  test('an error of `change` propagates and changes nothing', async () => {
     const { store, database, endTick } = await openHeld()
     put(store, key, writeOf('one'))
     assert.throws(
@@ -171,7 +171,7 @@ describe('a batch that fails', () => {
     })
   }
 
-  test('fails all who wait, stops the store once, and is not tried again', async () => {
+  test('rejects all waiters, stops the store once, and is not retried', async () => {
     const { store, database, endTick, told } = await openHeld()
     const writing = put(store, key, writeOf('one')).durable
     endTick()
@@ -226,7 +226,7 @@ test('writes that outrun the disk are refused as overloaded, and taken again lat
   write()
 })
 
-test('what the node keeps of itself comes back, and a damaged row of it counts as none', async () => {
+test('meta rows round-trip, and a damaged one counts as missing', async () => {
   const { store, database, settle } = await openHeld()
   database.holding = false
   const kept = store.writeMeta('name', Buffer.from('content'))

@@ -30,7 +30,7 @@ async function openDamaged() {
 }
 
 describe('a damaged row', () => {
-  test('is no answer to a read, is told, and ends the incarnation', async () => {
+  test('fails the read, is reported, and ends the incarnation', async () => {
     const { store, told, incarnation } = await openDamaged()
     assert.throws(() => store.read(key), DamagedRowError)
     assert.deepEqual(
@@ -42,17 +42,17 @@ describe('a damaged row', () => {
     assert.deepEqual(valuesOf(store, keyOf('other')), ['intact'])
   })
 
-  test('counts as none for a mutation, which heals it', async () => {
+  test('counts as missing for a mutation, which heals it', async () => {
     const { store, settle, version, told } = await openDamaged()
     const { row } = take(store, key, [version])
     assert.deepEqual(row?.versions, [version])
-    assert.equal(row?.localActor, null, 'this node may have forgotten what it minted here')
+    assert.equal(row?.localActor, null, 'this node may have forgotten what it generated here')
     assert.equal(told.damage.length, 1)
     await settle()
     assert.deepEqual(valuesOf(store, key), ['one'])
   })
 
-  test('a write on it goes on under a new actor of a new incarnation', async () => {
+  test('is overwritten under a new incarnation', async () => {
     const { store, version, incarnation } = await openDamaged()
     const { result } = put(store, key, writeOf('two'))
     assert.notEqual(result.version.dot.actor, version.dot.actor)
@@ -60,7 +60,7 @@ describe('a damaged row', () => {
     assert.equal(take(store, key, [version]).row?.versions.length, 2)
   })
 
-  test('shows up in a walk as a row that is not there to read', async () => {
+  test('appears in a scan as a null row', async () => {
     const { store } = await openDamaged()
     const { rows } = await store.scan(partitionRange(0, 1), 10)
     assert.deepEqual(
@@ -72,14 +72,14 @@ describe('a damaged row', () => {
     )
   })
 
-  test('that is read again and again does not draw an incarnation each time', async () => {
+  test('ends only one incarnation, however often it is read', async () => {
     const { store } = await openDamaged()
     for (let i = 0; i < 100; i++) assert.throws(() => store.read(key), DamagedRowError)
     const { ended } = store.dotGenerator
     assert.ok(ended.length <= 2, `${ended.length} incarnations have ended over one damaged row`)
   })
 
-  test('is what a failing read of the database amounts to', async () => {
+  test('is assumed when the database fails to read it', async () => {
     const database = await memoryDatabase()
     const failing = {
       ...database,
@@ -94,8 +94,8 @@ describe('a damaged row', () => {
   })
 })
 
-describe('a damaged value that is kept apart', () => {
-  test('makes the whole row count as none: its siblings may cover what it alone had replaced', async () => {
+describe('a damaged large value', () => {
+  test('makes the whole row count as missing', async () => {
     const database = await memoryDatabase()
     const { store, settle } = await openStore(database)
     const large = Buffer.alloc(inlineValueBytesMax + 1, 'x')
@@ -113,7 +113,7 @@ describe('a damaged value that is kept apart', () => {
     assert.equal((await rowsUnder(database, 'v')).length, 0, 'no value is left behind')
   })
 
-  test('is known also where the row itself could not be read for a while', async () => {
+  test('is detected after the row itself was briefly unreadable', async () => {
     const database = await memoryDatabase()
     let isFailing = false
     const { store, settle } = await openStore({

@@ -54,7 +54,7 @@ describe('an incarnation', () => {
     await opening
   })
 
-  test('ends at every stop, also one in order: the disk may be an old copy', async () => {
+  test("ends even at a clean stop, because the disk may be an old copy", async () => {
     const database = await lastingDatabase()
     const first = await openStore(database)
     put(first.store, key, writeOf('one'))
@@ -80,7 +80,7 @@ describe('an incarnation', () => {
     assert.ok(isOfIncarnation(dot.actor, store.dotGenerator.incarnation))
   })
 
-  test('ends where what the node knew of itself is damaged', async () => {
+  test("ends if the identity row is damaged", async () => {
     const database = await lastingDatabase()
     const first = await openStore(database)
     await first.store.close()
@@ -91,7 +91,7 @@ describe('an incarnation', () => {
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
   })
 
-  test('of an empty directory is one that no other has', async () => {
+  test("of an empty directory is unique", async () => {
     const incarnations = new Set<string>()
     for (let i = 0; i < 20; i++) {
       incarnations.add((await openStore(await memoryDatabase())).store.dotGenerator.incarnation)
@@ -110,7 +110,7 @@ describe('an incarnation', () => {
     assert.deepEqual(store.dotGenerator.ended, [incarnation])
   })
 
-  test('ends once for all the damage that is found before it mints again', async () => {
+  test("ends once for all damage found before the next write", async () => {
     const database = await memoryDatabase()
     const { store, settle } = await openStore(database)
     const keys = Array.from({ length: 100 }, (_, i) => keyOf(`key ${i}`))
@@ -172,7 +172,7 @@ describe('a store that is closing', () => {
     assert.deepEqual(identityOn(database), { ...store.dotGenerator.identity(true) })
   })
 
-  test('mints no dot that the mark of a clean stop does not know of', async () => {
+  test("generates no dot after the mark of a clean stop", async () => {
     const database = await lastingDatabase()
     const held = new HeldDatabase(database)
     const { store } = await openStore(held)
@@ -191,7 +191,10 @@ describe('a store that is closing', () => {
     const next = await openStore(database)
     const { counter } = put(next.store, key, writeOf('next')).result.version.dot
     const sameIncarnation = next.store.dotGenerator.incarnation === store.dotGenerator.incarnation
-    assert.ok(!sameIncarnation || counter > generated, `${counter} was minted before the stop, too`)
+    assert.ok(
+      !sameIncarnation || counter > generated,
+      `${counter} was generated before the stop, too`
+    )
   })
 
   test('calls no row damaged because the database is closed', async () => {
@@ -205,7 +208,7 @@ describe('a store that is closing', () => {
 })
 
 describe('the actor of a row', () => {
-  test('goes on for a writer who has seen all that it has on the row', async () => {
+  test("continues for a client that has seen all its dots in the row", async () => {
     const { store } = await openStore(await memoryDatabase())
     const first = put(store, key, writeOf('one')).result
     const second = put(store, key, writeOf('two', { context: first.context })).result
@@ -223,7 +226,7 @@ describe('the actor of a row', () => {
     assert.equal(third.versions.length, 2, 'what the first wrote has not been seen and stays')
   })
 
-  test('goes on on a row that was let go, where what came back knows what was minted last', async () => {
+  test("continues on a restored row that contains its last dot", async () => {
     const { store } = await openStore(await memoryDatabase())
     const first = put(store, key, writeOf('one')).result
     const second = put(store, key, writeOf('two', { context: first.context })).result
@@ -236,7 +239,7 @@ describe('the actor of a row', () => {
     assert.notEqual(writeOn(second.versions).actor, first.version.dot.actor, 'it lacks the next')
   })
 
-  test('is never one that was used before, whatever becomes of rows and incarnations', async () => {
+  test("is never reused", async () => {
     const { store } = await openStore(await memoryDatabase())
     const actors = Array.from({ length: 50 }, (_, i) => {
       if (i % 10 === 9) store.renewIncarnation('a test asks for it')

@@ -16,7 +16,7 @@ const keyAt = (first: number, rest: number) =>
 const remove = (store: Store, key: ObjectKey) =>
   store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
 
-/** All that a walk in slices of `limit` rows meets; `between` is called after each slice. */
+/** Scans all rows in slices of `limit`, and calls `between` after each slice. */
 async function walkAll(
   store: Store,
   limit: number,
@@ -37,8 +37,8 @@ async function walkAll(
   }
 }
 
-describe('a walk', () => {
-  test('meets every row once, in order, whatever the size of its slices', async () => {
+describe('a scan', () => {
+  test('returns every row once and in order, with any slice size', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
     for (let i = 0; i < 100; i++) put(store, numbered((i * 37) % 100), writeOf(`${i}`))
     await settle()
@@ -66,7 +66,7 @@ describe('a walk', () => {
     }
   })
 
-  test('shows rows as they are now, changes that are not yet written included', async () => {
+  test('includes staged changes', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
     for (let i = 0; i < 4; i++) put(store, numbered(i), writeOf('old'))
@@ -86,7 +86,7 @@ describe('a walk', () => {
     )
   })
 
-  test('meets rows that are new and not yet written', async () => {
+  test('includes staged new rows', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
     for (const i of [1, 4, 7]) put(store, numbered(i), writeOf('old'))
@@ -104,7 +104,7 @@ describe('a walk', () => {
   })
 })
 
-describe('a walk under concurrent writes', () => {
+describe('a scan under concurrent writes', () => {
   async function walkWhileWriting(store: Store, settle: () => Promise<void>): Promise<void> {
     const random = seededRandom(11)
     const total = 600
@@ -142,7 +142,7 @@ describe('a walk under concurrent writes', () => {
   })
 })
 
-test('a walk goes on where a slice holds fewer rows than asked for, because they are large', async (t) => {
+test('a scan continues after a slice that large rows cut short', async (t) => {
   const { store, settle } = await temporaryStore(t)
   const [first, ...others] = Array.from({ length: sliceRowsMax + 20 }, (_, i) => numbered(i))
   assert.ok(first !== undefined)
@@ -157,7 +157,7 @@ test('a walk goes on where a slice holds fewer rows than asked for, because they
   assert.equal(names.length, 1 + others.length)
 })
 
-test('a value kept apart is not read by a walk, and its row is none of the walk', async () => {
+test('a scan does not read large values', async () => {
   const database = await memoryDatabase()
   const { store, settle } = await openStore(database)
   put(store, numbered(1), writeOf('x'.repeat(9000)))

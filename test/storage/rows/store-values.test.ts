@@ -75,7 +75,7 @@ describe('values above the inline limit', () => {
     assert.equal(await valueRowCount(database), 0)
   })
 
-  test('stay when another version joins theirs, and when the object comes once more', async () => {
+  test('survive a new sibling and a repeated merge', async () => {
     const { database, store, settle, versions } = await openWith(large)
     put(store, key, writeOf('beside'))
     take(store, key, versions)
@@ -94,10 +94,10 @@ describe('values above the inline limit', () => {
   })
 })
 
-describe('damage in a value that is kept apart', () => {
+describe('damage in a large value', () => {
   const readValue = (store: Store): unknown => valuesOf(store, key)
 
-  test('is noticed: told to the owner, and the incarnation ends', async () => {
+  test('is reported and ends the incarnation', async () => {
     const { database, store, told } = await openWith(large)
     const { incarnation } = store.dotGenerator
     await damageValueRows(database)
@@ -129,11 +129,11 @@ describe('damage in a value that is kept apart', () => {
     assert.deepEqual(readValue(store), [large, 'small'])
   })
 
-  test('takes the row along: it is no answer to a read until it is healed', async () => {
+  test('fails reads of the whole row until it is healed', async () => {
     const { database, store } = await openWith(large, 'small')
     await damageValueRows(database)
     assert.throws(() => readValue(store), DamagedRowError)
-    // Half an answer would count towards a quorum, and the other half may be nowhere else among those that answer.
+    // A partial row would count towards a quorum that may have no other copy of the value.
     assert.throws(() => store.read(key), DamagedRowError)
   })
 
@@ -147,7 +147,7 @@ describe('damage in a value that is kept apart', () => {
     assert.equal(await valueRowCount(database), 0)
   })
 
-  test('is not what a reader meets whose object has been overwritten meanwhile', async () => {
+  test('is not reported for a value that was superseded during a read', async () => {
     const { store, settle, told, context } = await openWith(large)
     const old = store.read(key)
     assert.ok(old !== null)

@@ -18,7 +18,7 @@ const range = { from: Buffer.from('x'), to: Buffer.from('y') }
 const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer | null }[]) =>
   rows.map(({ key, content }) => [key.toString(), content?.toString() ?? null])
 
-describe('a row that is no object', () => {
+describe('a system row', () => {
   test('is read back as it is staged, before and after it is written', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
     assert.equal(store.readSystemRow(rowKey('a')), null)
@@ -34,7 +34,7 @@ describe('a row that is no object', () => {
     assert.equal(store.readSystemRow(rowKey('a')), null)
   })
 
-  test('is compared and changed without anybody in between', async () => {
+  test('can be compared and changed atomically', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
     void store.changeSystemRows([putAside('a', 'old')])
@@ -42,7 +42,7 @@ describe('a row that is no object', () => {
     database.holding = true
     const isWritten = store.changeSystemRows([putAside('a', 'new')])
     endTick()
-    // The batch is under way: what it writes counts already.
+    // The batch in progress is already visible.
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'new')
     assert.equal(database.getSync(rowKey('a'))?.toString().includes('old'), true)
     void store.changeSystemRows([putAside('a', 'newer')])
@@ -80,7 +80,7 @@ describe('a row that is no object', () => {
     await durable
   })
 
-  test('stays as it is where the mutation that it goes alongside throws', async () => {
+  test('is unchanged if its mutation throws', async () => {
     const { store } = await openStore(await memoryDatabase())
     assert.throws(() =>
       store.mutate(
@@ -95,7 +95,7 @@ describe('a row that is no object', () => {
     assert.equal(store.pendingBytes, 0)
   })
 
-  test('is met by walks in order, with what is staged and without what is deleted', async () => {
+  test('is scanned in order, including staged changes', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
     for (const name of ['b', 'd', 'f']) void store.changeSystemRows([putAside(name, 'old')])
@@ -117,7 +117,7 @@ describe('a row that is no object', () => {
     ])
   })
 
-  test('is met by walks in order where slices end because of large rows', async (t) => {
+  test('is scanned in order when large rows cut slices short', async (t) => {
     const database = new HeldDatabase((await temporaryLevel(t)).database)
     const { store, settle, endTick } = await openStore(database)
     const large = 'x'.repeat(3 * 1024 * 1024)
@@ -144,10 +144,10 @@ describe('a row that is no object', () => {
     assert.ok(slices > 1, `${slices}`)
   })
 
-  test('that is damaged counts as none, shows in walks, and ends the incarnation once', async () => {
+  test('that is damaged counts as missing, appears in scans, and ends the incarnation once', async () => {
     const database = await memoryDatabase()
     const { store, settle, told } = await openStore(database)
-    put(store, keyOf('key'), writeOf('minted'))
+    put(store, keyOf('key'), writeOf('generated'))
     void store.changeSystemRows([putAside('a', 'one'), putAside('b', 'two')])
     await settle()
     const bytes = Buffer.from(database.getSync(rowKey('a')) ?? [])
@@ -165,7 +165,7 @@ describe('a row that is no object', () => {
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'again')
   })
 
-  test('that is damaged is none of the keys to be looked up on other replicas', async () => {
+  test('that is damaged is not fetched from other replicas', async () => {
     const database = await memoryDatabase()
     const { store, settle } = await openStore(database)
     put(store, keyOf('a'), writeOf('value'))
@@ -201,7 +201,7 @@ describe('the tombstone index', () => {
 })
 
 describe('sync', () => {
-  test('under `os` comes after all that was staged, in a batch that is synced', async () => {
+  test('with `os` writes a synced batch after all staged ones', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, endTick } = await openStore(database, { durability: 'os' })
     database.holding = true
@@ -223,7 +223,7 @@ describe('sync', () => {
     await synced
   })
 
-  test('under `fsync` waits for what was staged, and for nothing later', async () => {
+  test('with `fsync` waits only for earlier changes', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, endTick } = await openStore(database)
     database.holding = true

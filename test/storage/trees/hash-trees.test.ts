@@ -41,7 +41,7 @@ function digestsOf(snapshot: TreeSnapshot): string[] {
 }
 
 describe('the root of a hash tree', () => {
-  test('does not depend on the order in which rows came, changed and went', () => {
+  test('does not depend on the order of changes', () => {
     const law = fc.property(objects, fc.array(fc.nat()), digest, (rows, order, other) => {
       const shuffled = rows
         .map((row, i) => ({ row, place: order[i % Math.max(1, order.length)] ?? 0 }))
@@ -57,7 +57,7 @@ describe('the root of a hash tree', () => {
     fc.assert(law, lawRuns(60))
   })
 
-  test('is another one for another set of rows', () => {
+  test('differs for different rows', () => {
     const law = fc.property(objects, fc.nat(), digest, (rows, place, other) => {
       const row = rows[place % Math.max(1, rows.length)]
       fc.pre(row !== undefined && !Buffer.from(row.hash).equals(other))
@@ -69,7 +69,7 @@ describe('the root of a hash tree', () => {
     fc.assert(law, lawRuns(60))
   })
 
-  test('of equal rows is another one under another secret', async () => {
+  test('differs for different secrets', async () => {
     const { tree } = await deriveKeys('trees', 'another secret')
     const rows = [{ token: 1, hash: new Uint8Array(16) }]
     const others = new HashTrees({ partitions, hasher: tree })
@@ -77,7 +77,7 @@ describe('the root of a hash tree', () => {
     assert.notEqual(rootsOf(others)[0], rootsOf(treesOf(rows))[0])
   })
 
-  test('is the same where only pasts have changed', async () => {
+  test('ignores causal contexts', async () => {
     const a = await openWorld(await memoryDatabase())
     const b = await openWorld(await memoryDatabase())
     const key = keyWithToken(7, 'key')
@@ -97,7 +97,7 @@ describe('the root of a hash tree', () => {
 })
 
 describe('a snapshot', () => {
-  test('stays what it was, and leads from the root to the leaves that differ', () => {
+  test('is immutable and leads from the root to the differing leaves', () => {
     const law = fc.property(objects, objects, (before, after) => {
       const trees = treesOf(before)
       const old = trees.snapshot(0)
@@ -120,7 +120,7 @@ describe('a snapshot', () => {
     fc.assert(law, lawRuns(40))
   })
 
-  test('has no nodes but those of its levels', () => {
+  test('rejects nodes that do not exist', () => {
     const snapshot = treesOf([]).snapshot(0)
     for (const [level, index] of [
       [0, 1],
@@ -139,7 +139,7 @@ describe('a snapshot', () => {
   })
 })
 
-/** The leaves that differ, found the way an exchange finds them. */
+/** Finds the differing leaves by descending from the root. */
 function descend(a: TreeSnapshot, b: TreeSnapshot, level: number, index: number): number[] {
   if (Buffer.from(a.node(level, index)).equals(b.node(level, index))) return []
   if (level === 3) return [index]
@@ -155,7 +155,7 @@ function descend(a: TreeSnapshot, b: TreeSnapshot, level: number, index: number)
 describe('a listing', () => {
   const key = (i: number) => keyWithToken(2 ** 30 + i, `key ${i}`)
 
-  test('of a large leaf is exact for one moment, though writes go on', async () => {
+  test('of a large leaf is consistent under concurrent writes', async () => {
     const world = await openWorld(slowSlices(await memoryDatabase()))
     const { store, trees } = world
     const { partition, leaf } = trees.leafOf(key(0))
@@ -165,16 +165,16 @@ describe('a listing', () => {
     const listed = listLeaves(store, trees, partition, [leaf]).then(([result]) => {
       listing = result ?? null
     })
-    let turns = 0
-    for (; listing === null; turns++) {
-      // Half of the changes are far behind the place that the listing has come to.
-      const i = turns % 2 === 0 ? (turns * 7) % 200 : (turns * 101) % 1200
-      if (turns % 3 === 0) store.mutate(key(i), () => ({ next: none, result: null }))
-      else put(store, key(i), writeOf(`${turns}`, { coversAllHeld: true }))
+    let ticks = 0
+    for (; listing === null; ticks++) {
+      // Half of the changes are far behind the cursor.
+      const i = ticks % 2 === 0 ? (ticks * 7) % 200 : (ticks * 101) % 1200
+      if (ticks % 3 === 0) store.mutate(key(i), () => ({ next: none, result: null }))
+      else put(store, key(i), writeOf(`${ticks}`, { coversAllHeld: true }))
       await new Promise((resolve) => setImmediate(resolve))
     }
     await listed
-    assert.ok(turns > 10, 'the listing took several slices')
+    assert.ok(ticks > 10, 'the listing took several slices')
     const { entries, agrees } = listing as LeafListing
     assert.ok(agrees)
     assert.deepEqual(
@@ -183,7 +183,7 @@ describe('a listing', () => {
     )
   })
 
-  test('says what a leaf holds, tombstones included', async () => {
+  test('includes tombstones', async () => {
     const { store, trees, keeper } = await openWorld(await memoryDatabase())
     const { partition, leaf } = trees.leafOf(key(0))
     put(store, key(0), writeOf('x'.repeat(5000)))

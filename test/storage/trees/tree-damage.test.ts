@@ -61,7 +61,7 @@ async function assertExact(world: TreeWorld): Promise<void> {
 }
 
 describe('a scrub', () => {
-  test('finds a row that vanished, sets the leaf right and ends the incarnation', async () => {
+  test('finds a vanished row, corrects the leaf and ends the incarnation', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const { incarnation } = world.store.dotGenerator
@@ -73,7 +73,7 @@ describe('a scrub', () => {
     assert.equal(await scrubRound(world), 0)
   })
 
-  test('finds a row that turned old', async () => {
+  test('finds a reverted row', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const old = Buffer.from(database.getSync(key(6).row) ?? [])
@@ -85,7 +85,7 @@ describe('a scrub', () => {
     await assertExact(world)
   })
 
-  test('finds damage in rows and in values that are kept apart', async () => {
+  test('finds damage in rows and large values', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const [version] = world.store.read(key(3))?.versions ?? []
@@ -101,7 +101,7 @@ describe('a scrub', () => {
     await assertExact(world)
     assert.equal(world.trees.keysIn(0), 2, 'damaged rows count as absent')
 
-    // Another replica's copy heals them, and the trees are again what they were.
+    // Another replica's copy restores the rows and the trees.
     const healthy = await filledWorld(await memoryDatabase())
     assert.equal(healthy.trees.keysIn(0), 4)
     take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
@@ -130,7 +130,7 @@ describe('a scrub', () => {
     }
   })
 
-  test('never blames a write that goes on beside it', async () => {
+  test('never reports a concurrent write', async () => {
     const world = await filledWorld(slowSlices(await memoryDatabase()))
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
     await atRest(world)
@@ -151,7 +151,7 @@ describe('a scrub', () => {
     await assertExact(world)
   })
 
-  test('puts back what is missing in the tombstone index', async () => {
+  test('restores missing entries of the tombstone index', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     put(world.store, key(9), writeOf(null))
@@ -161,7 +161,7 @@ describe('a scrub', () => {
     assert.notEqual(world.store.readSystemRow(tombstoneRowKey(key(9))), null)
   })
 
-  test('goes on where it stopped, also within a partition, and round and round', async () => {
+  test('resumes at its cursor and wraps around', async () => {
     const world = await filledWorld(await memoryDatabase())
     const counts: number[] = []
     for (let rounds = 0; rounds < 2; ) {
@@ -180,19 +180,19 @@ describe('a scrub', () => {
     ['fast', 0],
     ['slow', 1]
   ] as const) {
-    test(`lets others have a turn as often as reading values takes time (${pace})`, async () => {
+    test(`lets others have a tick as often as reading values takes time (${pace})`, async () => {
       const world = await openWorld(await memoryDatabase())
       for (let i = 0; i < 60; i++) put(world.store, key(i / 4), writeOf('x'.repeat(5000)))
       await atRest(world)
       const { rows } = await world.store.scan(partitionRange(0, 1), 256)
-      let [nowMs, looks, turns] = [0, 0, 0]
+      let [nowMs, looks, ticks] = [0, 0, 0]
       const monotonic = () => {
         looks++
         nowMs += msPerLook
         return nowMs
       }
       const set = (callback: () => void) => {
-        turns++
+        ticks++
         return { timer: setImmediate(callback) }
       }
       const timers = { set, clear() {}, atEndOfTick() {} }
@@ -200,13 +200,13 @@ describe('a scrub', () => {
       scrub.visit(rows)
       await scrub.afterSlice()
       assert.ok(looks > 60)
-      assert.equal(turns, msPerLook === 0 ? 0 : 30)
+      assert.equal(ticks, msPerLook === 0 ? 0 : 30)
     })
   }
 })
 
 describe('a check of the rows around a key', () => {
-  test('finds one that vanished, and reads nothing where there should be none', async () => {
+  test('finds a vanished row, and does not read an empty leaf', async () => {
     const memory = await memoryDatabase()
     let slices = 0
     const slice = (from: Buffer, to: Buffer, limit: number) => {
@@ -226,7 +226,7 @@ describe('a check of the rows around a key', () => {
 })
 
 describe('a verification', () => {
-  test('that is asked for again while it goes on is carried out once', async () => {
+  test('is shared by concurrent callers', async () => {
     const memory = await memoryDatabase()
     let slices = 0
     const slice = (from: Buffer, to: Buffer, limit: number) => {
@@ -249,7 +249,7 @@ describe('a verification', () => {
 })
 
 describe('damage', () => {
-  test('that a read meets has its leaf counted again before the next snapshot', async () => {
+  test('found by a read has its leaf recounted before the next snapshot', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     await flip(database, key(7).row)
@@ -261,7 +261,7 @@ describe('damage', () => {
     assert.deepEqual(world.mismatches, [], 'it was told as damage already')
   })
 
-  test('that has passed is none: the row counts again, and what replaces it is counted once', async () => {
+  test('that was transient leaves the row and its successor counted once', async () => {
     const database = await memoryDatabase()
     let isFailing = false
     const failing: Database = {
@@ -290,7 +290,7 @@ describe('damage', () => {
     assert.deepEqual(world.mismatches, [])
   })
 
-  test('is remembered over a crash by the mark of its leaf and those around it', async () => {
+  test('survives a crash through the dirty mark of its leaf', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.write('all')
@@ -332,13 +332,13 @@ describe('damage', () => {
     assert.equal(world.trees.of(0).marks.size > 0, false)
   })
 
-  test('that is met behind the place of a count has the leaf counted once more', async () => {
+  test('behind the cursor of a recount has the leaf counted again', async () => {
     const database = await memoryDatabase()
     const world = await openWorld(slowSlices(database))
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
     await atRest(world)
     const verified = world.keeper.verify(0)
-    for (let turns = 0; turns < 4; turns++) await nextTick()
+    for (let ticks = 0; ticks < 4; ticks++) await nextTick()
     await flip(database, keyWithToken(0, 'many 0').row)
     assert.throws(() => world.store.read(keyWithToken(0, 'many 0')))
     assert.deepEqual(await verified, [0])
@@ -346,7 +346,7 @@ describe('damage', () => {
     await assertExact(world)
   })
 
-  test('that was found and set right is not found once more after a crash', async () => {
+  test('that was corrected is not reported again after a crash', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.write('all')
@@ -358,7 +358,7 @@ describe('damage', () => {
     assert.deepEqual(await next.keeper.verify(1), [])
   })
 
-  test('that a listing comes upon is set right and told', async () => {
+  test('found by a listing is corrected and reported', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const { partition, leaf } = world.trees.leafOf(key(8))
@@ -368,7 +368,7 @@ describe('damage', () => {
     assert.equal((await world.keeper.listAll(partition, [leaf]))[0]?.agrees, true)
   })
 
-  test('of files that cannot be read keeps its partition from being compared, and no other', async () => {
+  test('of files blocks only the affected partition', async () => {
     const database = await memoryDatabase()
     let isBroken = false
     const broken: Database = {
@@ -387,7 +387,7 @@ describe('damage', () => {
     assert.equal((await trustedSnapshot(world, 3)).keys, 4)
   })
 
-  test('is not looked for in a partition that does not exist, which adds none to the trees', async () => {
+  test('cannot be searched for in a partition that does not exist', async () => {
     const world = await filledWorld(await memoryDatabase())
     await assert.rejects(world.keeper.verify(9), /the partition exists/)
     assert.equal(world.trees.partitions, 4)
@@ -395,7 +395,7 @@ describe('damage', () => {
     await assertExact(world)
   })
 
-  test('is what verify answers with', async () => {
+  test('is returned by verify', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     await database.batch([{ type: 'del', key: key(4).row }], { sync: true })
@@ -423,7 +423,7 @@ describe('checkpoints', () => {
     return { database: counted, slices: () => slices }
   }
 
-  test('of a stop in order leave nothing to count', async () => {
+  test('of a clean stop leave nothing to recount', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.close()
@@ -436,7 +436,7 @@ describe('checkpoints', () => {
     assert.deepEqual(await rowsUnder(disk, 'd'), [])
   })
 
-  test('leave what was written to since, and the leaves around it, and only those', async () => {
+  test('leave only dirty leaves to recount', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.checkpoints.write('all')
@@ -464,7 +464,7 @@ describe('checkpoints', () => {
     assert.equal((await next.store.scanSystemRows(dirtyRange, 10)).rows.length, 0)
   })
 
-  test('that are missing leave all leaves in doubt, but in a new database', async () => {
+  test('that are missing leave all leaves unconfirmed, except in a new database', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     assert.ok(!world.trees.of(0).unconfirmed.has(0))
@@ -478,7 +478,7 @@ describe('checkpoints', () => {
     assert.ok(!!stopped.trees.of(0).unconfirmed.has(0), 'a stop in order makes nothing of it sure')
   })
 
-  test('that are missing leave all leaves in doubt where what the node wrote of itself is damaged, too', async () => {
+  test('that are missing leave all leaves unconfirmed if the identity is damaged too', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.store.drained()
@@ -487,7 +487,7 @@ describe('checkpoints', () => {
     assert.ok([0, 1, 2, 3].every((p) => !!next.trees.of(p).unconfirmed.has(0)))
   })
 
-  test('that are missing do not make rows count that go before they are counted', async () => {
+  test('that are missing do not miscount rows deleted before the recount', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.store.drained()
@@ -502,7 +502,7 @@ describe('checkpoints', () => {
     assert.equal(next.trees.keysIn(partition), rows)
   })
 
-  test('of another secret, or damaged, are not believed', async () => {
+  test('that are damaged or of another secret are ignored', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
     await world.keeper.close()
@@ -527,7 +527,7 @@ describe('checkpoints', () => {
   })
 })
 
-test('a checkpoint of another secret is not believed later either, when that secret is back', async () => {
+test('a checkpoint of another secret stays invalid when that secret returns', async () => {
   const disk = await JournaledDatabase.open()
   const world = await filledWorld(disk)
   await world.keeper.close()
@@ -539,7 +539,7 @@ test('a checkpoint of another secret is not believed later either, when that sec
   await assertExact(await openWorld(await otherDisk.afterCrash(0)))
 })
 
-test('all of it holds on LevelDB', async (t) => {
+test('the trees match the rows on a real LevelDB', async (t) => {
   const { database } = await temporaryLevel(t)
   const world = await openWorld(database, { partitions: 8 })
   const many = (i: number) => keyWithToken(((i % 3000) * 2654435761) % 2 ** 32, `key ${i % 3000}`)
@@ -552,13 +552,13 @@ test('all of it holds on LevelDB', async (t) => {
   await assertExact(world)
   assert.equal(await scrubRound(world, 500), 0)
   assert.deepEqual(world.mismatches, [])
-  // As after a kill: the same files, of which another process only knows what is on disk.
+  // Reopens the same files without a clean stop.
   const next = await openWorld(database, { partitions: 8 })
   await atRest(next)
   assert.deepEqual(leavesOfTrees(next.trees), leavesOfTrees(world.trees))
 })
 
-test('trees are counted again where no file could be opened for a while, with damage about or not', async () => {
+test('trees are recounted after a shortage of file descriptors', async () => {
   for (const isDamaged of [false, true]) {
     const memory = await memoryDatabase()
     let isFlooded = false

@@ -36,7 +36,7 @@ type Step =
     }
   | { kind: 'loseRow' | 'read'; key: number }
   | { kind: 'invalidate' | 'list' | 'verify'; key: number }
-  | { kind: 'turns' | 'crash' | 'scrub'; count: number }
+  | { kind: 'ticks' | 'crash' | 'scrub'; count: number }
   | { kind: 'checkpoint' | 'stop' | 'settle' }
 
 const anyKey = fc.nat({ max: keyCount - 1 })
@@ -49,7 +49,7 @@ const looks: fc.Arbitrary<Step> = fc.record({
   key: anyKey
 })
 const pauses: fc.Arbitrary<Step> = fc.record({
-  kind: fc.constantFrom('turns', 'scrub'),
+  kind: fc.constantFrom('ticks', 'scrub'),
   count: fc.integer({ min: 1, max: 6 })
 })
 const keeping: fc.Arbitrary<Step> = fc.record({ kind: fc.constantFrom('checkpoint', 'settle') })
@@ -67,7 +67,7 @@ const losses: fc.Arbitrary<Step> = fc.record({ kind: fc.constant('loseRow' as co
 class Life {
   database: JournaledDatabase
   world: TreeWorld
-  /** What runs beside the steps. */
+  /** Background operations. */
   #running: Promise<unknown>[] = []
 
   private constructor(database: JournaledDatabase, world: TreeWorld) {
@@ -83,13 +83,13 @@ class Life {
   async step(step: Step): Promise<void> {
     const { store, keeper, trees } = this.world
     switch (step.kind) {
-      case 'turns':
+      case 'ticks':
         for (let i = 0; i < step.count; i++) await nextTick()
         return
       case 'settle':
         return store.drained()
       case 'checkpoint':
-        // As repair does where all replicas are equal.
+        // As anti-entropy does when all replicas are equal.
         for (let partition = 0; partition < partitions; partition++) trees.confirm(partition)
         return this.#beside(keeper.checkpoints.write('all', 1))
       case 'scrub':
@@ -152,7 +152,7 @@ class Life {
   }
 
   #beside(work: Promise<unknown>): void {
-    // What was running when a node stopped ends with an error; anything else shows in the trees.
+    // A stop fails running operations. Any other fault shows in the trees.
     this.#running.push(work.catch(() => {}))
   }
 
@@ -161,7 +161,7 @@ class Life {
     this.world = await openWorld(database, { partitions })
   }
 
-  /** Everything ends; reads find all damage there is. */
+  /** Waits for all operations, then reads every row to find all damage. */
   async rest(): Promise<void> {
     await Promise.all(this.#running)
     await atRest(this.world)
@@ -197,8 +197,8 @@ async function checkIndex({ world: { store, trees } }: Life): Promise<void> {
   assert.equal(trees.partitions, partitions)
 }
 
-describe('hash trees are what the rows add up to', () => {
-  test('whatever is written, looked at, checkpointed, stopped and crashed', async () => {
+describe('hash trees match their rows', () => {
+  test('after any writes, listings, checkpoints, stops and crashes', async () => {
     const steps = fc.array(
       fc.oneof(
         { weight: 8, arbitrary: changes },
@@ -225,7 +225,7 @@ describe('hash trees are what the rows add up to', () => {
     await fc.assert(law, lawRuns(150))
   })
 
-  test('and damage, once a read has met it', async () => {
+  test('after a read has found damage', async () => {
     const steps = fc.array(
       fc.oneof(
         { weight: 8, arbitrary: changes },
@@ -248,7 +248,7 @@ describe('hash trees are what the rows add up to', () => {
     await fc.assert(law, lawRuns(150))
   })
 
-  test('and losses, once somebody has counted', async () => {
+  test('after a recount has found losses', async () => {
     const steps = fc.array(
       fc.oneof(
         { weight: 8, arbitrary: changes },

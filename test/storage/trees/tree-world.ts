@@ -12,13 +12,12 @@ export const { tree: hasher } = await deriveKeys('trees', 'a secret')
 export interface TreeWorld extends OpenedStore {
   readonly trees: HashTrees
   readonly keeper: TreeKeeper
-  /** Leaves that were not what their rows add up to: `partition/leaf`. */
+  /** The reported mismatches, as `partition/leaf`. */
   readonly mismatches: string[]
-  /** What the keeper has warned of. */
   readonly warnings: object[]
 }
 
-/** A store with hash trees, on the turns of the real event loop. */
+/** A store with hash trees on the real event loop. */
 export async function openWorld(
   database: Database,
   options: { readonly partitions?: number; readonly hasher?: typeof hasher } = {}
@@ -53,7 +52,7 @@ export function keyWithToken(first: number, name: string): ObjectKey {
   return makeObjectKey(token, Buffer.from('bucket'), Buffer.from(name))
 }
 
-/** What the trees should be: the leaves that hold something, as `partition/leaf`, with their count and sums. */
+/** Computes the expected count and sums of each non-empty `partition/leaf` from the rows. */
 export async function leavesOfRows(store: Store, trees: HashTrees): Promise<Map<string, string>> {
   const sums = new Map<string, bigint[]>()
   let { from } = partitionRange(0, 1)
@@ -80,7 +79,7 @@ export async function leavesOfRows(store: Store, trees: HashTrees): Promise<Map<
   return new Map([...sums].sort().map(([place, lanes]) => [place, lanes.join(' ')]))
 }
 
-/** What the trees are, in the same form. */
+/** The actual leaves, in the same form. */
 export function leavesOfTrees(trees: HashTrees): Map<string, string> {
   const found: [string, string][] = []
   for (let partition = 0; partition < trees.partitions; partition++) {
@@ -99,7 +98,7 @@ export async function atRest({ keeper, trees, store }: TreeWorld): Promise<void>
   await store.drained()
 }
 
-/** A database that reads slices as a disk does: what they show is some turns old when it arrives. */
+/** Delays slices by a few ticks, as a disk does. */
 export function slowSlices(database: Database): Database {
   return {
     getSync: (key) => database.getSync(key),

@@ -42,7 +42,7 @@ const contextIn = (store: Store) => contextOf(store.read(key)?.versions ?? [])
 const open = async () => (await openStore(await memoryDatabase())).store
 
 describe('too many siblings', () => {
-  test('are refused by name, and nothing has changed', async () => {
+  test('are refused without changing the row', async () => {
     const store = await open()
     for (let i = 0; i < 3; i++) put(store, key, writeOf(`${i}`), 3)
     const before = store.read(key)
@@ -58,7 +58,7 @@ describe('too many siblings', () => {
     assert.deepEqual(valuesOf(store, key), ['merged'])
   })
 
-  test('that came from elsewhere may still be made fewer, one by one', async () => {
+  test('from another replica can be reduced one by one', async () => {
     const store = await open()
     const contexts = Array.from(
       { length: 5 },
@@ -71,8 +71,8 @@ describe('too many siblings', () => {
   })
 })
 
-describe('what is dead', () => {
-  test('counts as no sibling, however often a key is written blindly and deleted', async () => {
+describe('a dead version', () => {
+  test('is no sibling after repeated blind writes and deletes', async () => {
     const store = await open()
     for (let round = 0; round < 9; round++) {
       const { context } = put(store, key, writeOf(`${round}`), 3).result
@@ -83,7 +83,7 @@ describe('what is dead', () => {
     assert.deepEqual(valuesOf(store, key), ['blind'])
   })
 
-  test('counts as no sibling where it has expired', async () => {
+  test('is no sibling if it has expired', async () => {
     const store = await open()
     for (let i = 0; i < 3; i++) put(store, key, writeOf(`${i}`, { ttlMs: 1000 }), 3)
     assert.throws(() => put(store, key, writeOf('too early'), 3), { code: 'too_many_siblings' })
@@ -91,7 +91,7 @@ describe('what is dead', () => {
     assert.deepEqual(valuesOf(store, key), ['blind'])
   })
 
-  test('is what has expired by the clocks of others too, unless the key has no room left', async () => {
+  test('must have expired by the other clocks too, unless the key is full', async () => {
     const store = await open()
     put(store, key, writeOf('for a second', { ttlMs: 1000 }), 3)
     put(store, key, writeOf('one'), 3, laterMs, 0)
@@ -101,7 +101,7 @@ describe('what is dead', () => {
     assert.deepEqual(valuesOf(store, key), ['one', 'three', 'two'])
   })
 
-  test('gives way with all that it has overwritten, and live siblings stay', async () => {
+  test('is superseded with its causal context, and live siblings stay', async () => {
     const store = await open()
     const { version, context } = put(store, key, writeOf('deleted')).result
     put(store, key, writeOf('unseen'))
@@ -116,7 +116,7 @@ describe('what is dead', () => {
   })
 })
 
-describe('siblings with too many bytes together', () => {
+describe('siblings above the total size limit', () => {
   const quarter = Buffer.alloc(objectBytesMax / 4)
   const openFull = async () => {
     const store = await open()
@@ -129,7 +129,7 @@ describe('siblings with too many bytes together', () => {
     details: { siblings: 4, objectBytes: objectBytesMax + 1, objectBytesMax }
   }
 
-  test('are refused by name, and nothing has changed', async () => {
+  test('are refused without changing the row', async () => {
     const { store, first } = await openFull()
     const before = store.read(key)
     assert.throws(() => put(store, key, writeOf('1')), refusal)
@@ -138,7 +138,7 @@ describe('siblings with too many bytes together', () => {
     assert.equal(store.read(key), before)
   })
 
-  test('are settled, deleted, and replaced by what is no larger', async () => {
+  test('can be resolved, deleted, or replaced without growing', async () => {
     const { store, first, second } = await openFull()
     put(store, key, writeOf(quarter, { context: first }))
     put(store, key, writeOf(null, { context: second }))
@@ -148,7 +148,7 @@ describe('siblings with too many bytes together', () => {
     assert.equal(store.read(key)?.versions.length, 1)
   })
 
-  test('are taken from another replica, and may be made fewer', async () => {
+  test('are accepted from another replica and can be reduced', async () => {
     const [{ store }, { store: other }] = [await openFull(), await openFull()]
     const object = encodeObject(other.withValues(key, other.read(key)?.versions ?? []), 'whole')
     take(store, key, decodeForeignObject(object))
@@ -162,14 +162,14 @@ describe('siblings with too many bytes together', () => {
     assert.deepEqual(valuesOf(store, key), [null])
   })
 
-  test('are no matter where one value alone is larger', async () => {
+  test('do not limit a single value', async () => {
     const store = await open()
     put(store, key, writeOf(Buffer.alloc(objectBytesMax + 1)))
     assert.equal(store.read(key)?.versions.length, 1)
   })
 })
 
-describe('the past of a key', () => {
+describe('the causal context of a key', () => {
   test('stays short however often writers overtake each other', async () => {
     const store = await open()
     for (let i = 0; i < 200; i++) {
@@ -181,7 +181,7 @@ describe('the past of a key', () => {
     assert.deepEqual(valuesOf(store, key), ['one', 'two'])
   })
 
-  test('stays short where the latest write wins, whoever it is', async () => {
+  test('stays short with `lww` and any coordinator', async () => {
     const stores = [await open(), await open()]
     const putLatest = (store: Store, context: VersionVector, nowMs: number) =>
       store.mutate(key, (row) => {
@@ -211,7 +211,7 @@ describe('the past of a key', () => {
     }
   })
 
-  test('has what siblings have replaced, and not the siblings', async () => {
+  test('covers the versions that siblings superseded, but not the siblings', async () => {
     const store = await open()
     const first = put(store, key, writeOf('first')).result
     const second = put(store, key, writeOf('second', { context: first.context })).result
@@ -221,7 +221,7 @@ describe('the past of a key', () => {
     assert.ok(!covers(blind.context, first.version.dot), 'the writer has not seen what did that')
   })
 
-  test('is covered by no dot alone that has a live sibling among it', async () => {
+  test('has no dot whose interval covers a live sibling', async () => {
     const store = await open()
     const { version: sibling } = put(store, key, writeOf('sibling')).result
     const { version } = put(store, key, writeOf(null)).result
@@ -235,7 +235,7 @@ describe('a context that would be too long', () => {
     counter: 1
   })
 
-  /** As a key that was written through so many incarnations. */
+  /** A key that was written by that many incarnations. */
   const openLong = async (incarnations: number) => {
     const store = await open()
     const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
@@ -249,7 +249,7 @@ describe('a context that would be too long', () => {
   const shownBy = (store: Store) =>
     contextOfShown(store.read(key)?.versions ?? [], contextEntriesMax)
 
-  test('names the latest writes alone, and replaces all that these had seen', async () => {
+  test('holds only the heads, and supersedes all that they cover', async () => {
     const store = await openLong(contextEntriesMax)
     const shown = shownBy(store)
     assert.deepEqual([shown.headsOnly, shown.context.size], [true, 1])
@@ -260,7 +260,7 @@ describe('a context that would be too long', () => {
     assert.deepEqual(valuesOf(store, key), ['and next'])
   })
 
-  test('is of no use on a row that does not know those writes', async () => {
+  test('is refused by a row that does not know the heads', async () => {
     const shown = shownBy(await openLong(contextEntriesMax))
     const store = await open()
     put(store, key, writeOf('older'))
@@ -286,7 +286,7 @@ describe('a context that would be too long', () => {
     assert.equal(decodeObject(objectBytes)[0]?.causalContext.size, 70_002)
   })
 
-  test('leaves out of more nodes than it has room for, and claims nothing of them', async () => {
+  test('does not cover heads that it has no room for', async () => {
     const store = await open()
     const { version } = put(store, keyOf('source'), writeOf('from elsewhere')).result
     const siblings = Array.from({ length: contextEntriesMax + 5 }, (_, node) => {
@@ -302,7 +302,7 @@ describe('a context that would be too long', () => {
 })
 
 describe('a delete', () => {
-  test('with a context takes away what the context covers', async () => {
+  test('with a context removes the versions that it covers', async () => {
     const store = await open()
     const { context } = put(store, key, writeOf('seen')).result
     put(store, key, writeOf('unseen'))
@@ -310,7 +310,7 @@ describe('a delete', () => {
     assert.deepEqual(valuesOf(store, key), [null, 'unseen'].sort())
   })
 
-  test('without one takes away all that is held, and says so to its writer', async () => {
+  test('without a context removes all versions, and returns a context that covers them', async () => {
     const store = await open()
     const values = ['one', 'two'].map((value) => put(store, key, writeOf(value)).result.version)
     const { context } = put(store, key, writeOf(null, { coversAllHeld: true })).result
@@ -320,13 +320,13 @@ describe('a delete', () => {
     assert.deepEqual(valuesOf(store, key), [null], 'nothing deleted comes back')
   })
 
-  test('where there was nothing leaves a tombstone', async () => {
+  test('of a missing key leaves a tombstone', async () => {
     const store = await open()
     put(store, key, writeOf(null, { coversAllHeld: true }))
     assert.deepEqual(valuesOf(store, key), [null])
   })
 
-  test('can be read back whatever else came with the request', async () => {
+  test('is decodable even if the request had content headers', async () => {
     const store = await open()
     const extras = { contentType: 'text/plain', meta: [['a', 'b']], ttlMs: 1000 } as const
     const { versions } = put(store, key, writeOf(null, extras)).result
@@ -337,7 +337,7 @@ describe('a delete', () => {
 describe('the time of a version', () => {
   const timeOf = (version: Version) => version.timeMs
 
-  test('is later than all that is held and all that its writer had seen', async () => {
+  test('is later than the row and the context', async () => {
     const store = await open()
     const first = timeOf(put(store, key, writeOf('one')).result.version)
     const second = timeOf(put(store, key, writeOf('two')).result.version)
@@ -359,7 +359,7 @@ describe('the time of a version', () => {
     assert.ok(!isLive(tombstone, 0))
   })
 
-  test('does not stretch the ttl where some clock was ahead', async () => {
+  test('does not extend the ttl if a clock was ahead', async () => {
     const store = await open()
     const ahead = writeOf('one', { contextTimeMs: Date.now() + 365 * 86_400_000, ttlMs: 60_000 })
     const { version } = put(store, key, ahead).result

@@ -15,16 +15,16 @@ import {
 import { type Actor, formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 
-/** What replicas of one key held in the course of some history, and what the writers of it had really seen. */
+/** The states of one key's replicas during a history, and its true causality. */
 export interface CausalHistory {
   readonly mode: ConflictMode
-  /** Everything that any replica held at any time; the first is nothing. */
+  /** Every state of any replica. The first is empty. */
   readonly states: readonly Versions[]
-  /** For each dot, the dots that its writer had been shown, or that were dead at its coordinator, directly or not. */
+  /** For each dot, the dots that it supersedes, transitively. */
   readonly seen: ReadonlyMap<string, ReadonlySet<string>>
 }
 
-/** One event: numbers that are taken modulo what there is to choose from. */
+/** One event. Numbers are taken modulo the number of choices. */
 interface Event {
   readonly kind: 'put' | 'large put' | 'delete' | 'sync' | 'forget'
   readonly at: number
@@ -44,7 +44,7 @@ const events: fc.Arbitrary<Event> = fc.record({
   shown: fc.nat({ max: 30 })
 })
 
-/** Real versions, minted by real coordinators, in whatever order writes, deletes and syncs came. */
+/** Builds real versions from a sequence of writes, deletes and merges. */
 export function causalHistories(mode: ConflictMode): fc.Arbitrary<CausalHistory> {
   return fc
     .tuple(fc.nat(), fc.array(events, { minLength: 1, maxLength: 25, size: 'max' }))
@@ -127,7 +127,7 @@ function allSeen(shown: Versions, seen: ReadonlyMap<string, ReadonlySet<string>>
   return new Set(shown.flatMap(({ dot }) => [formatDot(dot), ...(seen.get(formatDot(dot)) ?? [])]))
 }
 
-/** Some state of a history, as often as a law needs one. */
+/** Picks a state of a history. */
 export function statesOf(history: CausalHistory, picks: readonly number[]): readonly Versions[] {
   return picks.map((pick) => history.states[pick % history.states.length] ?? [])
 }

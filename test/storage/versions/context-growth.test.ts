@@ -24,7 +24,7 @@ interface Replica {
   localActor: Actor | null
 }
 
-/** What one client does next: numbers that are taken modulo what there is to choose from. */
+/** One client action. Numbers are taken modulo the number of choices. */
 interface Step {
   readonly kind: 'own context' | 'old context' | 'read' | 'restart'
   readonly writer: number
@@ -36,7 +36,7 @@ interface Step {
 
 const steps: fc.Arbitrary<readonly Step[]> = fc.array(
   fc.record({
-    // Nearly everybody goes on from the own last write.
+    // Most clients continue from their own last write.
     kind: fc.constantFrom(
       ...(['own context', 'own context', 'own context', 'own context'] as const),
       ...(['own context', 'own context', 'old context', 'read', 'restart'] as const)
@@ -76,7 +76,7 @@ class Key {
     return made
   }
 
-  /** A replica that does not know what the writer has seen fetches it from the others. */
+  /** A replica that does not know the context fetches the row from the others. */
   #coordinated(replica: Replica, seen: CausalContext): AppliedWrite {
     const rules = { contextEntriesMax, siblingsMax: 64, objectBytesMax: 1e9, nowMs: 1 }
     const attempt = () =>
@@ -111,7 +111,7 @@ class Key {
   }
 }
 
-test('whatever clients do, contexts stay short, siblings few, and the key can be settled', () => {
+test('contexts stay short, siblings few and the key resolvable for any clients', () => {
   const law = fc.property(steps, (done) => {
     const row = new Key()
     const own = new Map<number, CausalContext>()
@@ -132,7 +132,7 @@ test('whatever clients do, contexts stay short, siblings few, and the key can be
       assert.ok(context.size <= contextEntriesMax, `${context.size} entries`)
       own.set(writer, { context, headsOnly })
       handedOut.push({ context, headsOnly })
-      // Who goes on from an old context leaves beside the new version what was written since.
+      // A write with an old context leaves later writes as siblings.
       if (kind === 'old context') forgetful++
       const versions = row.read()
       assert.ok(versions.length <= writers + forgetful, `${versions.length} siblings`)
@@ -142,6 +142,6 @@ test('whatever clients do, contexts stay short, siblings few, and the key can be
     row.write(0, contextOfShown(row.read(), contextEntriesMax), true)
     assert.equal(row.read().length, 1)
   })
-  // A shorter history says no more, and takes minutes to find.
+  // Shrinking takes minutes and adds nothing.
   fc.assert(law, { ...lawRuns(10), endOnFailure: true })
 })

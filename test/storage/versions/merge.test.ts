@@ -27,7 +27,7 @@ function equal(a: Versions, b: Versions): void {
   assert.deepEqual(encodeObject(a, 'whole'), encodeObject(b, 'whole'))
 }
 
-/** Merging as sets of causal histories: what nobody's writer had seen stays, and in `lww` the latest of it all. */
+/** The reference merge, on true causal histories. */
 function mergeOfHistories({ mode, seen }: CausalHistory, ...states: Versions[]): Versions {
   const union = [...new Map(states.flat().map((v) => [formatDot(v.dot), v])).values()]
   const latestFirst = (a: Version, b: Version) => b.timeMs - a.timeMs || compareDots(b.dot, a.dot)
@@ -61,10 +61,10 @@ for (const mode of ['siblings', 'lww'] as const) {
         equal(merge(merge(a, b, mode), b, mode), merge(a, b, mode))
       }))
 
-    test('does what the true causal histories say', () =>
+    test('agrees with the true causal histories', () =>
       law((history, a, b) => equal(merge(a, b, mode), mergeOfHistories(history, a, b))))
 
-    test('equal objects have equal hashes, others have not', () =>
+    test('hashes are equal exactly for equal objects', () =>
       law((_, a, b) => {
         const same = Buffer.compare(hashObject(a), hashObject(b)) === 0
         assert.equal(same, dotsOf(a).join() === dotsOf(b).join())
@@ -76,7 +76,7 @@ const versions = fc
   .sample(causalHistories('siblings'), { numRuns: 100, seed: 1 })
   .flatMap(({ states }) => states.flat())
 
-test('in the course of a history both siblings and overwritten versions come up', () => {
+test('generated histories contain both siblings and superseded versions', () => {
   const histories = fc.sample(causalHistories('siblings'), { numRuns: 100, seed: 1 })
   assert.ok(histories.some(({ states }) => states.some((state) => state.length > 2)))
   assert.ok(histories.some(({ seen }) => [...seen.values()].some((dots) => dots.size > 2)))
@@ -89,7 +89,7 @@ test('a lone replica in `lww` keeps one of several versions, too', () => {
   for (const state of siblings) assert.equal(merge(state, [], 'lww').length, 1)
 })
 
-/** As many versions as no cluster should have of one key, all of one incarnation, with every other counter. */
+/** Very many versions of one incarnation, with every second counter. */
 function manyVersions(count: number, causalContextOf: (i: number) => Map<Actor, number>): Versions {
   return Array.from({ length: count }, (_, i) => {
     const counter = 2 * i + 2
@@ -100,7 +100,7 @@ function manyVersions(count: number, causalContextOf: (i: number) => Map<Actor, 
   })
 }
 
-test('many versions are merged as few are', () => {
+test('many versions merge like few', () => {
   const count = 60
   const run = fc.tuple(fc.integer({ min: 1, max: 2 * count + 2 }), fc.nat({ max: 12 }))
   const causalContexts = fc.array(fc.array(run, { maxLength: 2 }), {
@@ -120,7 +120,7 @@ test('many versions are merged as few are', () => {
   fc.assert(law, lawRuns(100))
 })
 
-test('however many versions come from a peer, each past is gone through once', () => {
+test('a merge reads each causal context once, for any number of versions', () => {
   let looks = 0
   class Counted extends Map<Actor, number> {
     override get(actor: Actor): number | undefined {
@@ -146,7 +146,7 @@ test('one dot with two payloads is refused', () => {
   }
 })
 
-test('the copy that has the value is the one that is kept', () => {
+test('a merge keeps the copy that has the value', () => {
   const version = versions.find(({ value }) => value !== null)
   assert.ok(version !== undefined)
   const without = { ...version, value: null }

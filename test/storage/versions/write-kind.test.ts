@@ -10,7 +10,7 @@ import { causalHistories, statesOf } from './causal-history.ts'
 const valuesIn = (versions: Versions) =>
   versions.flatMap(({ value }) => (value === null ? [] : [Buffer.from(value).toString('hex')]))
 
-describe('an object that arrives on a full disk', () => {
+describe('a merge counts as a value only if it adds one', () => {
   for (const mode of ['siblings', 'lww'] as const) {
     it(`counts as a delete exactly where it brings no value, ${mode}`, () => {
       const kinds = new Set<string>()

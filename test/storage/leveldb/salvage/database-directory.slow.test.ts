@@ -20,7 +20,7 @@ const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const key = Buffer.from('m kept')
 const known = Buffer.from('k known')
 
-/** A data directory whose database holds a row, and one of what was known of the rows. */
+/** A database that is marked corrupt, with one ordinary and one derived row. */
 async function markedCorrupt(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
@@ -40,8 +40,8 @@ async function rowsIn(database: DatabaseDirectory): Promise<string[]> {
   return rows.map(([row]) => row.toString())
 }
 
-describe('a markedCorrupt database', () => {
-  test('is salvaged once, whoever opens it, and stays beside the new one', async (t) => {
+describe('a database that is marked corrupt', () => {
+  test('is salvaged once, by any process, and kept beside the new one', async (t) => {
     const { data, database } = await markedCorrupt(t)
     const next = new DatabaseDirectory(data, options, silent)
     assert.equal(await next.recover(never), true)
@@ -61,7 +61,7 @@ describe('a markedCorrupt database', () => {
     })
   }
 
-  test('that was moved away is none any more', async (t) => {
+  test('starts empty if it was moved away', async (t) => {
     const { data, database } = await markedCorrupt(t)
     await rename(join(data, 'db'), join(data, 'elsewhere'))
     assert.equal(await database.recover(never), false)
@@ -69,7 +69,7 @@ describe('a markedCorrupt database', () => {
     assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere'])
   })
 
-  test('is salvaged by the next process where this one is to stop', async (t) => {
+  test('is salvaged by the next process after an abort', async (t) => {
     const { data, database } = await markedCorrupt(t)
     const stopping = new AbortController()
     const settled = database.recover(stopping.signal)
@@ -97,7 +97,7 @@ async function withDamagedLog(t: TestContext) {
   return { data, database }
 }
 
-/** Opens it in a process that ends as soon as it has something to say. */
+/** Opens the database in a process that dies at its first error message. */
 async function openAndDie(data: string): Promise<void> {
   const program = `
     const { DatabaseDirectory } = await import(${JSON.stringify(databaseProgram)})
@@ -125,7 +125,7 @@ for (const deaths of [0, 2]) {
   })
 }
 
-test('what the log has lost is also known where another process has tried the database out before', async (t) => {
+test('dropped log records are still reported after a probe', async (t) => {
   const { data, database } = await withDamagedLog(t)
   await database.probe('compact', never)
   const damaged = await database.open()
@@ -135,7 +135,7 @@ test('what the log has lost is also known where another process has tried the da
   assert.deepEqual(await readdir(data), ['db'])
 })
 
-test('a database of which no file of rows is left cannot be markedCorrupt', async (t) => {
+test('a database without tables or logs cannot be marked corrupt', async (t) => {
   const { data, database } = await markedCorrupt(t)
   await database.recover(never)
   for (const name of await readdir(join(data, 'db'))) {
@@ -154,7 +154,7 @@ test('a log is enough to salvage a database from', async (t) => {
   assert.deepEqual(await rowsIn(database), [String(key)])
 })
 
-test('where nothing can be read the operator is told what to do, and all stays as it is', async (t) => {
+test('if nothing is readable, the files stay and the error gives advice', async (t) => {
   const { data, database } = await markedCorrupt(t)
   for (const name of await readdir(join(data, 'db'))) await rm(join(data, 'db', name))
   await mkdir(join(data, 'db', '000003.log'))
@@ -167,9 +167,9 @@ test('where nothing can be read the operator is told what to do, and all stays a
 })
 
 /**
- * A database whose next opening begins to merge four tables, of which one has its first key out of order: each opening
- * makes a table of the log of the one before. Values that are random keep blocks from being packed. With a block that
- * cannot be read as well, LevelDB's repair writes that table anew, in the order in which its keys are, and ends too.
+ * A database that compacts four tables when it is next opened, one with a key out of order. Each opening ticks the last
+ * log into a table, and random values prevent compression. A broken block makes LevelDB's repair rewrite that table and
+ * crash too.
  */
 async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
@@ -184,12 +184,12 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
     )
     await level.close()
   }
-  // One has the rows that every database holds.
+  // The first table holds the fences.
   const [, first = ''] = (await readdir(join(data, 'db'))).filter((n) => n.endsWith('.ldb')).sort()
   const file = join(data, 'db', first)
   const bytes = await readFile(file)
   bytes.write('m 999', bytes.indexOf('m 100 0'))
-  // The third block begins with this row. Before its key are the lengths, and before them how the second one is packed.
+  // This row starts the third block. Its lengths follow the second block's compression type.
   const packing = bytes.indexOf('m 138 0') - 9
   assert.equal(bytes[packing], 0)
   if (hasBrokenBlock) bytes[packing] = 99
@@ -197,8 +197,8 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
   return { data, database }
 }
 
-describe('a database that ends the process which merges its tables', () => {
-  test('is found out by another process, and salvaged', async (t) => {
+describe('a database that crashes LevelDB', () => {
+  test('is detected by a compaction probe and salvaged', async (t) => {
     const { data, database } = await outOfOrder(t)
     await database.probe('compact', never)
     assert.ok((await readdir(data)).includes('salvaging'))
@@ -209,7 +209,7 @@ describe('a database that ends the process which merges its tables', () => {
     assert.ok(rows.length >= 150, `${rows.length} of 200 rows`)
   })
 
-  test('is found out where it is only reading that ends it', async (t) => {
+  test('is detected by a read probe if only reading crashes', async (t) => {
     const { data, database } = await markedCorrupt(t)
     assert.equal(await database.recover(never), true)
     for (const name of ['m 100', 'm 101']) {
@@ -226,7 +226,7 @@ describe('a database that ends the process which merges its tables', () => {
       .reverse()
     const file = join(data, 'db', last)
     const bytes = await readFile(file)
-    // Of how many bytes of the key are its own: LevelDB adds eight to each, and does not expect fewer.
+    // The unshared key length. LevelDB expects at least its own eight bytes.
     const length = bytes.indexOf('m 101') - 3
     assert.equal(bytes[length], 5 + 8)
     bytes[length] = 3
@@ -239,7 +239,7 @@ describe('a database that ends the process which merges its tables', () => {
     assert.deepEqual(await rowsIn(database), ['m 100', String(key)])
   })
 
-  test('is salvaged but for the table over which every way of reading it ends', async (t) => {
+  test('is salvaged without the table that always crashes', async (t) => {
     const { data, database } = await outOfOrder(t, true)
     await rm(join(data, 'db', 'CURRENT'))
     await database.markCorrupt(damage)
@@ -251,7 +251,7 @@ describe('a database that ends the process which merges its tables', () => {
     assert.equal(rows.length, 150, 'the rows of the three others')
   })
 
-  test('is left alone where it is none', async (t) => {
+  test('is not confused with a healthy one', async (t) => {
     const { data, database } = await markedCorrupt(t)
     assert.equal(await database.recover(never), true)
     await database.probe('compact', never)

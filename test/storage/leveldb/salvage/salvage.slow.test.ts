@@ -81,7 +81,7 @@ describe('a salvage', () => {
     })
   }
 
-  test('has nothing to begin with where there are no files of rows', async (t) => {
+  test('needs a table or a log', async (t) => {
     const { directory } = await damagedLevel(t)
     assert.equal((await dataFiles(directory)).length > 0, true)
     for (const name of await readdir(directory)) {
@@ -91,7 +91,7 @@ describe('a salvage', () => {
     assert.equal((await dataFiles(join(directory, 'nowhere'))).length > 0, false)
   })
 
-  test('keeps nothing of what was known of the rows, and all the rest', async (t) => {
+  test('drops derived rows and keeps all others', async (t) => {
     const { directory, database, store, settle } = await temporaryStore(t)
     const watermarks = new WatermarkStore(store, 600)
     watermarks.saveTable(Buffer.from('table'))
