@@ -87,7 +87,7 @@ function watchDisk({ database, readDisk, clock, timers, log, config }: StoragePo
       minFreeBytes: config.limits.minFreeDiskBytes,
       nodeId: config.node.id,
       pendingBytes: () => store?.pendingBytes ?? 0,
-      reclaim: (freeBytes) => reclaim.mergeSome(freeBytes)
+      reclaim: (freeBytes) => reclaim.compactSome(freeBytes)
     })
   const batch: Database['batch'] = (operations, options) => {
     reclaim.note(operations)

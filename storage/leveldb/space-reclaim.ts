@@ -37,7 +37,7 @@ export class SpaceReclaim {
   }
 
   /** Compacts some pieces. Returns false if none is due or `freeBytes` might not suffice. */
-  async mergeSome(freeBytes: number): Promise<boolean> {
+  async compactSome(freeBytes: number): Promise<boolean> {
     const first = this.#isDue.indexOf(1)
     if (first >= 0) return this.#compactPieces(first, freeBytes)
     if (!this.#areHintsDue) return false

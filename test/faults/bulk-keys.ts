@@ -6,7 +6,7 @@ const writers = 12
 const attemptsMax = 20
 
 /** The node holds only a tombstone. */
-export function isBuried({ state, versions }: ReplicaSeen): boolean {
+export function isTombstone({ state, versions }: ReplicaSeen): boolean {
   return state === 'ok' && versions.length > 0 && versions.every(({ tombstone }) => tombstone)
 }
 
@@ -70,7 +70,7 @@ export class BulkKeys {
     await this.#each(async (name, index) => {
       for (let attempt = 0; attempt < attemptsMax; attempt++) {
         const node = nodes[(index + attempt) % nodes.length]
-        if (node === undefined) throw new RangeError('nobody to write to')
+        if (node === undefined) throw new RangeError('no node to write to')
         const read = await this.#oracle.read(node, this.#oracle.historyOf(name), 'quorum')
         if (read.kind === 'failed') continue
         const written = await write(node, name, read.knowledge, index)

@@ -11,7 +11,7 @@ export async function evidenceOf(nodes: readonly ServerProcess[], key: string): 
   for (const node of nodes) {
     lines.push(`      ${node.id} ${await textOf(node, path)}`)
     const quarantined = await textOf(node, '/admin/quarantine')
-    if (quarantined.includes(JSON.stringify(key))) lines.push(`      set aside: ${quarantined}`)
+    if (quarantined.includes(JSON.stringify(key))) lines.push(`      quarantined: ${quarantined}`)
     const said = node.log.filter(({ msg }) => telling.test(msg)).slice(-linesShown)
     for (const line of said) lines.push(`      ${JSON.stringify(line)}`)
   }

@@ -49,7 +49,7 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
     const equalAfterMs = performance.now() - sinceMs
     return { kind: 'judged', wrong, equalAfterMs, leavesFound }
   }
-  for (let last = 'nobody has answered'; performance.now() - sinceMs < equalMs; ) {
+  for (let last = 'no node has answered'; performance.now() - sinceMs < equalMs; ) {
     if (nodes.some(({ isRunning }) => !isRunning)) return { kind: 'nodeEnded' }
     try {
       last = describeDifference(await Promise.all(nodes.map((node) => treesOf(node, false))))
@@ -81,8 +81,8 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
  */
 async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | null> {
   try {
-    const before = await exchangesMore(nodes, 2)
-    const after = await exchangesMore(nodes, 1)
+    const before = await awaitSessions(nodes, 2)
+    const after = await awaitSessions(nodes, 1)
     const shipped = (readings: readonly MetricsReading[]) => readings.map(rowsShipped).join()
     if (shipped(before) === shipped(after)) return null
     return `rows were shipped though all was equal: ${shipped(before)}, then ${shipped(after)}`
@@ -92,13 +92,13 @@ async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | n
 }
 
 /** Waits until every pair has completed that many more sessions, and returns the metrics. */
-async function exchangesMore(
+async function awaitSessions(
   nodes: readonly LaunchedProcess[],
   more: number
 ): Promise<readonly MetricsReading[]> {
   const peers = nodes.map(({ id }) => id)
   const ended = (readings: readonly MetricsReading[]) =>
-    readings.map((reading) => peers.map((peer) => exchangesEnded(reading, peer)))
+    readings.map((reading) => peers.map((peer) => sessionsEnded(reading, peer)))
   const before = ended(await Promise.all(nodes.map(metricsOf)))
   let readings: readonly MetricsReading[] = []
   for (const node of nodes) {
@@ -108,7 +108,7 @@ async function exchangesMore(
         counts.every((count, j) => i === j || count - (before[i]?.[j] ?? 0) >= more)
       )
     }
-    await node.until('through a round of exchanges', isThrough, roundSeconds)
+    await node.until('through a round of sessions', isThrough, roundSeconds)
   }
   return readings
 }
@@ -119,7 +119,7 @@ function rowsShipped(reading: MetricsReading): number {
   )
 }
 
-function exchangesEnded(reading: MetricsReading, peer: string): number {
+function sessionsEnded(reading: MetricsReading, peer: string): number {
   return (
     reading.sum('anneal_repair_sessions_total', { peer, outcome: 'done' }) +
     reading.sum('anneal_repair_sessions_answered_total', { peer })

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs'
 import type { Arena } from './arena.ts'
-import { BulkKeys, isBuried, isForgotten } from './bulk-keys.ts'
+import { BulkKeys, isTombstone, isForgotten } from './bulk-keys.ts'
 import { DiskCopy } from './disk-copy.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { hintsOf, metricsOf, setRepair } from './node-admin.ts'
@@ -143,7 +143,7 @@ async function lateHints(arena: Arena, bulk: BulkKeys, { victim, holders, nodes 
   arena.resume()
   await arena.judge()
   for (const node of nodes) {
-    const gone = await bulk.countHeld(node, (held) => isBuried(held) || isForgotten(held))
+    const gone = await bulk.countHeld(node, (held) => isTombstone(held) || isForgotten(held))
     arena.expect(gone === keys, `${keys - gone} of ${keys} keys are back on ${node.id}`)
   }
   return `${count} old hints on ${holder.id}`

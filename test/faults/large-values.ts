@@ -12,7 +12,7 @@ export async function writeLargeValues(nodes: readonly ServerProcess[], ms: numb
   const write = async (_: unknown, writer: number) => {
     for (let i = 0; performance.now() < endMs; i++) {
       const node = nodes[(writer + i) % nodes.length]
-      if (node === undefined) throw new RangeError('nobody to write to')
+      if (node === undefined) throw new RangeError('no node to write to')
       await put(node.url, `/kv/large/${writer}-${i}`, Buffer.alloc(valueBytes, `${writer} ${i} `))
       await sleep(pauseMs)
     }

@@ -21,8 +21,8 @@ interface Fault {
 /** One fault per round. Clients always reach all nodes. */
 const faults: readonly Fault[] = [
   { what: 'cut off from both others', ms: lastsMs, rules: (node) => ({ cut: bothWays(node) }) },
-  { what: 'hears nobody, is heard', ms: lastsMs, rules: (node) => ({ cut: towards(node) }) },
-  { what: 'is heard by nobody, hears', ms: lastsMs, rules: (node) => ({ cut: from(node) }) },
+  { what: 'receives nothing', ms: lastsMs, rules: (node) => ({ cut: towards(node) }) },
+  { what: 'sends nothing', ms: lastsMs, rules: (node) => ({ cut: from(node) }) },
   {
     what: 'cut off for less than is noticed',
     ms: briefMs,
@@ -33,14 +33,14 @@ const faults: readonly Fault[] = [
     ms: lastsMs,
     rules: (node) => ({ cut: from(node).slice(1) })
   },
-  { what: 'and nobody else reaches anybody', ms: lastsMs, rules: () => ({ cut: everyPath() }) },
+  { what: 'and all others isolated', ms: lastsMs, rules: () => ({ cut: everyPath() }) },
   {
-    what: 'and everybody late by 200 ms +- 50, out of order, and losing 5 %',
+    what: 'and all links delayed by 200 ms +- 50, out of order, and losing 5 %',
     ms: slowMs,
     rules: () => ({ slow: everyPath(), delayMs: 200, jitterMs: 50, reorders: true, loss: 0.05 })
   },
   {
-    what: 'reached by small packets only, and reaches with no others',
+    what: 'limited to small packets',
     ms: slowMs,
     rules: (node) => ({ slow: bothWays(node), frameBytesMax: 1200 })
   },

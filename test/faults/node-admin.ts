@@ -10,7 +10,7 @@ export interface HintBacklog {
 }
 
 /** A session in progress, as its initiator reports it. */
-export interface ExchangeSeen {
+export interface SessionSeen {
   readonly peer: string
   readonly startedAt: string
   readonly rowsSent: number
@@ -31,8 +31,8 @@ export function hintsOf(node: ServerProcess): Promise<readonly HintBacklog[]> {
   return answerOf(node, '/admin/hints')
 }
 
-export async function exchangesOf(node: ServerProcess): Promise<readonly ExchangeSeen[]> {
-  const { sessions } = await answerOf<{ sessions: ExchangeSeen[] }>(node, '/admin/repair')
+export async function sessionsOf(node: ServerProcess): Promise<readonly SessionSeen[]> {
+  const { sessions } = await answerOf<{ sessions: SessionSeen[] }>(node, '/admin/repair')
   return sessions
 }
 

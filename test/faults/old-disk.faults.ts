@@ -1,5 +1,5 @@
 import type { Arena } from './arena.ts'
-import { BulkKeys, isBuried, isForgotten } from './bulk-keys.ts'
+import { BulkKeys, isTombstone, isForgotten } from './bulk-keys.ts'
 import { DiskCopy } from './disk-copy.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { metricsOf, setRepair } from './node-admin.ts'
@@ -89,7 +89,7 @@ async function travelBack(
   arena.expect(!collected || alarms > 0, 'an old disk came back, and no alarm was raised')
   const gone = await deleted.countHeld(
     cluster.node(1),
-    (held) => isBuried(held) || isForgotten(held)
+    (held) => isTombstone(held) || isForgotten(held)
   )
   arena.expect(gone === keys, `${keys - gone} of ${keys} deleted keys are back`)
   arena.resume()
@@ -116,7 +116,7 @@ async function forgottenEverywhere(arena: Arena, deleted: BulkKeys): Promise<voi
 async function buriedEverywhere(arena: Arena, deleted: BulkKeys): Promise<void> {
   const { nodes } = arena.cluster
   const missing = async () => {
-    const all = await Promise.all(nodes.map((node) => deleted.areAll(node, isBuried)))
+    const all = await Promise.all(nodes.map((node) => deleted.areAll(node, isTombstone)))
     return all.includes(false)
   }
   for (let attempt = 1; await missing(); attempt++) {

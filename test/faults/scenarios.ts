@@ -1,6 +1,6 @@
 import { clockScenario } from './clock.faults.ts'
 import { damageScenario } from './damage.faults.ts'
-import { exchangeScenario } from './exchange.faults.ts'
+import { sessionScenario } from './session.faults.ts'
 import { fullDiskScenario } from './full-disk.faults.ts'
 import { hintsScenario } from './hints.faults.ts'
 import { killScenario } from './kill.faults.ts'
@@ -26,7 +26,7 @@ export const scenarios: readonly Scenario[] = [
   clockScenario,
   rotScenario,
   oldDiskScenario,
-  exchangeScenario,
+  sessionScenario,
   tombstonesScenario,
   hintsScenario
 ]

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs'
 import type { Arena } from './arena.ts'
-import { BulkKeys, isBuried, isForgotten } from './bulk-keys.ts'
+import { BulkKeys, isTombstone, isForgotten } from './bulk-keys.ts'
 import { graceMs } from './healing.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { metricsOf } from './node-admin.ts'
@@ -29,7 +29,7 @@ export const tombstonesScenario: Scenario = {
       set: ['readRepair.mode=off', 'hints.enabled=false']
     })
     await arena.begin()
-    const bulk = new BulkKeys(arena.oracle, 'buried', keys)
+    const bulk = new BulkKeys(arena.oracle, 'deleted', keys)
     while (arena.roundsDone < arena.rounds) {
       const absence = absences[arena.roundsDone % absences.length] ?? 'killed'
       const victim = arena.random.pick(arena.cluster.nodes)
@@ -58,7 +58,7 @@ async function oneAbsence(
   await arena.pass(gracesPassed * graceMs)
   for (const node of others) {
     await node.until('swept its tombstones', async () => (await notProven(node)) >= keys)
-    const kept = await bulk.countHeld(node, isBuried)
+    const kept = await bulk.countHeld(node, isTombstone)
     arena.expect(
       kept === keys,
       `${node.id} keeps ${kept} of ${keys} tombstones that ${victim.id} lacks`

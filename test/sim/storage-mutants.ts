@@ -13,7 +13,7 @@ const ingest = 'repair/ingest/ingest.ts'
 export const storageMutants: readonly Mutant[] = [
   {
     name: 'salvage-keeps-knowledge',
-    rule: 'What was known of the rows of a database counts no more once it was salvaged.',
+    rule: 'A salvage drops checkpoints and proofs.',
     situation: salvagedDisks,
     edits: [
       {
@@ -98,7 +98,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'epoch-single',
-    rule: 'A row that is new here, or came from elsewhere, is minted on under a new epoch.',
+    rule: 'A row that is new here, or came from elsewhere, is written under a new epoch.',
     situation: forgottenRows,
     edits: [
       {
@@ -110,13 +110,13 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'epoch-of-an-old-row',
-    rule: 'An actor does not go on on a row that has forgotten what it minted there last.',
+    rule: 'An actor does not continue on a row that has lost its last dot.',
     situation: oldRows,
     edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
   },
   {
     name: 'past-over-unseen',
-    rule: 'The past of a version has what its row has replaced, and no sibling that its writer has not seen.',
+    rule: 'A new version covers superseded versions, but no unseen sibling.',
     edits: [
       {
         file: applyWrite,
@@ -127,7 +127,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'receipt-of-the-past',
-    rule: 'A writer is not told what siblings that it has not seen have replaced.',
+    rule: 'The context of a client excludes versions that unseen siblings superseded.',
     test: 'test/storage/versions/apply-write.test.ts',
     edits: [
       {
@@ -168,12 +168,12 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'context-without-dot',
-    rule: 'The context of a read covers the dots of what was shown, not only their pasts.',
+    rule: 'The context of a read covers the dots of what was shown, not only their causal contexts.',
     edits: [{ file: version, find: '  addDot(context, version.dot)\n', replace: '' }]
   },
   {
     name: 'blind-write-covers',
-    rule: 'A write overwrites what its writer has seen and what nobody is shown, and nothing else.',
+    rule: 'A write supersedes only seen and dead versions.',
     edits: [
       {
         file: applyWrite,
@@ -284,7 +284,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'value-not-written',
-    rule: 'A value that is kept apart is written in one batch with its row.',
+    rule: 'A large value is written in one batch with its row.',
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
@@ -295,7 +295,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'value-never-deleted',
-    rule: 'A value that is kept apart goes with its version.',
+    rule: 'A large value goes with its version.',
     edits: [
       {
         file: 'storage/rows/row-operations.ts',

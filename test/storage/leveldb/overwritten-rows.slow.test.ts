@@ -60,7 +60,7 @@ test(`${overwrites} overwrites beside a scan: every read gives what was last wri
   }
 
   /** Reads the next slice of an endless scan and checks it against the store. */
-  async function walkOneSlice(): Promise<void> {
+  async function scanOneSlice(): Promise<void> {
     const { rows, next } = await store.scan({ from, to: everything.to }, sliceRows)
     for (const { key, row } of rows) {
       const value = row?.versions[0]?.value ?? null
@@ -78,7 +78,7 @@ test(`${overwrites} overwrites beside a scan: every read gives what was last wri
 
   for (let operation = 0; operation < overwrites; operation += burst) {
     for (let i = 0; i < burst; i++) overwrite(operation + i)
-    await walkOneSlice()
+    await scanOneSlice()
     for (let i = 0; i < burst; i++) {
       const at = random.below(keyCount)
       const key = keys[at]

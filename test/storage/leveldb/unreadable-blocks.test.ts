@@ -41,7 +41,7 @@ describe('blocks of a table that cannot be read', () => {
       await keeper.verify(partition)
       await keeper.ready(partition)
     }
-    assert.ok(mismatches.length + told.damage.length > 0, 'somebody was told')
+    assert.ok(mismatches.length + told.damage.length > 0, 'the damage was reported')
     assert.ok(told.incarnations > 0, 'what this node had generated may be among it')
     const held = Array.from({ length: trees.partitions }, (_, p) => trees.keysIn(p))
     assert.equal(

@@ -224,7 +224,7 @@ describe('corrupt bytes', () => {
         }
         for (const version of decoded) {
           const original = known.get(toHex(version.contentHash))
-          assert.ok(original !== undefined, 'a version that nobody wrote')
+          assert.ok(original !== undefined, 'a version that was never written')
           assert.deepEqual(
             plain([{ ...version, causalContext: original.causalContext }]),
             plain([original])

@@ -65,7 +65,7 @@ describe('an incarnation', () => {
     const { store } = await openStore(database)
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
     assert.deepEqual(identityOn(database).writers, [first.store.dotGenerator.incarnation])
-    assert.equal(identityOn(database).clean, false, 'running: a crash now is no stop in order')
+    assert.equal(identityOn(database).clean, false, 'running: a crash now is no clean stop')
   })
 
   test('ends with anything but a clean stop', async () => {

@@ -17,7 +17,7 @@ const remove = (store: Store, key: ObjectKey) =>
   store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
 
 /** Scans all rows in slices of `limit`, and calls `between` after each slice. */
-async function walkAll(
+async function scanAll(
   store: Store,
   limit: number,
   between: () => void = () => {}
@@ -43,7 +43,7 @@ describe('a scan', () => {
     for (let i = 0; i < 100; i++) put(store, numbered((i * 37) % 100), writeOf(`${i}`))
     await settle()
     const all = Array.from({ length: 100 }, (_, i) => nameOf(numbered(i)))
-    for (const limit of [1, 7, 50, 100, 101]) assert.deepEqual(await walkAll(store, limit), all)
+    for (const limit of [1, 7, 50, 100, 101]) assert.deepEqual(await scanAll(store, limit), all)
   })
 
   test('keeps to its partition', async () => {
@@ -96,7 +96,7 @@ describe('a scan', () => {
     endTick()
     for (const limit of [1, 2, 3, 10]) {
       assert.deepEqual(
-        await walkAll(store, limit),
+        await scanAll(store, limit),
         [0, 1, 2, 4, 7, 9].map((i) => nameOf(numbered(i))),
         `slices of ${limit}`
       )
@@ -105,13 +105,13 @@ describe('a scan', () => {
 })
 
 describe('a scan under concurrent writes', () => {
-  async function walkWhileWriting(store: Store, settle: () => Promise<void>): Promise<void> {
+  async function scanWhileWriting(store: Store, settle: () => Promise<void>): Promise<void> {
     const random = seededRandom(11)
     const total = 600
     for (let i = 0; i < total; i += 2) put(store, numbered(i), writeOf('lasting'))
     await settle()
     for (let round = 0; round < 4; round++) {
-      const names = await walkAll(store, 1 + random.below(40), () => {
+      const names = await scanAll(store, 1 + random.below(40), () => {
         for (let change = 0; change < 5; change++) {
           const i = random.below(total)
           // Even keys are overwritten, odd ones come and go.
@@ -130,7 +130,7 @@ describe('a scan under concurrent writes', () => {
     const { store, settle } = await openStore(await memoryDatabase(), {
       timers: { set: () => ({}), clear() {}, atEndOfTick: (callback) => setImmediate(callback) }
     })
-    await walkWhileWriting(store, async () => {
+    await scanWhileWriting(store, async () => {
       await store.drained()
       await settle()
     })
@@ -138,7 +138,7 @@ describe('a scan under concurrent writes', () => {
 
   test('is complete and in order in LevelDB', async (t) => {
     const { store, settle } = await temporaryStore(t)
-    await walkWhileWriting(store, settle)
+    await scanWhileWriting(store, settle)
   })
 })
 
@@ -153,7 +153,7 @@ test('a scan continues after a slice that large rows cut short', async (t) => {
     if (i % 20 === 0) await settle()
   }
   await settle()
-  const names = await walkAll(store, sliceRowsMax)
+  const names = await scanAll(store, sliceRowsMax)
   assert.equal(names.length, 1 + others.length)
 })
 

@@ -8,7 +8,7 @@ import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts
 import { temporaryLevel } from '../temporary-level.ts'
 
 const rowKey = (name: string) => Buffer.from(`x${name}`)
-const putAside = (name: string, content: string): SystemRowChange => ({
+const putSystemRow = (name: string, content: string): SystemRowChange => ({
   type: 'put',
   key: rowKey(name),
   content: Buffer.from(content)
@@ -37,15 +37,15 @@ describe('a system row', () => {
   test('can be compared and changed atomically', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
-    void store.changeSystemRows([putAside('a', 'old')])
+    void store.changeSystemRows([putSystemRow('a', 'old')])
     await settle()
     database.holding = true
-    const isWritten = store.changeSystemRows([putAside('a', 'new')])
+    const isWritten = store.changeSystemRows([putSystemRow('a', 'new')])
     endTick()
     // The batch in progress is already visible.
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'new')
     assert.equal(database.getSync(rowKey('a'))?.toString().includes('old'), true)
-    void store.changeSystemRows([putAside('a', 'newer')])
+    void store.changeSystemRows([putSystemRow('a', 'newer')])
     await database.next().release()
     await isWritten
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'newer')
@@ -61,7 +61,7 @@ describe('a system row', () => {
       () => ({ next: null, result: 'unchanged' }),
       ({ row, result }) => {
         seen.push(row, result)
-        return [putAside('a', 'alongside')]
+        return [putSystemRow('a', 'alongside')]
       }
     )
     endTick()
@@ -98,10 +98,10 @@ describe('a system row', () => {
   test('is scanned in order, including staged changes', async () => {
     const database = new HeldDatabase(await memoryDatabase())
     const { store, settle, endTick } = await openStore(database)
-    for (const name of ['b', 'd', 'f']) void store.changeSystemRows([putAside(name, 'old')])
+    for (const name of ['b', 'd', 'f']) void store.changeSystemRows([putSystemRow(name, 'old')])
     await settle()
     database.holding = true
-    void store.changeSystemRows([putAside('a', 'new'), del('b'), putAside('d', 'new')])
+    void store.changeSystemRows([putSystemRow('a', 'new'), del('b'), putSystemRow('d', 'new')])
     endTick()
     const names: unknown[] = []
     let from: Buffer | null = range.from
@@ -121,11 +121,11 @@ describe('a system row', () => {
     const database = new HeldDatabase((await temporaryLevel(t)).database)
     const { store, settle, endTick } = await openStore(database)
     const large = 'x'.repeat(3 * 1024 * 1024)
-    for (const name of ['b', 'd', 'f', 'h']) void store.changeSystemRows([putAside(name, large)])
+    for (const name of ['b', 'd', 'f', 'h']) void store.changeSystemRows([putSystemRow(name, large)])
     await settle()
     database.holding = true
-    void store.changeSystemRows([putAside('a', 'new'), del('b'), putAside('g', 'new'), del('h')])
-    void store.changeSystemRows([putAside('i', 'new')])
+    void store.changeSystemRows([putSystemRow('a', 'new'), del('b'), putSystemRow('g', 'new'), del('h')])
+    void store.changeSystemRows([putSystemRow('i', 'new')])
     endTick()
     const names: unknown[] = []
     let slices = 0
@@ -148,7 +148,7 @@ describe('a system row', () => {
     const database = await memoryDatabase()
     const { store, settle, told } = await openStore(database)
     put(store, keyOf('key'), writeOf('generated'))
-    void store.changeSystemRows([putAside('a', 'one'), putAside('b', 'two')])
+    void store.changeSystemRows([putSystemRow('a', 'one'), putSystemRow('b', 'two')])
     await settle()
     const bytes = Buffer.from(database.getSync(rowKey('a')) ?? [])
     bytes.writeUInt8(bytes.readUInt8(9) ^ 1, 9)
@@ -160,7 +160,7 @@ describe('a system row', () => {
       ['xb', 'two']
     ])
     assert.equal(told.incarnations, before + 1)
-    void store.changeSystemRows([putAside('a', 'again')])
+    void store.changeSystemRows([putSystemRow('a', 'again')])
     await settle()
     assert.equal(store.readSystemRow(rowKey('a'))?.toString(), 'again')
   })

@@ -50,7 +50,7 @@ test('damage is found once, and not by each start', async () => {
   assert.deepEqual(found, [2, 0])
 })
 
-test('what is learned while the store closes is forgotten, and disturbs nobody', async () => {
+test('changes during a close are dropped without an error', async () => {
   const { store } = await openStore(await memoryDatabase())
   const kept = new WatermarkStore(store, partitions)
   await store.close()

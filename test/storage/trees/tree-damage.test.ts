@@ -120,7 +120,7 @@ describe('a scrub', () => {
     const valueRows = async () => (await rowsUnder(database, 'v')).length
     await scrubRound(world)
     await atRest(world)
-    assert.equal(await valueRows(), 3, 'what the damaged row holds nobody knows')
+    assert.equal(await valueRows(), 3, 'a damaged row keeps its values')
     put(world.store, key(6), writeOf('small'))
     await atRest(world)
     assert.equal(await valueRows(), 2)
@@ -455,7 +455,7 @@ describe('checkpoints', () => {
     assert.deepEqual(
       [leaf, leaf + 15, leaf + 16].map((one) => !next.trees.of(partition).unconfirmed.has(one)),
       [false, false, true],
-      'what the crash may have taken from the marked leaves nobody here can know'
+      'the dirty leaves may have lost rows'
     )
     assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [])
     next.trees.confirm(partition)

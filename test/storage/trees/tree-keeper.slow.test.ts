@@ -219,7 +219,7 @@ describe('hash trees match their rows', () => {
       await life.rest()
       await checkTrees(life)
       await checkIndex(life)
-      assert.deepEqual([...mismatches, ...life.world.mismatches], [], 'nobody took anything away')
+      assert.deepEqual([...mismatches, ...life.world.mismatches], [], 'no row was removed')
       for (let p = 0; p < partitions; p++) assert.deepEqual(await life.world.keeper.verify(p), [])
     })
     await fc.assert(law, lawRuns(150))

@@ -134,7 +134,7 @@ test('a merge reads each causal context once, for any number of versions', () =>
   }
   const all = manyVersions(2000, () => new Counted())
   assert.equal(merge(all.slice(0, 1), all.slice(1), 'siblings').length, 2000)
-  assert.ok(looks <= 2000, `${looks} looks at pasts`)
+  assert.ok(looks <= 2000, `${looks} looks at contexts`)
 })
 
 test('one dot with two payloads is refused', () => {

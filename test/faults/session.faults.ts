@@ -2,7 +2,7 @@ import type { Arena } from './arena.ts'
 import { BulkKeys } from './bulk-keys.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { addressesIn, launcherIn, Network, type NetworkRules } from './network.ts'
-import { type ExchangeSeen, exchangesOf } from './node-admin.ts'
+import { type SessionSeen, sessionsOf } from './node-admin.ts'
 import type { Scenario } from './scenario.ts'
 
 /** Two nodes in a session that is shipping rows. */
@@ -26,8 +26,8 @@ const shortMs = 2000
 const longMs = 15_000
 
 const interruptions: readonly Interruption[] = [
-  { what: 'kill -9 of the node that began', make: (_, __, pair) => killed(pair.began) },
-  { what: 'kill -9 of the node that answers', make: (_, __, pair) => killed(pair.answers) },
+  { what: 'kill -9 of the initiator', make: (_, __, pair) => killed(pair.began) },
+  { what: 'kill -9 of the responder', make: (_, __, pair) => killed(pair.answers) },
   {
     what: 'kill -9 of both',
     make: async (_, __, { began, answers }) => {
@@ -43,7 +43,7 @@ const interruptions: readonly Interruption[] = [
     }
   },
   {
-    what: 'the node that answers frozen for 15 s',
+    what: 'the responder frozen for 15 s',
     make: async (arena, _, { answers }) => {
       answers.signal('SIGSTOP')
       await arena.pass(longMs)
@@ -53,9 +53,9 @@ const interruptions: readonly Interruption[] = [
 ]
 
 /** Interrupts anti-entropy sessions. Later sessions must converge, and none may hang. */
-export const exchangeScenario: Scenario = {
-  name: 'exchange',
-  what: 'kill -9 of either side, cuts and freezes in the middle of an exchange',
+export const sessionScenario: Scenario = {
+  name: 'session',
+  what: 'kill -9 of either side, cuts and freezes in the middle of a session',
   rounds: interruptions.length,
   quickRounds: 4,
   needs: ['namespaces', 'tun', 'python3'],
@@ -85,12 +85,12 @@ export const exchangeScenario: Scenario = {
         largeShare
       )
       victim.spawn()
-      const { pair, exchange } = await metInTheMiddle(cluster.nodes)
+      const { pair, session } = await metInTheMiddle(cluster.nodes)
       await interruption.make(arena, network, pair)
       await arena.judge()
       await expectNoneHangs(arena)
       arena.roundDone(
-        `${interruption.what}, ${pair.began.id} with ${pair.answers.id} after ${shippedIn(exchange)} rows`
+        `${interruption.what}, ${pair.began.id} with ${pair.answers.id} after ${shippedIn(session)} rows`
       )
     }
   }
@@ -98,22 +98,22 @@ export const exchangeScenario: Scenario = {
 
 async function metInTheMiddle(
   all: readonly LaunchedProcess[]
-): Promise<{ pair: Pair; exchange: ExchangeSeen }> {
+): Promise<{ pair: Pair; session: SessionSeen }> {
   const untilMs = performance.now() + metSeconds * 1000
   while (performance.now() < untilMs) {
     for (const began of all) {
-      const exchanges = await exchangesOf(began).catch(() => [])
-      const exchange = exchanges.find((one) => shippedIn(one) > 0 && one.rowsToShip > 0)
-      const answers = all.find(({ id }) => id === exchange?.peer)
-      if (exchange !== undefined && answers !== undefined) {
-        return { pair: { began, answers }, exchange }
+      const sessions = await sessionsOf(began).catch(() => [])
+      const session = sessions.find((one) => shippedIn(one) > 0 && one.rowsToShip > 0)
+      const answers = all.find(({ id }) => id === session?.peer)
+      if (session !== undefined && answers !== undefined) {
+        return { pair: { began, answers }, session }
       }
     }
   }
-  throw new Error(`no exchange was met in the middle within ${metSeconds} s`)
+  throw new Error(`no session was met in the middle within ${metSeconds} s`)
 }
 
-function shippedIn({ rowsSent, rowsReceived }: ExchangeSeen): number {
+function shippedIn({ rowsSent, rowsReceived }: SessionSeen): number {
   return rowsSent + rowsReceived
 }
 
@@ -121,9 +121,9 @@ function shippedIn({ rowsSent, rowsReceived }: ExchangeSeen): number {
 async function expectNoneHangs(arena: Arena): Promise<void> {
   const startedBefore = Date.now() - longMs
   for (const node of arena.cluster.nodes) {
-    for (const { peer, startedAt } of await exchangesOf(node)) {
+    for (const { peer, startedAt } of await sessionsOf(node)) {
       const hangs = Date.parse(startedAt) < startedBefore
-      arena.expect(!hangs, `the exchange of ${node.id} with ${peer} hangs since ${startedAt}`)
+      arena.expect(!hangs, `the session of ${node.id} with ${peer} hangs since ${startedAt}`)
     }
   }
 }
