@@ -1,5 +1,5 @@
 import type { Arena } from './arena.ts'
-import { BulkKeys, isTombstone, isForgotten } from './bulk-keys.ts'
+import { BulkKeys, isForgotten, isTombstone } from './bulk-keys.ts'
 import { DiskCopy } from './disk-copy.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { metricsOf, setRepair } from './node-admin.ts'

@@ -1,6 +1,5 @@
 import { clockScenario } from './clock.faults.ts'
 import { damageScenario } from './damage.faults.ts'
-import { sessionScenario } from './session.faults.ts'
 import { fullDiskScenario } from './full-disk.faults.ts'
 import { hintsScenario } from './hints.faults.ts'
 import { killScenario } from './kill.faults.ts'
@@ -11,6 +10,7 @@ import { powerScenario, unsyncedPowerScenario } from './power.faults.ts'
 import { removalScenario } from './removal.faults.ts'
 import { rotScenario } from './rot.faults.ts'
 import type { Scenario } from './scenario.ts'
+import { sessionScenario } from './session.faults.ts'
 import { tombstonesScenario } from './tombstones.faults.ts'
 
 /** Every scenario, in the order in which they run. */

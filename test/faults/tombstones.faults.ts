@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs'
 import type { Arena } from './arena.ts'
-import { BulkKeys, isTombstone, isForgotten } from './bulk-keys.ts'
+import { BulkKeys, isForgotten, isTombstone } from './bulk-keys.ts'
 import { graceMs } from './healing.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { metricsOf } from './node-admin.ts'

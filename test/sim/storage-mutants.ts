@@ -344,6 +344,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'unstaged-by-an-older-batch',
+    test: 'test/storage/rows/store-commit.test.ts',
     rule: 'A batch that was written unstages its own rows, not what was staged since.',
     edits: [
       {

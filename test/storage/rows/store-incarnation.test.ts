@@ -54,7 +54,7 @@ describe('an incarnation', () => {
     await opening
   })
 
-  test("ends even at a clean stop, because the disk may be an old copy", async () => {
+  test('ends even at a clean stop, because the disk may be an old copy', async () => {
     const database = await lastingDatabase()
     const first = await openStore(database)
     put(first.store, key, writeOf('one'))
@@ -80,7 +80,7 @@ describe('an incarnation', () => {
     assert.ok(isOfIncarnation(dot.actor, store.dotGenerator.incarnation))
   })
 
-  test("ends if the identity row is damaged", async () => {
+  test('ends if the identity row is damaged', async () => {
     const database = await lastingDatabase()
     const first = await openStore(database)
     await first.store.close()
@@ -91,7 +91,7 @@ describe('an incarnation', () => {
     assert.notEqual(store.dotGenerator.incarnation, first.store.dotGenerator.incarnation)
   })
 
-  test("of an empty directory is unique", async () => {
+  test('of an empty directory is unique', async () => {
     const incarnations = new Set<string>()
     for (let i = 0; i < 20; i++) {
       incarnations.add((await openStore(await memoryDatabase())).store.dotGenerator.incarnation)
@@ -110,7 +110,7 @@ describe('an incarnation', () => {
     assert.deepEqual(store.dotGenerator.ended, [incarnation])
   })
 
-  test("ends once for all damage found before the next write", async () => {
+  test('ends once for all damage found before the next write', async () => {
     const database = await memoryDatabase()
     const { store, settle } = await openStore(database)
     const keys = Array.from({ length: 100 }, (_, i) => keyOf(`key ${i}`))
@@ -172,7 +172,7 @@ describe('a store that is closing', () => {
     assert.deepEqual(identityOn(database), { ...store.dotGenerator.identity(true) })
   })
 
-  test("generates no dot after the mark of a clean stop", async () => {
+  test('generates no dot after the mark of a clean stop', async () => {
     const database = await lastingDatabase()
     const held = new HeldDatabase(database)
     const { store } = await openStore(held)
@@ -208,7 +208,7 @@ describe('a store that is closing', () => {
 })
 
 describe('the actor of a row', () => {
-  test("continues for a client that has seen all its dots in the row", async () => {
+  test('continues for a client that has seen all its dots in the row', async () => {
     const { store } = await openStore(await memoryDatabase())
     const first = put(store, key, writeOf('one')).result
     const second = put(store, key, writeOf('two', { context: first.context })).result
@@ -226,7 +226,7 @@ describe('the actor of a row', () => {
     assert.equal(third.versions.length, 2, 'what the first wrote has not been seen and stays')
   })
 
-  test("continues on a restored row that contains its last dot", async () => {
+  test('continues on a restored row that contains its last dot', async () => {
     const { store } = await openStore(await memoryDatabase())
     const first = put(store, key, writeOf('one')).result
     const second = put(store, key, writeOf('two', { context: first.context })).result
@@ -239,7 +239,7 @@ describe('the actor of a row', () => {
     assert.notEqual(writeOn(second.versions).actor, first.version.dot.actor, 'it lacks the next')
   })
 
-  test("is never reused", async () => {
+  test('is never reused', async () => {
     const { store } = await openStore(await memoryDatabase())
     const actors = Array.from({ length: 50 }, (_, i) => {
       if (i % 10 === 9) store.renewIncarnation('a test asks for it')

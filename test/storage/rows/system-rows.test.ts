@@ -121,10 +121,16 @@ describe('a system row', () => {
     const database = new HeldDatabase((await temporaryLevel(t)).database)
     const { store, settle, endTick } = await openStore(database)
     const large = 'x'.repeat(3 * 1024 * 1024)
-    for (const name of ['b', 'd', 'f', 'h']) void store.changeSystemRows([putSystemRow(name, large)])
+    for (const name of ['b', 'd', 'f', 'h'])
+      void store.changeSystemRows([putSystemRow(name, large)])
     await settle()
     database.holding = true
-    void store.changeSystemRows([putSystemRow('a', 'new'), del('b'), putSystemRow('g', 'new'), del('h')])
+    void store.changeSystemRows([
+      putSystemRow('a', 'new'),
+      del('b'),
+      putSystemRow('g', 'new'),
+      del('h')
+    ])
     void store.changeSystemRows([putSystemRow('i', 'new')])
     endTick()
     const names: unknown[] = []
