@@ -6,6 +6,7 @@ import { count, millis } from './format.js'
 
 const secondsShown = 300
 const height = 180
+const lineColours = /** @type {const} */ (['--accent', '--second-line'])
 
 /** @type {[seconds: number, ...values: (number | null)[]][]} Values: reads, writes, p50, p99. */
 let samples = []
@@ -58,7 +59,10 @@ function createPlot(id, labels, format, axisMin) {
   const options = {
     width: target.clientWidth,
     height,
-    legend: { live: false },
+    legend: {
+      live: false,
+      markers: { stroke: (_plot, index) => `var(${lineColours[index - 1]})` }
+    },
     cursor: { drag: { x: false, y: false } },
     scales: { y: { range: (_plot, _min, max) => [0, Math.max(axisMin, (max ?? 0) * 1.1)] } },
     axes: [
@@ -67,8 +71,8 @@ function createPlot(id, labels, format, axisMin) {
     ],
     series: [
       {},
-      { ...line, label: labels[0], stroke: colour('--accent') },
-      { ...line, label: labels[1], stroke: colour('--second-line'), dash: [6, 4] }
+      { ...line, label: labels[0], stroke: colour(lineColours[0]) },
+      { ...line, label: labels[1], stroke: colour(lineColours[1]), dash: [6, 4] }
     ]
   }
   const plot = new uPlot(options, [[], [], []], target)

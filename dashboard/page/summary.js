@@ -25,21 +25,27 @@ export function showSummary(state) {
 function tiles({ members, repair, hints, requests: { perSecond, p99Ms } }) {
   const { oldestEqualSeconds: age, neverEqual } = repair
   const up = members.filter((member) => member.up).length
-  const pairs = repair.pairs['differs'] ?? 0
   const hinted = hints.reduce((sum, hint) => sum + hint.count, 0)
   const rate = Object.values(perSecond).reduce((sum, value) => sum + value, 0)
-  const differing = pairs > 0 ? plural(pairs, 'pair') : plural(hints.length, 'node')
   return [
     tile('Members up', `${up} of ${members.length}`, up === members.length ? 'good' : 'bad'),
     age === null
       ? tile('Last verified', 'not yet', 'warn', `${plural(neverEqual, 'pair')} to verify`)
       : tile('Last verified', `${duration(age)} ago`, 'good'),
-    pairs + hinted === 0
-      ? tile('Replicas that differ', 'none known', 'good')
-      : tile('Replicas that differ', differing, 'warn', pairs > 0 ? '' : 'with hints waiting'),
+    divergenceTile(repair, hints.length),
     tile('Hints waiting', count(hinted), hinted === 0 ? 'good' : 'warn'),
     tile('Requests per second', count(rate), 'idle', p99Ms === null ? '' : `p99 ${millis(p99Ms)}`)
   ]
+}
+
+/** @type {(repair: StateEvent['repair'], hintTargets: number) => Element} */
+function divergenceTile({ pairs, sessions }, hintTargets) {
+  const label = 'Replicas that differ'
+  const keys = sessions.reduce((sum, session) => sum + session.differences, 0)
+  if (pairs['differs']) return tile(label, plural(pairs['differs'], 'pair'), 'warn')
+  if (keys > 0) return tile(label, plural(keys, 'key'), 'warn', 'found by running sessions')
+  if (hintTargets > 0) return tile(label, plural(hintTargets, 'node'), 'warn', 'with hints waiting')
+  return tile(label, 'none known', 'good')
 }
 
 /** @type {(label: string, value: string, tone: string, detail?: string) => Element} */
