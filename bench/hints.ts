@@ -21,8 +21,8 @@ export interface HintsOptions extends ForegroundOptions {
 
 const bucket = 'bench-hints'
 const pollMs = 1000
-/** The benchmark fails after this many phases in which the backlog does not shrink. */
-const stalledPhasesMax = 6
+/** The benchmark fails if the backlog does not shrink for this long. The governor may pause for a minute. */
+const stalledSecondsMax = 120
 const convergenceMs = 30_000
 
 /**
@@ -94,8 +94,8 @@ async function drain(cluster: Cluster, phase: RunPhase, phaseSeconds: number, wa
     progress(`${left} hints are left`)
     const before = left
     left = await phase('draining', watchBacklog)
-    stalled = left < before ? 0 : stalled + 1
-    if (stalled === stalledPhasesMax) throw new Error(`delivery stalled with ${left} hints left`)
+    stalled = left < before ? 0 : stalled + phaseSeconds
+    if (stalled >= stalledSecondsMax) throw new Error(`delivery stalled with ${left} hints left`)
   }
   return (performance.now() - startedAt) / 1000
 }
