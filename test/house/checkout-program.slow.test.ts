@@ -38,7 +38,7 @@ before(() => {
     'bin',
     'deploy'
   ]
-  for (const name of [...folders, 'package.json']) {
+  for (const name of [...folders, 'package.json', 'tsconfig.json']) {
     cpSync(join(root, name), join(checkout, name), { recursive: true })
   }
   mkdirSync(join(checkout, 'node_modules'))
