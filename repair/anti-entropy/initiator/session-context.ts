@@ -47,7 +47,7 @@ export const passMs = 30_000
 
 /** An upper bound for the frame around a message, which counts as index bytes. */
 const frameBytes = 50
-/** Messages up to this size are not charged to the repair budget. */
+/** Up to this size, a message is charged to the repair budget only by a node that ships rows in it. */
 const freeBytesMax = 16 * 1024
 const factAttemptsMax = 3
 const pausesMax = 5
@@ -124,7 +124,8 @@ export class SessionContext {
       wantedFacts: facts.wanted(factAttemptsMax),
       step
     })
-    const charged = frame.payload.length > freeBytesMax ? frame.payload.length : 0
+    const isFree = rows.length === 0 && frame.payload.length <= freeBytesMax
+    const charged = isFree ? 0 : frame.payload.length
     if (charged > 0 || fetchesRows(step)) await worker.reserve(charged)
     const isSlow = step.case === 'verify' || fetchesRows(step)
     const reply = await sendWithRetries(this.#options, worker, { peer: spec.peer, frame, isSlow })

@@ -16,6 +16,14 @@ describe('the bytes that a session moves', () => {
     assert.equal(taken, counters.dataBytesReceived)
   })
 
+  test('are charged when the initiator pushes them in small messages', async () => {
+    const pair = new Pair(replicaWith(100), new MemoryReplica())
+    const { counters } = await pair.run({ partitions })
+    const taken = pair.budgets.reduce((sum, bytes) => sum + bytes, 0)
+    assert.equal(counters.rowsSent, 100)
+    assert.ok(taken >= counters.dataBytesSent, `${taken} of ${counters.dataBytesSent} bytes`)
+  })
+
   test('wait for a paused peer for a limited time', async () => {
     const sides = [replicaWith(rows), withUpdates()]
     for (const [theirs, pauseMs] of sides.flatMap((side) => [
