@@ -89,6 +89,8 @@ export class Admission {
     request.once('close', () => {
       if (!request.readableEnded) counted.destroy(new AnnealError('bad_request', 'incomplete body'))
     })
+    // No parser reads the body of a GET, and an error without a listener would end the process.
+    counted.on('error', () => {})
     return request.pipe(counted)
   }
 
