@@ -18,6 +18,8 @@ const markRow = 'directory-mark'
 const peerMarksRow = 'peer-directory-marks'
 const originalKey = metaRowKey('cluster-document-of-original')
 const marksPerPeer = 16
+const restoredNotice =
+  'the data directory was restored: this node uses its peers once one has dialed it. If they last saw it at another address, start it once with node.movedFrom set to that address'
 
 /**
  * Keeps a copy of a data directory from replacing its node. Otherwise, while the original
@@ -68,6 +70,7 @@ export class DataDirectory {
       return copy
     }
     this.isUnconfirmed = isOtherDirectory && before === peerAddress && stored.members.size > 1
+    if (this.isUnconfirmed) log.info({ address: peerAddress }, restoredNotice)
     if (knownMark !== directoryMark && !this.isUnconfirmed) await this.confirm()
     return stored
   }

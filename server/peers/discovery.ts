@@ -114,6 +114,7 @@ export class Discovery {
         remote.clock.set(clockMs, clock.monotonic())
         remote.bulk.start()
         this.#link(remote)
+        this.#introduce(remote, peer)
       },
       onHeard: () => remote.detector.heard(clock.monotonic()),
       onDown: (reason) => {
@@ -147,6 +148,16 @@ export class Discovery {
     remote.connected(clock.monotonic())
     log.info({ peer: peer.nodeId, address }, 'peer is up')
     onLinked(peer.nodeId, remote)
+  }
+
+  /**
+   * Gives the address of a restored node to a peer that could not dial it otherwise: an empty one,
+   * or one that expects the node at `node.movedFrom`.
+   */
+  #introduce(remote: RemoteNode, peer: Greeting): void {
+    const { cluster, directory } = this.#options
+    if (!directory.isUnconfirmed) return
+    if (!identityOf(peer).sealed || directory.placement.movedFrom !== '') gossip(cluster, remote)
   }
 
   /** Returns the id under which the node was linked. */

@@ -157,3 +157,33 @@ test('a backup that was inspected and then restored is not ready, and its advice
   original.changeSettings([advice])
   assert.ok(await cluster.start())
 })
+
+test('a restored node adopts the empty replacements whose seeds do not lead to it', async () => {
+  const cluster = await clusterWithData()
+  const restored = third(cluster)
+  for (const node of cluster.nodes) {
+    await cluster.settle(node.stop())
+    node.replaceDisk(node === restored ? node.disk.copy() : new Map())
+    node.changeSettings([`seeds=${cluster.nodes[0]?.address}`])
+  }
+  for (const node of [restored, ...cluster.nodes.slice(0, 2)]) await run(cluster, node)
+  assertMembers(cluster)
+  assert.equal((await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', {}))).state, 'found')
+})
+
+test('a backup from before a move rejoins at the old address with node.movedFrom', async () => {
+  const cluster = await clusterWithData()
+  const seeds = `seeds=${cluster.nodes[0]?.address}`
+  for (const node of cluster.nodes) {
+    await cluster.settle(node.stop())
+    node.changeSettings([seeds])
+  }
+  const original = third(cluster)
+  const moved = third(copyOf(cluster, [seeds, `node.movedFrom=${original.address}`]))
+  for (const node of [...cluster.nodes.slice(0, 2), moved]) await run(cluster, node)
+  moved.crash()
+  original.replaceDisk(original.disk.copy())
+  original.changeSettings([seeds, `node.movedFrom=${moved.address}`])
+  await run(cluster, original)
+  assertMembers(cluster)
+})
