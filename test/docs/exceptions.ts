@@ -1,7 +1,7 @@
-/** Commands of the documents that the run leaves out, and why: everything else is run as it stands there. */
+/** A documented command that `npm run check:docs` skips. It runs all others as written. */
 export interface NotRun {
   readonly page: string
-  /** What the command begins with. */
+  /** A prefix of the command. */
   readonly command: string
   readonly why: string
 }
@@ -24,6 +24,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench hints', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'ANNEAL_', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
+  { page: 'docs/how-to/start-a-cluster.md', command: 'npx anneal start', why: started },
   { page: 'docs/how-to/operate.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/operate.md', command: 'anneal --version', why: 'needs the package' },
@@ -37,14 +38,14 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
 ]
 
-/** Commands that are meant to fail, with what they end with. */
+/** Commands that are meant to fail, with their exit codes. */
 export const failing: readonly { page: string; command: string; nth: number; exitCode: number }[] =
   [
-    // A node is down, and its own hints cannot be asked for.
+    // A node is down, so its hints cannot be listed.
     { page: 'README.md', command: 'npx anneal hints', nth: 1, exitCode: 3 },
     // A node is down, and status says so.
     { page: 'docs/tutorial/first-cluster.md', command: 'npx anneal status', nth: 2, exitCode: 3 },
-    // Two of three replicas are down, and the third answers alone only where that was asked for.
+    // Two of three replicas are down, so the default quorum is unavailable.
     {
       page: 'docs/tutorial/first-cluster.md',
       command: 'npx anneal get books dune',
