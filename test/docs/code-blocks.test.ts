@@ -7,7 +7,7 @@ import { failing, notRun } from './exceptions.ts'
 
 const root = join(import.meta.dirname, '../..')
 
-test('what is typed is told from what is shown, with the line that it stands in', () => {
+test('commands are separated from output and keep their line numbers', () => {
   const page =
     'Text\n```sh\n# first\na | b\n\nc   # why\n```\n```console\n$ d\noutput\n$ e\n```\n```yaml\nx: 1\n```\n'
   assert.deepEqual(codeBlocks(page).flatMap(commandsOf), [

@@ -1,7 +1,7 @@
-/** A fenced block of a page that somebody is meant to type, or to put into a file. */
+/** A fenced code block of a Markdown page. */
 export interface CodeBlock {
   readonly language: string
-  /** Of the line after the fence, counted from 1. */
+  /** The number of the first line after the fence, counted from 1. */
   readonly line: number
   readonly lines: readonly string[]
 }
@@ -28,7 +28,7 @@ export interface Command {
   readonly text: string
 }
 
-/** What is typed: every line of a shell block, and of a session those behind the prompt. Comments and blanks aside. */
+/** Returns the lines of an `sh` block without comments and blanks, or the prompted lines of a `console` block. */
 export function commandsOf({ language, line, lines }: CodeBlock): Command[] {
   const numbered = lines.map((text, index) => ({ line: line + index, text }))
   if (language === 'sh') return numbered.filter(({ text }) => !/^\s*(#.*)?$/.test(text))

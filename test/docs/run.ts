@@ -10,8 +10,8 @@ const root = join(import.meta.dirname, '../..')
 const commandSeconds = 60
 const help = `npm run check:docs [-- PAGE...]
 
-Runs the commands of README.md, the tutorial and the how-to guides, as they stand there, page by page against a demo
-cluster of its own on the ports that the pages name (8801 to 8803), and says which were not run, and why.`
+Runs the commands of README.md, the tutorial and the how-to guides, as written. Each page gets its own demo
+cluster on ports 8801 to 8803. Lists the skipped commands with their reasons.`
 
 interface Page {
   readonly name: string
@@ -34,7 +34,7 @@ function pagesNamed(wanted: readonly string[]): Page[] {
     })
 }
 
-/** A shell that is told one command after the other, as a reader's is, in a directory that is thrown away. */
+/** A shell that runs commands one at a time, as a reader would. */
 class Shell {
   readonly #child: ChildProcess
   #output = ''
@@ -71,13 +71,13 @@ class Shell {
     return { exitCode, output: this.#output }
   }
 
-  /** With everything that it has left running. */
+  /** Kills the shell and its background processes. */
   end(): void {
     if (this.#child.pid !== undefined) process.kill(-this.#child.pid, 'SIGKILL')
   }
 }
 
-/** The repository as a reader has it, so that nothing that a page creates is left in the real one. */
+/** Links the repository into a temporary directory, so that a page leaves no files in the real one. */
 function workingCopy(): string {
   const directory = mkdtempSync(join(tmpdir(), 'anneal-docs-'))
   for (const name of readdirSync(root)) {
@@ -110,7 +110,7 @@ async function stopDemo(child: ChildProcess): Promise<void> {
   if (child.exitCode === null && child.kill('SIGINT')) await closed
 }
 
-/** How to start a cluster by hand tells in words what to put into which file, and to use three terminals. */
+/** Performs the steps that start-a-cluster.md gives in prose: writes the settings and starts the node in the background. */
 function byHand(directory: string, page: string, command: string): string {
   if (page !== 'docs/how-to/start-a-cluster.md' || !command.includes('start --config'))
     return command
@@ -127,7 +127,7 @@ function byHand(directory: string, page: string, command: string): string {
   return `${command} >n${n}.log 2>&1 &`
 }
 
-/** Answers how many commands did not do what they should. */
+/** Returns the number of commands that failed. */
 async function runPage({ name, commands }: Page): Promise<number> {
   const todo = commands.filter(({ text }) => whyNot(name, text) === null)
   console.log(`${name}: ${todo.length} of ${commands.length} commands`)

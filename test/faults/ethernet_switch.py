@@ -1,7 +1,7 @@
-"""An Ethernet switch in one process, between TAP devices, that can cut, delay and lose what passes from port to port.
+"""An Ethernet switch between TAP devices that can block, delay and drop frames.
 
 Kernels do not always have netem, and this needs nothing but TAP. Usage: ethernet_switch.py DEVICE...
-Each line on stdin replaces all rules, as JSON, and is answered with the line "ok" once they hold:
+Each JSON line on stdin replaces all rules. The switch prints "ok" once they apply:
   {"cut": [[from, to], ...], "slow": [[from, to], ...], "delayMs": 200, "jitterMs": 50, "loss": 0.05,
    "reorders": false, "bytesPerSecond": 250000, "queueMs": 500, "frameBytesMax": 1200}
 Ports are numbers, in the order of the devices. What is slow passes at the given rate from one port to another, is lost
