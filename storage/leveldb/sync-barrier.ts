@@ -1,6 +1,11 @@
 import { open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isTransient } from '../rows/damage.ts'
 import type { Database } from '../rows/database.ts'
+
+const retryMs = 100
+const attemptsMax = 100
 
 /**
  * Syncs all earlier batches before a synced batch is written. LevelDB's own `sync` is not enough: it leaves older logs
@@ -11,9 +16,21 @@ export function withSyncBarrier(database: Database, syncEarlier: () => Promise<v
   return {
     ...database,
     async batch(operations, options) {
-      if (options.sync && hasUnsynced) await syncEarlier()
+      if (options.sync && hasUnsynced) await retryTransient(syncEarlier)
       hasUnsynced = !options.sync
       await database.batch(operations, options)
+    }
+  }
+}
+
+/** Retries if a log could not be opened for lack of file descriptors. A failed sync is never retried. */
+async function retryTransient(sync: () => Promise<void>): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await sync()
+    } catch (thrown) {
+      if (!isTransient(thrown) || attempt === attemptsMax) throw thrown
+      await sleep(retryMs)
     }
   }
 }

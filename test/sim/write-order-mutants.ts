@@ -50,7 +50,7 @@ export const writeOrderMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/leveldb/sync-barrier.ts',
-        find: 'await syncEarlier()',
+        find: 'await retryTransient(syncEarlier)',
         replace: 'await null'
       }
     ]

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { withSyncBarrier } from '../../../storage/leveldb/sync-barrier.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 /** A database that also has an older log, as it does while LevelDB writes that log's table. */
@@ -44,4 +45,17 @@ test('a synced batch is not written if the logs cannot be synced', async (t) => 
   await write('row', false)
   await assert.rejects(write('checkpoint', true), /EIO/)
   assert.equal(database.getSync(Buffer.from('checkpoint')), undefined)
+  assert.equal(datasync.mock.callCount(), 1)
+})
+
+test('a barrier waits out a brief shortage of file descriptors', async (t) => {
+  const { database } = await temporaryLevel(t, 256 * 1024)
+  let attempts = 0
+  const ordered = withSyncBarrier(database, async () => {
+    if (++attempts < 3) throw new Error("EMFILE: too many open files, scandir 'db'")
+  })
+  const key = Buffer.from('row')
+  for (const sync of [false, true])
+    await ordered.batch([{ type: 'put', key, value: key }], { sync })
+  assert.equal(attempts, 3)
 })
