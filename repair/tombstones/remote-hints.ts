@@ -11,7 +11,8 @@ class Holder {
   older: MutableDots = new Map()
   /** The incarnations that it has answered about since this node started. */
   readonly answered = new Set<Incarnation>()
-  isBeingAsked = false
+  /** The incarnations in the open question, if there is one. */
+  asked: Set<Incarnation> | null = null
 }
 
 /**
@@ -53,14 +54,15 @@ export class RemoteHints {
    */
   ask(member: string, ids: readonly Incarnation[]): ((answer: HintedDots | null) => void) | null {
     const holder = this.#holder(member)
-    if (holder.isBeingAsked) return null
-    holder.isBeingAsked = true
+    if (holder.asked !== null) return null
+    const asked = new Set(ids)
+    holder.asked = asked
     holder.older = meetHintedDots(holder.older, holder.recent)
     holder.recent = new Map()
     return (answer) => {
-      holder.isBeingAsked = false
+      holder.asked = null
       if (answer === null) return
-      for (const id of ids) {
+      for (const id of asked) {
         holder.answered.add(id)
         for (const counters of holder.older.values()) counters.delete(id)
       }
@@ -71,6 +73,14 @@ export class RemoteHints {
   /** Whether all these members have answered about the incarnation since this node started. */
   isKnownOf(id: Incarnation, members: readonly string[]): boolean {
     return members.every((member) => this.#holder(member).answered.has(id))
+  }
+
+  /** Makes `isKnownOf` wait for the answers to new questions. */
+  forgetAnswers(id: Incarnation): void {
+    for (const { answered, asked } of this.#holders.values()) {
+      answered.delete(id)
+      asked?.delete(id)
+    }
   }
 
   least(members: readonly string[]): HintedDots {

@@ -38,7 +38,7 @@ export class Reporter {
    * removed members, and orphans. The table supplies own ones that a lost or old disk forgot.
    */
   unsettled(): Map<Incarnation, string> {
-    const { selfId, dotGenerator, members } = this.#options
+    const { selfId, dotGenerator, members, remoteHints } = this.#options
     const { table, orphans } = this.#reports
     const owners = [selfId, ...members().removed]
     const found = new Map<Incarnation, string>()
@@ -49,8 +49,11 @@ export class Reporter {
     }
     for (const id of dotGenerator.ended) if (this.#reports.upTo(id) === null) found.set(id, selfId)
     for (const id of orphans) {
-      if (found.has(id) || this.#reports.upTo(id) !== null) orphans.delete(id)
-      else if (this.#isClusterUpgraded()) found.set(id, selfId)
+      if (found.has(id) || this.#reports.upTo(id) !== null) {
+        orphans.delete(id)
+        // The incarnation may have been running when a member answered, and left a hint there since.
+        remoteHints.forgetAnswers(id)
+      } else if (this.#isClusterUpgraded()) found.set(id, selfId)
     }
     return found
   }
@@ -66,8 +69,11 @@ export class Reporter {
       const isRunning = id === dotGenerator.incarnation
       // This node tracks the hints of its running incarnation. For the others it must ask.
       const areHintsKnown = isRunning || remoteHints.isKnownOf(id, others)
-      // Until all members have answered, an orphan may be the running incarnation of one of them.
-      if (!areHintsKnown && this.#reports.orphans.has(id)) continue
+      if (this.#reports.orphans.has(id)) {
+        // The first answers only show that no member runs the orphan. The next ones locate its hints.
+        if (areHintsKnown) table.set(id, plainReport(member, 0))
+        continue
+      }
       const last = isRunning ? dotGenerator.counter : ended
       const upTo = hints !== null && areHintsKnown ? remoteHints.settledUpTo(id, last) : 0
       const lower = new Map<number, number>()

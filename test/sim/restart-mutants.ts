@@ -109,9 +109,17 @@ export const restartMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
-        find: '!areHintsKnown && this.#reports.orphans.has(id)',
-        replace: 'false'
+        find: 'if (areHintsKnown) table',
+        replace: 'table'
       }
+    ]
+  },
+  {
+    name: 'orphan-ended-on-old-answers',
+    rule: "Only answers from after an orphan's end locate its hints.",
+    test: 'test/repair/tombstones/reporter.test.ts',
+    edits: [
+      { file: 'repair/tombstones/reporter.ts', find: 'remoteHints.forgetAnswers(id)', replace: '' }
     ]
   },
   {

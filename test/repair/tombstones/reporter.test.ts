@@ -84,7 +84,36 @@ describe('a report', () => {
     assert.equal(reports.upTo('orphaned'), null)
     reports.learn(new Map([['owner n3', reportOf('n3', 1)]]))
     reportAfter('n3')
+    reportAfter('n2', 'n3')
     assert.deepEqual([counter('orphaned'), counter('owner n3')], [ended, 1])
+  })
+
+  test('stays below a hint that an orphan left between the answers of two peers', () => {
+    const { reports, remoteHints, reportAfter, counter } = open()
+    reports.orphans.add('orphaned')
+    reportAfter('n2')
+    const answerLate = remoteHints.ask('n2', ['orphaned'])
+    // The orphan still runs on n3. It leaves a hint on n2, and then n3 loses its disk.
+    reportAfter('n3')
+    reportAfter('n3')
+    answerLate?.(new Map())
+    reportAfter()
+    remoteHints.ask('n2', ['orphaned'])?.(new Map([[2, new Map([['orphaned', 5]])]]))
+    reportAfter()
+    assert.deepEqual([counter('orphaned', 2), counter('orphaned')], [4, ended])
+  })
+
+  test('asks again about a supposed orphan when its member is removed', () => {
+    let members = { others: ['n2', 'n3'], removed: ['n9'] }
+    const { reports, reportAfter, counter } = open({ members: () => members })
+    reports.orphans.add('owner n3')
+    reportAfter('n2')
+    reports.learn(new Map([['owner n3', reportOf('n3', 1)]]))
+    members = { others: ['n2'], removed: ['n3'] }
+    reportAfter()
+    assert.equal(counter('owner n3'), 1)
+    reportAfter('n2')
+    assert.equal(counter('owner n3'), ended)
   })
 })
 
