@@ -5,8 +5,8 @@ import { run } from 'node:test'
 import { ProgressReport } from './house/progress-report.ts'
 
 /**
- * `node test/run.ts fast|slow|all`: runs the test files of a selection against the program as it is published. `npm test` runs the
- * fast files; a slow one is named `*.slow.test.ts`.
+ * `node test/run.ts fast|slow|all`: runs the selected test files against the published bundle. `npm test` runs the fast
+ * files; slow files are named `*.slow.test.ts`.
  */
 
 const root = join(import.meta.dirname, '..')
@@ -23,7 +23,9 @@ const selections: Readonly<Record<string, (file: string) => boolean>> = {
 const [selection = ''] = process.argv.slice(2)
 const isSelected = selections[selection]
 if (isSelected === undefined) {
-  console.error(`"${selection}" is no selection of tests: ${Object.keys(selections).join(', ')}`)
+  console.error(
+    `unknown test selection "${selection}"; use one of: ${Object.keys(selections).join(', ')}`
+  )
   process.exit(2)
 }
 
@@ -35,7 +37,7 @@ const files = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8
 const events = run({
   files,
   cwd: root,
-  // Some wait for a disk or a timer.
+  // One extra process, because some tests wait for a disk or a timer.
   concurrency: availableParallelism() + 1,
   timeout: testTimeoutMs,
   execArgv: ['--import', join(root, 'test/house/unfollowed-promises.ts')],
@@ -45,7 +47,7 @@ const events = run({
     NODE_COMPILE_CACHE: join(cache, 'compiled')
   }
 })
-// A run that breaks off has not succeeded.
+// An aborted run must fail.
 process.exitCode = 1
 const report = new ProgressReport(files.length)
 for await (const event of events) process.stdout.write(report.add(event))

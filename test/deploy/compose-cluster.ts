@@ -6,17 +6,17 @@ const root = join(import.meta.dirname, '../..')
 const pollMs = 500
 const firstPort = 8801
 
-/** Ours alone on Linux, where all of 127.0.0.0/8 is there: a cluster that listens on 127.0.0.1 is not in the way. */
+/** Linux routes all of 127.0.0.0/8, so a separate address avoids conflicts with a cluster on 127.0.0.1. */
 const publishAddress = process.platform === 'linux' ? '127.77.0.1' : '127.0.0.1'
 
 export const image = 'anneal:test-deploy'
 export const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
 export type NodeId = (typeof nodeIds)[number]
 
-/** The cluster of docker-compose.yml under a name, a secret and an address of its own, driven as an operator would. */
+/** Runs the cluster of docker-compose.yml with its own project name, secret and address. */
 export class ComposeCluster {
   readonly project: string
-  /** Null: as it is in a fresh clone, where nobody has made a secret. */
+  /** Null uses the default of a fresh clone. */
   secretFile: string | null = null
   readonly #command: readonly string[]
 
@@ -33,7 +33,7 @@ export class ComposeCluster {
     return `${this.project}_${id}`
   }
 
-  /** Runs a compose command for this project to its end, whatever the end. */
+  /** Runs a Compose command and returns its outcome, even if it fails. */
   try(...args: readonly string[]): Promise<CommandOutcome> {
     return tryCommand(this.#line(args), this.#environment)
   }
@@ -55,12 +55,12 @@ export class ComposeCluster {
     return (await runCommand(['docker', 'inspect', '--format', template, container])).trim()
   }
 
-  /** Runs JavaScript beside the node, in its container, as its user; answers with what it prints. */
+  /** Runs JavaScript in the node's container, as the node's user, and returns the output. */
   async evaluate(id: NodeId, script: string): Promise<string> {
     return runCommand(['docker', 'exec', await this.container(id), 'node', '-e', script])
   }
 
-  /** Resolves with the seconds that passed. Errors: Error with the states once the time is up. */
+  /** Returns the seconds waited. Throws on timeout. */
   async untilHealthy(ids: readonly NodeId[], timeoutMs: number): Promise<number> {
     const began = performance.now()
     const healthOf = async (id: NodeId) => this.inspect(id, '{{.State.Health.Status}}')
@@ -77,7 +77,7 @@ export class ComposeCluster {
     return `http://${publishAddress}:${firstPort + nodeIds.indexOf(id)}${path}`
   }
 
-  /** Asks until the answer is as it should be. Errors: Error with the last answer once the time is up. */
+  /** Polls until the response is accepted. Throws on timeout. */
   async until(
     id: NodeId,
     path: string,

@@ -15,7 +15,7 @@ const otherNames = services.keys.filter((name) => !nodeNames.includes(name))
 const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
-/** What the program makes of the settings of a node; refuses settings that it does not know. */
+/** Parses the settings of a node. Throws on unknown settings. */
 function configOf(name: string): Config {
   const own = services.at(name, 'environment').record
   const { NODE_ENV, NODE_OPTIONS, ...fromImage } = imageEnvironment
@@ -24,7 +24,7 @@ function configOf(name: string): Config {
 
 const configs = nodeNames.map(configOf)
 
-test('five nodes in at least two zones expect each other, by the names that they have', () => {
+test('five nodes in at least two zones have each other as seeds', () => {
   assert.deepEqual(nodeNames, ['n1', 'n2', 'n3', 'n4', 'n5'])
   assert.ok(new Set(configs.map(({ node }) => node.zone)).size >= 2)
   for (const [index, config] of configs.entries()) {
@@ -40,7 +40,7 @@ test('five nodes in at least two zones expect each other, by the names that they
   }
 })
 
-test('HTTP is published on loopback, one port after another', () => {
+test('HTTP is published on consecutive loopback ports', () => {
   for (const [index, config] of configs.entries()) {
     const { port } = parseAddress(config.node.http)
     assert.deepEqual(services.at(nodeNames[index] ?? '', 'ports').texts, [
@@ -52,7 +52,7 @@ test('HTTP is published on loopback, one port after another', () => {
   }
 })
 
-test('a node has longer to stop than its drain takes, and as many files as connections', () => {
+test('the grace period covers the drain, and the file limit covers the connections', () => {
   for (const [index, config] of configs.entries()) {
     const service = services.at(nodeNames[index] ?? '')
     const graceSeconds = Number.parseInt(service.at('stop_grace_period').text, 10)
@@ -71,7 +71,7 @@ test('every data directory is a volume of its own', () => {
   }
 })
 
-test('the secret is a file that the node is told of', () => {
+test('the secret is passed as a file', () => {
   for (const name of nodeNames) {
     const [secret] = services.at(name, 'secrets').texts
     const { ANNEAL_CLUSTER_SECRET_FILE: path } = services.at(name, 'environment').record
@@ -80,11 +80,11 @@ test('the secret is a file that the node is told of', () => {
   const file = /:-(.+)\}$/.exec(compose.at('secrets', 'cluster_secret', 'file').text)?.[1]
   assert.ok(
     existsSync(join(import.meta.dirname, '../..', file ?? 'none')),
-    'a fresh clone starts without anything being made first'
+    'a fresh clone starts without preparation'
   )
 })
 
-test('every container may do nothing but its work, and none fills memory or disk', () => {
+test('containers have minimal privileges and bounded memory and logs', () => {
   for (const service of services.keys.map((name) => services.at(name))) {
     assert.deepEqual(service.at('cap_drop').texts, ['ALL'])
     assert.deepEqual(service.at('security_opt').texts, ['no-new-privileges:true'])
@@ -95,7 +95,7 @@ test('every container may do nothing but its work, and none fills memory or disk
   for (const name of nodeNames) assert.equal(services.at(name, 'read_only').value, true)
 })
 
-test('a node is healthy when it is ready, asked with nothing but node', () => {
+test('the health check tests readiness and needs only Node.js', () => {
   for (const name of nodeNames) {
     const [kind, program, , script] = services.at(name, 'healthcheck', 'test').texts
     assert.deepEqual([kind, program], ['CMD', 'node'])
@@ -104,7 +104,7 @@ test('a node is healthy when it is ready, asked with nothing but node', () => {
   }
 })
 
-test('what is not a node starts on demand only, from an image of a stated version', () => {
+test('auxiliary services start on demand, from pinned images', () => {
   for (const service of otherNames.map((name): YamlPlace => services.at(name))) {
     assert.deepEqual(service.at('profiles').texts, ['monitoring'])
     assert.match(service.at('image').text, /:v?\d+\.\d+\.\d+$/)
@@ -112,7 +112,7 @@ test('what is not a node starts on demand only, from an image of a stated versio
   assert.ok(nodeNames.every((name) => services.at(name, 'profiles').value === undefined))
 })
 
-test('Prometheus is told of every node', () => {
+test('Prometheus scrapes every node', () => {
   const jobs = readOnlyYaml('deploy/prometheus/prometheus.yml').at('scrape_configs').list
   const job = jobs.find((candidate) => candidate.at('job_name').value === 'anneal')
   const targets = job?.at('static_configs').list.flatMap((group) => group.at('targets').texts)

@@ -8,7 +8,7 @@ export interface CommandOutcome {
   readonly stderr: string
 }
 
-/** Runs a command to its end, whatever the end; a program that is not there ends with 127, as in a shell. */
+/** Runs a command and returns its outcome. A missing program gives exit code 127, as in a shell. */
 export function tryCommand(
   command: readonly string[],
   environment: Readonly<Record<string, string>> = {}
@@ -24,14 +24,14 @@ export function tryCommand(
   })
 }
 
-/** As `tryCommand`, for what has to work. Errors: Error with the command and what it said. */
+/** Like `tryCommand`, but throws if the command fails. */
 export async function runCommand(
   command: readonly string[],
   environment: Readonly<Record<string, string>> = {}
 ): Promise<string> {
   const { code, stdout, stderr } = await tryCommand(command, environment)
   if (code !== 0) {
-    throw new Error(`${command.join(' ')} ended with ${code}: ${stderr.trim() || stdout.trim()}`)
+    throw new Error(`${command.join(' ')} exited with ${code}: ${stderr.trim() || stdout.trim()}`)
   }
   return stdout
 }

@@ -11,7 +11,7 @@ const ignoreLines = readFileSync(join(root, '.dockerignore'), 'utf8')
   .filter((line) => line !== '' && !line.startsWith('#'))
 const included = ignoreLines.filter((line) => line.startsWith('!')).map((line) => line.slice(1))
 
-test('everything that is compiled gets into the image, and what is not named stays outside', () => {
+test('the build context contains all sources and excludes unlisted files', () => {
   const compiled = readOnlyYaml('tsconfig.json')
     .at('include')
     .texts.map((pattern) => pattern.replace(/\/.*/, ''))
@@ -28,21 +28,21 @@ test('everything that is compiled gets into the image, and what is not named sta
   )
 })
 
-test('the image runs the program itself, as a user by number, on a volume of its own', () => {
+test('the image runs the program directly, as a numeric user, with a data volume', () => {
   assert.deepEqual(instructions('ENTRYPOINT'), ['["node", "bin/anneal.js"]'])
   assert.deepEqual(instructions('CMD'), ['["start"]'])
   assert.match(instructions('USER').at(-1) ?? '', /^[1-9]\d*:[1-9]\d*$/)
   assert.deepEqual(instructions('VOLUME'), [imageEnvironment['ANNEAL_DATA']])
 })
 
-test('every stage is built from one base, of the line of Node.js that the project pins', () => {
+test('all stages share one base image with the pinned major version of Node.js', () => {
   const pinned = readOnlyYaml('package.json').at('devDependencies', 'node').text
   const [base] = instructions('ARG')
   assert.match(base ?? '', new RegExp(`^BASE=node:${pinned.split('.')[0]}-`))
   assert.ok(instructions('FROM').every((from) => from.startsWith('$' + '{BASE}')))
 })
 
-test('packages come from the lock file, and none of their scripts is run', () => {
+test('packages come from the lock file, without install scripts', () => {
   const installs = instructions('RUN').filter(
     (line) => line.includes('npm ') && line.includes('ci')
   )

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 const root = join(import.meta.dirname, '../..')
 const dockerfile = readFileSync(join(root, 'deploy/Dockerfile'), 'utf8').replaceAll(/\\\n/g, ' ')
 
-/** The instructions of deploy/Dockerfile with this name, in order, each without it. */
+/** Returns the arguments of each instruction with this name in deploy/Dockerfile. */
 export function instructions(name: string): readonly string[] {
   return [...dockerfile.matchAll(new RegExp(`^${name}\\s+(.+)$`, 'gm'))].map(
     ([, rest = '']) => rest

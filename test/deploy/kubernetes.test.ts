@@ -32,7 +32,7 @@ const client = find('Service', 'anneal')
 
 const podNames = Array.from({ length: set.at('replicas').number }, (_, index) => `anneal-${index}`)
 
-/** What the program makes of the settings that the pod gets in this zone; refuses settings that it does not know. */
+/** Parses the settings of a pod in this zone. Throws on unknown settings. */
 function configOf(podName: string, zone: string): Config {
   const fields: Readonly<Record<string, string>> = {
     'metadata.name': podName,
@@ -54,7 +54,7 @@ function isSelected(selector: YamlPlace, labels: Readonly<Record<string, string>
   return Object.entries(selector.record).every(([name, value]) => labels[name] === value)
 }
 
-test('every file is applied, and every folder that is referred to is there', () => {
+test('every manifest is applied, and every referenced folder exists', () => {
   const files = readdirSync(join(root, folder)).filter((name) => name !== 'kustomization.yaml')
   assert.deepEqual(files.toSorted(), resources.toSorted())
   const example = readOnlyYaml('deploy/kubernetes/example/kustomization.yaml')
@@ -67,7 +67,7 @@ test('every file is applied, and every folder that is referred to is there', () 
   }
 })
 
-test('each pod is a node of its own that expects all the others, with a zone or without', () => {
+test('each pod is a distinct node that expects all others, with or without a zone', () => {
   for (const podName of podNames) {
     const config = configOf(podName, 'eu-central-1a')
     assert.equal(config.node.id, podName)
@@ -77,7 +77,7 @@ test('each pod is a node of its own that expects all the others, with a zone or 
   }
 })
 
-test('the names that pods tell each other are the seeds, and the headless service gives them out', () => {
+test('pods advertise their seed names, which the headless service resolves', () => {
   const advertised = podNames.map((podName) => configOf(podName, '').node.advertisePeer)
   for (const podName of podNames) assert.deepEqual(configOf(podName, '').seeds, advertised)
   const service = set.at('serviceName').text
@@ -91,7 +91,7 @@ test('the names that pods tell each other are the seeds, and the headless servic
   assert.equal(set.at('podManagementPolicy').text, 'Parallel')
 })
 
-test('everything that selects pods selects these', () => {
+test('all selectors match the pods', () => {
   const below = (place: YamlPlace) => place.at('matchLabels')
   const policy = find('NetworkPolicy', 'anneal').at('spec')
   const affinity = pod.at('affinity', 'podAntiAffinity')
@@ -132,7 +132,7 @@ test('ports are the same everywhere', () => {
   assert.equal(container.at('readinessProbe', 'httpGet', 'path').text, '/readyz')
 })
 
-test('data and secret lie where the node looks for them', () => {
+test('data and secret are mounted at the configured paths', () => {
   const mounts = new Map(
     container
       .at('volumeMounts')
@@ -150,7 +150,7 @@ test('data and secret lie where the node looks for them', () => {
   assert.equal(dirname(file?.at('value').text ?? ''), mounts.get('cluster-secret'))
 })
 
-test('pods keep to the restricted profile, and know nothing of services and the API', () => {
+test('pods meet the restricted profile and get no service links or API token', () => {
   const whole = pod.at('securityContext')
   assert.equal(whole.at('runAsNonRoot').value, true)
   assert.equal(whole.at('seccompProfile', 'type').text, 'RuntimeDefault')
@@ -163,7 +163,7 @@ test('pods keep to the restricted profile, and know nothing of services and the 
   assert.equal(pod.at('enableServiceLinks').value, false)
 })
 
-test('a pod has longer to stop than its pause and its drain take', () => {
+test('the grace period covers the pre-stop delay and the drain', () => {
   const pauseSeconds = container.at('lifecycle', 'preStop', 'sleep', 'seconds').number
   const { drainMs } = configOf('anneal-0', '').http
   assert.ok(pod.at('terminationGracePeriodSeconds').number >= 2 * (pauseSeconds + drainMs / 1000))

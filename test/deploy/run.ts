@@ -9,7 +9,7 @@ const couldNotTryCode = 2
 
 const { compose, missing } = await findPrerequisites()
 if (missing.length > 0) {
-  console.error('NOTHING WAS TRIED. This needs, and does not find:')
+  console.error('NO TESTS RAN. Missing prerequisites:')
   for (const need of missing) console.error(`  - ${need}`)
   process.exitCode = couldNotTryCode
 } else {

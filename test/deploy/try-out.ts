@@ -9,7 +9,7 @@ const healthyMs = 60_000
 const healedMs = 60_000
 const others = nodeIds.filter((id) => id !== 'n3')
 
-/** Tells what an operator meets, step by step and in this order, with one Compose. */
+/** Declares the suite for one Compose command. The tests depend on their order. */
 export function tryOut(command: readonly string[], version: string): void {
   describe(`${command.join(' ')} ${version}`, () => {
     const cluster = new ComposeCluster(command, `anneal-test-${randomBytes(4).toString('hex')}`)
@@ -18,7 +18,7 @@ export function tryOut(command: readonly string[], version: string): void {
     before(() => cluster.run('build', '--quiet', 'n1'))
     after(() => cluster.remove())
 
-    test('the image is small and runs as a user by number', async () => {
+    test('the image is small and runs as a numeric user', async () => {
       const format = '{{.Size}} {{.Config.User}}'
       const [size, user] = (await runCommand(['docker', 'image', 'inspect', '-f', format, image]))
         .trim()
@@ -27,7 +27,7 @@ export function tryOut(command: readonly string[], version: string): void {
       assert.equal(user, '1000:1000')
     })
 
-    test('without the secret that it is to use nothing starts, and the file is named', async () => {
+    test('a missing secret file prevents the start, and the error names it', async () => {
       cluster.secretFile = '/nowhere/cluster-secret'
       const { code, stdout, stderr } = await cluster.try('up', '--detach')
       assert.notEqual(code, 0)
@@ -35,13 +35,13 @@ export function tryOut(command: readonly string[], version: string): void {
       await cluster.try('down', '--volumes')
     })
 
-    test('five nodes are healthy within a minute, as they come with the sources', async (t) => {
+    test('five nodes with default settings are healthy within a minute', async (t) => {
       cluster.secretFile = null
       await cluster.run('up', '--detach')
       t.diagnostic(`${await cluster.untilHealthy(nodeIds, healthyMs)} s`)
     })
 
-    test('a process in a container may do nothing but its work', async () => {
+    test('a container has no privileges and a read-only file system', async () => {
       const script = `
         const { readFileSync, writeFileSync } = require('node:fs')
         const status = readFileSync('/proc/self/status', 'utf8')
@@ -58,12 +58,12 @@ export function tryOut(command: readonly string[], version: string): void {
       assert.equal(refusal, 'EROFS')
     })
 
-    test('what is put on one node is read from all', async () => {
+    test('a value put on one node can be read from all', async () => {
       for (let key = 0; key < 10; key++) await data.put('n1', `key-${key}`)
       for (const id of nodeIds) await data.expect(id)
     })
 
-    test('a node that was killed and lost its volume comes back and holds its data again', async () => {
+    test('a killed node that lost its volume recovers its data', async () => {
       await runCommand(['docker', 'kill', await cluster.container('n3')])
       await cluster.run('rm', '--force', 'n3')
       await runCommand(['docker', 'volume', 'rm', cluster.volume('n3')])
@@ -73,12 +73,12 @@ export function tryOut(command: readonly string[], version: string): void {
       await data.expectHealed()
     })
 
-    test('a node that was cut off is seen as down, and comes back', async () => {
+    test('a disconnected node is marked down and rejoins', async () => {
       const container = await cluster.container('n3')
       await runCommand(['docker', 'network', 'disconnect', cluster.network, container])
       await cluster.until('n1', '/admin/status', sees('n3', false), healedMs)
       await data.put('n1', 'while n3 was cut off')
-      // Without its alias nobody would find the node by its name again.
+      // Peers need the alias to resolve the node's name.
       const connect = ['docker', 'network', 'connect', '--alias', 'n3']
       await runCommand([...connect, cluster.network, container])
       for (const id of others) {
@@ -88,7 +88,7 @@ export function tryOut(command: readonly string[], version: string): void {
       for (const id of nodeIds) await data.expect(id)
     })
 
-    test('a cluster that was stopped in order has its data when it starts again', async () => {
+    test('the data survives a graceful restart of the cluster', async () => {
       await cluster.run('stop')
       for (const id of nodeIds) assert.equal(await cluster.inspect(id, '{{.State.ExitCode}}'), '0')
       await cluster.run('start')
@@ -96,7 +96,7 @@ export function tryOut(command: readonly string[], version: string): void {
       for (const id of nodeIds) await data.expect(id)
     })
 
-    test('nothing is left behind', async () => {
+    test('removal leaves no container, volume or network', async () => {
       await cluster.remove()
       const filter = `label=com.docker.compose.project=${cluster.project}`
       for (const kind of ['container', 'volume', 'network']) {
@@ -108,7 +108,7 @@ export function tryOut(command: readonly string[], version: string): void {
   })
 }
 
-/** What was acknowledged, and whether the cluster still has it. */
+/** Tracks acknowledged writes and checks that the cluster still has them. */
 class KnownData {
   readonly #cluster: ComposeCluster
   readonly #keys: string[] = []
@@ -130,7 +130,7 @@ class KnownData {
     }
   }
 
-  /** All replicas are to hold every key; a read of all of them repairs what background repair has not come to yet. */
+  /** Checks that all replicas hold every key. The read itself may repair keys before anti-entropy does. */
   async expectHealed(): Promise<void> {
     const isWhole = (status: number, body: string) =>
       status === 200 && !/"state":"(?!ok")/.test(body.slice(body.indexOf('"replicas"')))

@@ -5,7 +5,7 @@ import { parseAllDocuments } from 'yaml'
 
 const root = join(import.meta.dirname, '../..')
 
-/** A place in a YAML document. What is looked for and not there fails the test with the path that leads to it. */
+/** A node of a YAML document. Reading a missing value fails the test with its path. */
 export class YamlPlace {
   readonly value: unknown
   readonly path: string
@@ -15,7 +15,7 @@ export class YamlPlace {
     this.path = path
   }
 
-  /** The place below this one; its value is undefined where there is none. */
+  /** Returns a descendant, whose value is undefined if it is missing. */
   at(...steps: readonly (string | number)[]): YamlPlace {
     let value = this.value
     for (const step of steps) {
@@ -25,7 +25,7 @@ export class YamlPlace {
   }
 
   get text(): string {
-    assert.ok(typeof this.value === 'string', `${this.path} is a text`)
+    assert.ok(typeof this.value === 'string', `${this.path} is a string`)
     return this.value
   }
 
@@ -48,7 +48,6 @@ export class YamlPlace {
     return Object.keys(this.value)
   }
 
-  /** A mapping of texts. */
   get record(): Readonly<Record<string, string>> {
     return Object.fromEntries(this.keys.map((key) => [key, this.at(key).text]))
   }

@@ -19,7 +19,7 @@ test('commands are separated from output and keep their line numbers', () => {
   assert.throws(() => codeBlocks('```sh\na\n'), /no end/)
 })
 
-test('every exception is about a command that is still there', () => {
+test('every exception refers to an existing command', () => {
   for (const { page, command } of [...notRun, ...failing]) {
     const commands = codeBlocks(readFileSync(join(root, page), 'utf8')).flatMap(commandsOf)
     const isThere = commands.some(({ text }) => text.startsWith(command))

@@ -54,7 +54,7 @@ export class Findings {
   #count(history: KeyHistory, detail: string): boolean {
     const missing = /^does not show (\d+)/.exec(detail)
     if (missing !== null) return addTo(this.lost, `${history.name} ${missing[1]}`)
-    if (/nobody wrote|twice/.test(detail)) {
+    if (/never written|twice/.test(detail)) {
       this.wrongBytes++
       return true
     }

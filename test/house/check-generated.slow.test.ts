@@ -18,7 +18,7 @@ const copy = mkdtempSync(join(tmpdir(), 'anneal-schema-'))
 const schema = 'proto/anneal/peer/v1/sample.proto'
 const generated = 'proto/gen/anneal/peer/v1/sample_pb.ts'
 
-// The tools find each other on the path, as they do in a script that npm runs.
+// The same PATH as in an npm script.
 const path = [join(root, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']]
 const env = { ...process.env, PATH: path.join(delimiter) }
 
@@ -64,7 +64,7 @@ test('generated code without a schema is reported', () => {
   assert.match(check().stderr, /left_pb\.ts has no schema any more/)
 })
 
-test('a schema that does not compile is reported with the words of the compiler', () => {
+test("an invalid schema is reported with the compiler's message", () => {
   writeFileSync(join(copy, schema), 'syntax = "proto3";\npackage anneal.peer.v1;\nmessage {\n')
   const { status, stderr } = check()
   assert.equal(status, 1)

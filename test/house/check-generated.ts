@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 /**
- * `npm run check:generated`: generates the code of the schema into a temporary directory and compares it with what is
- * committed in proto/gen. Exit codes: 0 equal, 1 stale or not to be generated.
+ * `npm run check:generated`: regenerates the protobuf code in a temporary directory and compares it with proto/gen.
+ * Exits with 1 if the code is stale or generation fails.
  */
 
 const root = join(import.meta.dirname, '../..')
@@ -16,7 +16,7 @@ function fail(message: string): never {
   process.exit(1)
 }
 
-/** The contents of all files below `directory` by their relative path; none where there is no such directory. */
+/** Reads all files below `directory`, by relative path. A missing directory counts as empty. */
 function filesBelow(directory: string): Map<string, string> {
   const files = new Map<string, string>()
   if (!existsSync(directory)) return files
@@ -28,7 +28,7 @@ function filesBelow(directory: string): Map<string, string> {
   return files
 }
 
-/** One line for each file that is missing, not generated any more, or different. */
+/** Returns a line for each missing, obsolete or changed file. */
 function differences(committed: Map<string, string>, fresh: Map<string, string>): string[] {
   const lines: string[] = []
   for (const [path, text] of fresh) {
@@ -58,4 +58,4 @@ if (stale.length > 0) {
     `the generated code is stale; run \`npm run generate\` and commit it.\n  ${stale.join('\n  ')}`
   )
 }
-console.log('check:generated: the generated code is what the schema gives')
+console.log('check:generated: the generated code matches the schema')

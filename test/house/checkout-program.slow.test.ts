@@ -61,7 +61,7 @@ function replaceInSource(old: string, fresh: string): void {
   writeFileSync(source, text.replace(old, fresh))
 }
 
-test('a checkout runs what its sources say, bundled once for each change', () => {
+test('a checkout runs its current sources and bundles them once per change', () => {
   assert.match(help(), /Run a whole cluster on this machine/)
   const { mtimeMs } = statSync(bundle)
   help()
@@ -72,7 +72,7 @@ test('a checkout runs what its sources say, bundled once for each change', () =>
   assert.ok(statSync(bundle).mtimeMs > mtimeMs)
 })
 
-test('where the bundler is not installed the sources run', () => {
+test('the sources run directly if the bundler is not installed', () => {
   rmSync(join(checkout, 'node_modules/esbuild'))
   replaceInSource('run a changed cluster', 'run an unbundled cluster')
   assert.match(help(), /Run an unbundled cluster/)

@@ -245,7 +245,7 @@ async function lint(directory: string): Promise<ReadonlyMap<string, ReadonlySet<
   const biome = join(root, 'node_modules/@biomejs/biome/bin/biome')
   const flags = ['lint', '--error-on-warnings', '--reporter=json', '--max-diagnostics=none']
   const stdout = await new Promise<string>((resolve) => {
-    // The linter exits with 1 because it finds what it was given to find; what it found is on stdout.
+    // Exit code 1 is expected, because the samples violate rules. The diagnostics are on stdout.
     execFile(
       process.execPath,
       [biome, ...flags],
@@ -260,7 +260,7 @@ async function lint(directory: string): Promise<ReadonlyMap<string, ReadonlySet<
   return rules
 }
 
-describe('the linter keeps the layers', () => {
+describe('the linter enforces the layers', () => {
   let directory = ''
   let violated: ReadonlyMap<string, ReadonlySet<string>> = new Map()
 

@@ -14,7 +14,7 @@ interface Link {
   readonly anchor: string
 }
 
-/** The links of a page to files of this repository, relative to its root, with the heading they point at. */
+/** Returns a page's links within the repository, with paths relative to the root. */
 function localLinks(page: string): Link[] {
   const text = readFileSync(join(root, page), 'utf8').replaceAll(/```.*?```/gs, '')
   const links: Link[] = []
@@ -27,7 +27,7 @@ function localLinks(page: string): Link[] {
   return links
 }
 
-/** The names that headings get when a page is rendered: lower case, hyphens for spaces, punctuation left out. */
+/** Returns the anchors of a page's headings: lower case, hyphens for spaces, no punctuation. */
 function anchors(page: string): Set<string> {
   const text = readFileSync(join(root, page), 'utf8').replaceAll(/```.*?```/gs, '')
   const slug = (heading: string): string =>
@@ -39,7 +39,7 @@ function anchors(page: string): Set<string> {
   return new Set([...text.matchAll(/^#+ (.+)$/gm)].map(([, heading = '']) => slug(heading)))
 }
 
-test('every link between pages leads to a file, and to a heading where it names one', () => {
+test('every link points to an existing file and heading', () => {
   const broken: string[] = []
   for (const page of [...topPages, ...docsPages]) {
     for (const { target, anchor } of localLinks(page)) {
@@ -65,7 +65,7 @@ test('every page can be reached from README.md', () => {
   )
 })
 
-test('there are pages to look at', () => {
+test('the check finds pages', () => {
   assert.ok(docsPages.length > 5)
   assert.ok(docsPages.every((page) => statSync(join(root, page)).size > 0))
 })

@@ -22,13 +22,13 @@ console.log(report.isSuccess ? 'success' : 'failure')
 `
 )
 
-/** The report on test files with these texts, by name, and whether the run counts as a success. */
+/** Runs test files with these contents and returns the report and the verdict. */
 function report(texts: Readonly<Record<string, string>>): { lines: string[]; isSuccess: boolean } {
   const paths = Object.entries(texts).map(([name, text]) => {
     writeFileSync(join(directory, name), `import { describe, test } from 'node:test'\n${text}\n`)
     return name
   })
-  // A runner that finds itself inside another one runs nothing.
+  // A nested test runner would run no tests.
   const { NODE_TEST_CONTEXT: _outer, ...env } = process.env
   const args = [runner, ...paths]
   const { stdout } = spawnSync(process.execPath, args, { cwd: directory, env, encoding: 'utf8' })
@@ -36,7 +36,7 @@ function report(texts: Readonly<Record<string, string>>): { lines: string[]; isS
   return { lines, isSuccess: lines.pop() === 'success' }
 }
 
-test('each file has a line with its place, and the totals come last', () => {
+test('each file gets a numbered line, and the totals come last', () => {
   const { lines, isSuccess } = report({
     'one.test.mjs': "test('a', () => {})\ntest('b', () => {})",
     'two.test.mjs': "describe('all', () => test('c', () => {}))"

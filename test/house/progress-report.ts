@@ -3,13 +3,12 @@ import type { EventData } from 'node:test'
 import type { TestEvent } from 'node:test/reporters'
 import { inspect } from 'node:util'
 
-/** The type definitions of Node.js lack it: the test file whose process sent the event, absent where it is about a whole file. */
+/**
+ * Adds `entryFile`, which the types of Node.js lack: the file that sent the event. Absent in events about a whole file.
+ */
 type Complete = EventData.TestComplete & { readonly entryFile?: string }
 
-/**
- * What a test run prints: a line for each test file that has ended, each failed test at once and by name at the end, and last
- * the totals in the words of Node.js.
- */
+/** Formats a test run: a line per finished file, each failure immediately and again at the end, then the totals. */
 export class ProgressReport {
   readonly #files: number
   readonly #passed = new Map<string, number>()
@@ -22,14 +21,13 @@ export class ProgressReport {
   }
 
   /**
-   * Whether every test has passed and at least one ran: the runner calls a run without any test a success, and a moved folder
-   * would look like good news.
+   * Whether all tests passed and at least one ran. The runner accepts an empty run, which would hide a moved folder.
    */
   get isSuccess(): boolean {
     return this.#isSuccess
   }
 
-  /** Answers what is to be printed. */
+  /** Returns the text to print. */
   add({ type, data }: TestEvent): string {
     switch (type) {
       case 'test:stdout':
@@ -38,7 +36,7 @@ export class ProgressReport {
       case 'test:complete':
         return this.#complete(data)
       case 'test:plan':
-        // That of the whole run, which the totals follow.
+        // The event without a file covers the whole run and precedes the totals.
         return data.file === undefined && this.#failed.length > 0
           ? `\nfailed tests:\n${this.#failed.join('')}\n`
           : ''
@@ -70,7 +68,7 @@ export class ProgressReport {
     return `${failure}${mark} ${place} ${name}: ${tests} passed, ${seconds} s\n`
   }
 
-  /** Empty for a suite or a file that failed because of a test in it, which has been reported. */
+  /** Returns an empty string for a suite or file whose failed test has already been reported. */
   #failure({ name, file = '', line, column, details }: Complete): string {
     const { error } = details
     const { failureType, cause } = (error ?? {}) as { failureType?: string; cause?: unknown }

@@ -1,9 +1,8 @@
 import { createHook } from 'node:async_hooks'
 
 /**
- * Loaded before the tests by `npm test`. The test runner follows every promise, to know of an error that nobody catches which
- * test it belongs to, and that takes two fifths of the time of a simulation. Where promises are left out such an error fails the
- * file; suites, for which the runner has the same hook, are as they were.
+ * Preloaded by `npm test` to turn off promise tracking. The test runner tracks promises to attribute uncaught errors to
+ * tests, which takes 40 % of a simulation's time. Without tracking, such an error fails the whole file.
  */
 const withoutPromises = createHook({ trackPromises: false })
 const { enable } = withoutPromises

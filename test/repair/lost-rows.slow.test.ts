@@ -21,7 +21,7 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-/** All rows of objects vanish from a node that is not running, and nothing else does. Resolves with how many there were. */
+/** Deletes all object rows of a stopped node and returns their number. */
 async function removeRows(node: ServerProcess): Promise<number> {
   const buffers = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
   const level = new Level<Buffer, Buffer>(join(node.settings.data, 'db'), buffers)
@@ -32,14 +32,14 @@ async function removeRows(node: ServerProcess): Promise<number> {
   return rows.length
 }
 
-test('two nodes that crash and lose the same rows are given them by the third', async () => {
+test('the third node restores rows that two crashed nodes have lost', async () => {
   const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
   const ops = keys.map((key) => ({ op: 'put', bucket: 'b', key, value: 'dmFsdWU=' }))
   const { results } = jsonOf<{ results: { status: number }[] }>(
     await sendJson(n3.url, 'POST', '/kv/batch?w=all', { ops })
   )
   for (const { status } of results) assert.equal(status, 204)
-  // Only what is proven to have reached all replicas can be taken for deleted where it is missing.
+  // A missing version can be mistaken for a deleted one only after it is proven.
   const isProven = async (node: ServerProcess) =>
     (await read<{ watermarks: { lagging: number } }>(node, '/admin/repair')).watermarks.lagging ===
     0
@@ -60,7 +60,7 @@ test('two nodes that crash and lose the same rows are given them by the third', 
   for (const key of keys) assert.equal((await send(n1.url, 'GET', `/kv/b/${key}`)).text, 'value')
 })
 
-/** Flips a bit in every row of an object of a node that is not running. */
+/** Flips a bit in every object row of a stopped node. */
 async function damageRows(node: ServerProcess): Promise<void> {
   const buffers = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
   const level = new Level<Buffer, Buffer>(join(node.settings.data, 'db'), buffers)
@@ -71,7 +71,7 @@ async function damageRows(node: ServerProcess): Promise<void> {
   await level.close()
 }
 
-test('an old disk brings nothing back where another node has found damage', async () => {
+test('an old disk resurrects no value while another node is damaged', async () => {
   const [n1, n2, n3] = [cluster.node(1), cluster.node(2), cluster.node(3)]
   const rowsOf = async (node: ServerProcess) =>
     (await treesOf(node)).reduce((sum, tree) => sum + tree.keys, 0)
@@ -102,7 +102,7 @@ test('an old disk brings nothing back where another node has found damage', asyn
     const isWhole = async () => (await rowsOf(node)) === kept
     await node.until('holds what was not deleted', isWhole, healSeconds)
   }
-  // It holds its rows a moment before that is proven.
+  // The proof follows shortly after the rows.
   const readsAll = async () => {
     const answers = keys.map((key) => send(n1.url, 'GET', `/kv/b/${key}`))
     return (await Promise.all(answers)).every(({ status }) => status !== 503)

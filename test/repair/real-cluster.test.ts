@@ -25,7 +25,7 @@ describe('repair of real processes', () => {
 
   after(() => cluster.stop())
 
-  it('brings a node that was down level again, and ships what it missed', async () => {
+  it('transfers the writes that a node missed while it was down', async () => {
     const [first, , third] = cluster.nodes
     assert.ok(first && third)
     await third.end('SIGKILL')
@@ -54,7 +54,7 @@ describe('repair of real processes', () => {
     for (const { verified } of await treesOf(third, true)) assert.equal(verified, true)
   })
 
-  it('tells what it knows of every partition and peer, and in the status', async () => {
+  it('reports every partition and peer, and a summary in the status', async () => {
     const [first] = cluster.nodes
     assert.ok(first)
     await repairFrom(first, { mode: 'full', partitions: [3] })
@@ -71,7 +71,7 @@ describe('repair of real processes', () => {
     assert.deepEqual(await read(first, '/admin/hints/flush', 'POST'), [])
   })
 
-  it('refuses what it cannot do, with the reason', async () => {
+  it('refuses invalid requests with a reason', async () => {
     const [first] = cluster.nodes
     assert.ok(first)
     const ask = (body: string) =>
@@ -90,7 +90,7 @@ describe('repair of real processes', () => {
     await expectProblem(verify, 400, 'bad_parameter')
   })
 
-  it('has every metric in the reference, with its type and its labels, and nothing else there', async () => {
+  it('exports exactly the documented metrics, types and labels', async () => {
     const [first] = cluster.nodes
     assert.ok(first)
     const answer = await fetch(`${first.url}/metrics`)

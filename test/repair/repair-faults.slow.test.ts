@@ -23,7 +23,7 @@ async function write(node: ServerProcess, count: number, round: string): Promise
   }
 }
 
-/** Resolves when rows are being shipped, with whom they are exchanged. */
+/** Waits until a session transfers rows and returns its peer. */
 async function untilShipping(node: ServerProcess, id: string): Promise<string> {
   let peer = ''
   await node.until('ships rows', async () => {
@@ -47,21 +47,21 @@ async function assertEqual(cluster: ClusterProcess, keys: number): Promise<void>
   for (const node of cluster.nodes) assert.deepEqual(await treesOf(node), trees)
 }
 
-describe('an exchange that is interrupted', () => {
+describe('an interrupted anti-entropy session', () => {
   const keys = 900
   let cluster: ClusterProcess
   let round = 0
 
   before(async () => {
     cluster = await ClusterProcess.start({
-      // Slow enough to be met in the middle.
+      // Slow enough to interrupt.
       set: [...onlyRepair, 'repair.maxBytesPerSecond=524288']
     })
   })
 
   after(() => cluster.stop())
 
-  /** The third node misses all keys once more, and is compared with the others. */
+  /** Makes the third node miss all keys again and starts its repair. */
   async function shipping() {
     const [first, , third] = cluster.nodes
     assert.ok(first && third)
@@ -82,13 +82,13 @@ describe('an exchange that is interrupted', () => {
     await assertEqual(cluster, keys)
   }
 
-  it('is in the metrics of both sides while it goes on', async () => {
+  it('appears in the metrics of both sides while it runs', async () => {
     const { third, sender, id } = await shipping()
     const counted = async (node: ServerProcess, name: string) => {
       const answer = await fetch(`${node.url}/metrics`)
       return parseMetrics(await answer.text()).samples.get(name) ?? 0
     }
-    // The first exchange of these two: there is nothing else to count.
+    // This is the pair's first session, so the metrics count no other.
     await third.until('counts the rows with its peer', async () => {
       const counts = await Promise.all([
         counted(third, `anneal_repair_rows_received_total{peer="${sender.id}"}`),
@@ -100,7 +100,7 @@ describe('an exchange that is interrupted', () => {
     await ended(third, id)
   })
 
-  it('by the death of the sender loses nothing, and hangs nowhere', async () => {
+  it('neither loses data nor hangs if the sender dies', async () => {
     const { third, sender, id } = await shipping()
     await sender.end('SIGKILL')
     await sender.start()
@@ -109,7 +109,7 @@ describe('an exchange that is interrupted', () => {
     await endsWithTheNextRound(third)
   })
 
-  it('by the death of the receiver leaves trees that are exact, and no locks', async () => {
+  it('leaves exact trees and no locks if the receiver dies', async () => {
     const { third } = await shipping()
     await third.end('SIGKILL')
     await third.start()
@@ -118,11 +118,11 @@ describe('an exchange that is interrupted', () => {
     await endsWithTheNextRound(third)
   })
 
-  it('by a sender that hangs is given up, and taken up again when it goes on', async () => {
+  it('times out if the sender hangs, and is retried when the sender resumes', async () => {
     const { third, sender, id } = await shipping()
     sender.signal('SIGSTOP')
     await third.until(
-      'has given the exchange up',
+      'has abandoned the session',
       async () => {
         const { sessions } = await read<RepairStatus>(third, '/admin/repair')
         return sessions.every(({ peer }) => peer !== sender.id)
@@ -135,12 +135,12 @@ describe('an exchange that is interrupted', () => {
     await endsWithTheNextRound(third)
   })
 
-  it('by an operator writes nothing more', async () => {
+  it('writes no more rows after an operator cancels it', async () => {
     const { third, id } = await shipping()
     const answer = await fetch(`${third.url}/admin/repair/${id}`, { method: 'DELETE' })
     await answer.body?.cancel()
     assert.equal((await runOf(third, id)).state, 'cancelled')
-    await third.until('has no exchange', async () => {
+    await third.until('has no session', async () => {
       const { sessions } = await read<RepairStatus>(third, '/admin/repair')
       return sessions.length === 0
     })
@@ -152,7 +152,7 @@ describe('an exchange that is interrupted', () => {
   })
 })
 
-describe('repair while users are served too slowly', () => {
+describe('repair under high foreground latency', () => {
   const keys = 1500
   let cluster: ClusterProcess
 
@@ -161,7 +161,7 @@ describe('repair while users are served too slowly', () => {
       set: [
         ...onlyRepair,
         'repair.maxBytesPerSecond=262144',
-        // No disk is that fast: whatever users do is too slow.
+        // No disk meets this target, so every request counts as slow.
         'repair.latencyTargetMs=1'
       ]
     })
@@ -169,7 +169,7 @@ describe('repair while users are served too slowly', () => {
 
   after(() => cluster.stop())
 
-  it('pauses, says why, and goes on by itself when they are gone', async () => {
+  it('pauses with a reason and resumes when the load ends', async () => {
     const [first, , third] = cluster.nodes
     assert.ok(first && third)
     await third.end('SIGKILL')

@@ -28,7 +28,7 @@ async function write(cluster: SimCluster, through: Node, count: number, prefix: 
   }
 }
 
-/** From now on requests take so long on this node that its repair pauses. */
+/** Raises the node's foreground latency so that its repair pauses. */
 function keepUsersWaiting(cluster: SimCluster, index: number): void {
   for (let i = 0; i < 10; i++) cluster.nodes[index]?.node?.foreground.observe(500)
   cluster.time.schedule(() => keepUsersWaiting(cluster, index), 200)
@@ -44,7 +44,7 @@ function rootsOf(cluster: SimCluster): string[] {
 const isEqual = (cluster: SimCluster) => new Set(rootsOf(cluster)).size === 1
 
 describe('repair in a simulated cluster', () => {
-  it('brings a node that was down level with the others, and ships each row once', async () => {
+  it('catches up a node that was down and transfers each row once', async () => {
     const cluster = await startCluster(1)
     await write(cluster, cluster.nodeAt(0), 20, 'early')
     await cluster.time.advance(1000)
@@ -59,7 +59,7 @@ describe('repair in a simulated cluster', () => {
       .flatMap(({ node }) => [...(node as Node).repair.service.totals.byPeer.values()])
       .reduce((sum, { counters }) => sum + counters.rowsSent, 0)
     assert.equal(shipped, 50)
-    // From now on everything is equal, which all of them come to know.
+    // The replicas are equal now, and every node will verify that.
     await cluster.time.advance(20_000)
     for (const { node } of cluster.nodes) {
       const { service } = (node as Node).repair
@@ -76,7 +76,7 @@ describe('repair in a simulated cluster', () => {
     await write(cluster, cluster.nodeAt(0), 20, 'key')
     const keys = Array.from({ length: 20 }, (_, i) => `key${i}`)
     for (const key of keys) await cluster.settle(cluster.nodeAt(0).data.delete('b', key, {}))
-    // By then all are proven to have the tombstones, which are kept all the same for their grace.
+    // By then the tombstones are proven but still within their grace period.
     await cluster.time.advance(60_000)
     const [first, second] = cluster.nodes
     assert.ok(first !== undefined && second !== undefined)
@@ -93,11 +93,11 @@ describe('repair in a simulated cluster', () => {
     }
   })
 
-  it('fills a node that has lost its disk although users wait, so that another one may fail', async () => {
+  it('refills a lost disk despite high foreground latency, so that another node may fail', async () => {
     const cluster = await startCluster(4)
     await write(cluster, cluster.nodeAt(0), 50, 'key')
     await cluster.time.advance(30_000)
-    // All along, requests take ten times as long as repair may make them take.
+    // Foreground latency stays at ten times the target.
     const keepWaiting = () => {
       for (const { node } of cluster.nodes)
         for (let i = 0; i < 10; i++) node?.foreground.observe(500)
@@ -118,11 +118,11 @@ describe('repair in a simulated cluster', () => {
       const view = await cluster.settle(cluster.nodeAt(1).data.get('b', `key${i}`, {}))
       assert.equal(view.state, 'found')
     }
-    // Nobody waits for an exchange any more.
+    // No node still waits for a session.
     assert.doesNotMatch(cluster.nodeAt(1).repair.governor.pace.reason, /answers no reads/)
   })
 
-  it('deletes a row in the key of which bits have flipped, and brings back what it was', async () => {
+  it('deletes a row with a corrupted key and restores the original', async () => {
     const cluster = await startCluster(9)
     await write(cluster, cluster.nodeAt(0), 40, 'key')
     await cluster.time.advance(1000)
@@ -130,7 +130,7 @@ describe('repair in a simulated cluster', () => {
     assert.ok(victim !== undefined)
     victim.crash()
     const image = victim.disk.copy()
-    // In the token, in the bucket, in the key: of none a row is left where its names belong.
+    // Corrupt the token, the bucket and the key. Each moves the row from its proper position.
     for (const [i, id] of [...image.keys()].filter((id) => id.startsWith('o')).entries()) {
       const flipped = Buffer.from(id, 'latin1')
       const at = [2, 5, 11, flipped.length - 1][i % 4] ?? 0
@@ -153,7 +153,7 @@ describe('repair in a simulated cluster', () => {
     assert.equal(rows[0]?.length, 40)
   })
 
-  it('compares everything at once when it is asked to, while background repair is paused', async () => {
+  it('runs a requested repair at once while background repair is paused', async () => {
     const cluster = await startCluster(2)
     for (const { node } of cluster.nodes)
       await cluster.settle((node as Node).repair.service.pause())
@@ -179,7 +179,7 @@ describe('repair in a simulated cluster', () => {
     assert.equal(isEqual(cluster), true)
   })
 
-  it('repairs at once what was written just before a node came back', async () => {
+  it('immediately repairs writes made just before a node returned', async () => {
     const cluster = await startCluster(3)
     await write(cluster, cluster.nodeAt(0), 40, 'key')
     for (const { node } of cluster.nodes)
@@ -201,7 +201,7 @@ describe('repair in a simulated cluster', () => {
     assert.ok(counters.roundTrips <= 7, `${counters.roundTrips} round trips with both others`)
   })
 
-  it('finds what has vanished from a disk, and gets it back from the others', async () => {
+  it('detects rows that vanished from a disk and restores them from peers', async () => {
     const cluster = await startCluster(3, ['repair.scrubRowsPerSecond=1000'])
     await write(cluster, cluster.nodeAt(0), 40, 'k')
     await cluster.time.advance(20_000)
@@ -216,7 +216,7 @@ describe('repair in a simulated cluster', () => {
     victim.disk.replace(image)
     void victim.start()
     assert.equal(await cluster.untilReady(60_000), true)
-    // The trees were written down before the rows vanished: until the scrub comes by all seems to be well.
+    // The trees were checkpointed before the rows vanished, so only the scrub detects the loss.
     const hasFound = () => cluster.nodeAt(2).repair.scrubbed.leaves > 0
     assert.equal(await cluster.time.runUntil(hasFound, 60_000), true)
     const isHealed = () => rootsOf(cluster)[2] === before && isEqual(cluster)
@@ -235,7 +235,7 @@ describe('repair in a simulated cluster', () => {
     )
   })
 
-  it('is not kept from a node by one peer whose users wait, while another one is idle', async () => {
+  it('uses an idle peer while another peer is overloaded', async () => {
     const slow = ['hints.enabled=false', 'readRepair.mode=off', 'repair.intervalMs=60000']
     const cluster = new SimCluster({ seed: 1, nodes: 3, settings: slow })
     assert.equal(await cluster.start(), true)
@@ -251,7 +251,7 @@ describe('repair in a simulated cluster', () => {
     assert.equal(await cluster.time.runUntil(isLevel, 60_000), true)
   })
 
-  it('compares no more keys than there are, whoever asks for it at the same time', async () => {
+  it('compares each key at most once for concurrent requests', async () => {
     const cluster = await startCluster(1, ['repair.enabled=false'])
     await write(cluster, cluster.nodeAt(0), 100, 'key')
     cluster.nodes[2]?.crash()
@@ -273,7 +273,7 @@ describe('repair in a simulated cluster', () => {
     }
   })
 
-  it('of a single key is done although a replica cannot read its row', async () => {
+  it('repairs a single key although a replica cannot read its row', async () => {
     const cluster = await startCluster(1, ['repair.enabled=false'])
     await write(cluster, cluster.nodeAt(0), 1, 'key')
     const damaged = cluster.nodes[2]
@@ -299,7 +299,7 @@ describe('repair in a simulated cluster', () => {
     )
   })
 
-  it('gives up a damaged row of which no other replica holds anything any more', async () => {
+  it('drops a damaged row that no other replica holds', async () => {
     const graces = ['repair.scrubRowsPerSecond=1000', 'tombstones.graceMs=1000']
     const cluster = await startCluster(4, graces)
     const { data } = cluster.nodeAt(0)

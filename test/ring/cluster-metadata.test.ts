@@ -228,7 +228,7 @@ describe('validating cluster metadata', () => {
     ['a bucket version', documentWithBucket('x', { version: -1 }), /its version, -1/],
     ['an unknown conflict mode', hostileBucket({ conflict: 'first' }), /no mode "first"/],
     ['a time to live of zero', hostileBucket({ ttlSeconds: 0 }), /time to live, 0/],
-    ['a quorum of nobody', hostileBucket({ r: 0 }), /its r, 0/],
+    ['a quorum of zero', hostileBucket({ r: 0 }), /its r, 0/],
     ['an unknown quorum', hostileBucket({ w: 'most' }), /its w, "most"/],
     ['a seal that is no boolean', Object.assign({ ...empty }, { sealed: 1 }), /seal/]
   ]

@@ -5,7 +5,7 @@ import type { SimCluster } from './sim-cluster.ts'
 
 export interface BucketChangesOptions {
   readonly cluster: SimCluster
-  /** Changes in a virtual minute, on average. */
+  /** Mean changes per virtual minute. */
   readonly perMinute: number
   readonly violation: (invariant: string, detail: string) => void
 }
@@ -20,7 +20,7 @@ const agreedLimitMs = 60_000
 export class BucketChanges {
   readonly #options: BucketChangesOptions
   readonly #random: SeededRandom
-  /** By bucket, the greatest record that was acknowledged. */
+  /** The greatest acknowledged record of each bucket. */
   readonly #acknowledged = new Map<string, BucketRecord>()
   #changes = 0
   #stopped = false

@@ -8,10 +8,9 @@ import { diesAtMs, hintOnDisk, versionsOfHint, versionsOnDisk } from './disk-ins
 import type { SimNode } from './sim-node.ts'
 
 /**
- * Watermarks say what has reached all replicas: here they are held against what a power failure would leave on the disks.
- * Answers with every node that takes a version of this key to be on all replicas, while the disk of one of them has not
- * met it; `isBuried` tells what was overwritten by a tombstone that is collected. Means nothing once a disk has lost what
- * it had confirmed.
+ * Checks watermarks against the synced contents of the disks. Reports each node whose watermark covers a version that
+ * some replica has not seen. `isSuperseded` identifies versions that a collected tombstone superseded. Valid only while
+ * no disk has lost acknowledged data.
  */
 export function falseClaims(
   nodes: readonly SimNode[],
@@ -28,7 +27,7 @@ export function falseClaims(
   const owners = nodes.filter(({ id }) => replicas.has(id))
   const [first, ...others] = owners.map(({ disk }) => disk.peek(key.id))
   const hinted = hintsFor(owners, nodes, key)
-  // Mostly they are all the same.
+  // Fast path: the rows are usually identical.
   const isEqual = others.every((row) => row === first || (row && first?.equals(row)))
   if (isEqual && hinted.length === 0) return []
   const held = owners.map(({ id, disk }) => ({ id, versions: versionsOnDisk(disk, key.id) }))
@@ -44,7 +43,7 @@ export function falseClaims(
         if (lacking.length === 0 || isBuried(version)) continue
         const names = lacking.map((other) => other.id).join(', ')
         wrong.push(
-          `${node.id} takes ${formatDot(version.dot)}, which ${id} holds, to be on all replicas, but not on ${names}`
+          `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
         )
       }
     }
@@ -53,8 +52,8 @@ export function falseClaims(
 }
 
 /**
- * A hint has gone from a disk: then its target has on its own disk what the hint held, or where hints expire a majority
- * of the replicas has; or it is known to have reached all of them. Answers with what is not.
+ * Reports the versions lost by deleting a hint. Each version must be on the target's disk, on a majority of the
+ * replicas if hints expire, or covered by a watermark.
  */
 export function lostWithHint(
   nodes: readonly SimNode[],
@@ -81,7 +80,7 @@ export function lostWithHint(
     })
     .map(
       ({ dot }) =>
-        `a hint for ${target} is gone, and ${formatDot(dot)} is not on the disks of those that should have it`
+        `a hint for ${target} was deleted before ${formatDot(dot)} was durable on its replicas`
     )
 }
 
@@ -99,7 +98,7 @@ function hintsFor(
   )
 }
 
-/** Whether a replica holds the version, or what has overwritten it; or may have let go what is dead, with all it buried. */
+/** Whether a replica holds the version or a successor, or may have collected it. */
 export function hasMet(versions: Versions, version: Version, mode: ConflictMode): boolean {
   if (mode === 'lww' && versions.some((other) => other.timeMs >= version.timeMs)) return true
   const isKnown = versions.some(

@@ -14,10 +14,7 @@ interface Collected {
   readonly timeMs: number
 }
 
-/**
- * Tombstones, and what had expired, that some node has let go of for good, with all that they had buried: that must never
- * be shown again.
- */
+/** Records collected tombstones and expired versions. No read may return a version that they superseded. */
 export class CollectedTombstones {
   readonly #byKey = new Map<string, Collected[]>()
   readonly #mode: 'siblings' | 'lww'
@@ -26,7 +23,7 @@ export class CollectedTombstones {
     this.#mode = mode
   }
 
-  /** An object's row, of which a disk says that it has no tombstone any more. Answers what to note in its history. */
+  /** Records that a row has lost its tombstones. Returns events for the key's history. */
   note(atMs: number, rowId: string, before: Buffer, after: Buffer | undefined): [string, string][] {
     const rowKey = Buffer.from(rowId, 'latin1')
     const name = Buffer.from(parseObjectKey(rowKey).key).toString()
@@ -39,21 +36,24 @@ export class CollectedTombstones {
       ...known,
       ...gone.map(({ causalContext, timeMs }) => ({ atMs, causalContext, timeMs }))
     ])
-    return gone.map(({ dot }) => [name, `${formatDot(dot)}, which is dead, is collected`])
+    return gone.map(({ dot }) => [name, `dead version ${formatDot(dot)} is collected`])
   }
 
-  /** Those of the versions that a tombstone had buried which was gone by then. */
+  /** Returns the versions superseded by a tombstone that was collected by `byMs`. */
   revived(name: string, shown: Versions, byMs: number): Versions {
     return shown.filter((version) => this.hasBuried(name, version, byMs))
   }
 
-  /** Whether a tombstone that was gone by then had buried the version: whoever let it go has met both, and shows neither. */
+  /**
+   * Whether a tombstone collected by `byMs` superseded the version. The collecting replica has seen both and holds
+   * neither.
+   */
   hasBuried(name: string, { dot }: Version, byMs = Number.POSITIVE_INFINITY): boolean {
     const known = this.#byKey.get(name) ?? []
     return known.some(({ atMs, causalContext }) => atMs < byMs && covers(causalContext, dot))
   }
 
-  /** As `hasBuried`; where the latest write wins, what had lost to one that is gone has gone with it. */
+  /** Like `hasSuperseded`, but under last-write-wins also counts versions that lost to a collected one. */
   mayHaveBuried(name: string, version: Version): boolean {
     if (this.hasBuried(name, version)) return true
     const known = this.#byKey.get(name) ?? []

@@ -1,7 +1,7 @@
-/** A mistake in the arguments, in words for the person who typed them. */
+/** An invalid command-line argument. */
 export class UsageError extends Error {}
 
-/** Runs a command to its end. A mistake in its arguments is answered with its usage, and with 2. */
+/** Runs a command. On invalid arguments, prints the usage and exits with 2. */
 export async function runCommand(main: () => Promise<number>, usage: string): Promise<void> {
   try {
     process.exitCode = await main()

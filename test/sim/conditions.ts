@@ -2,17 +2,17 @@ import type { KeyView } from '../../server/requests/data-service.ts'
 import type { KeyHistory, WriteId } from './key-history.ts'
 import type { SeededRandom } from './seeded-random.ts'
 
-/** What a client expects of a key, as the headers of HTTP say it. */
+/** An HTTP precondition of a write. */
 export interface Condition {
   readonly text: string
   readonly holds: (view: KeyView) => boolean
-  /** Whether a write without a context replaces what was looked at. */
+  /** Whether a write without a context supersedes the matched versions. */
   readonly replaces: boolean
 }
 
 const unknownEtag = '0000000000000000'
 
-/** Draws conditions, some of which name what clients have been shown. */
+/** Draws preconditions, some with ETags that clients have received. */
 export class Conditions {
   readonly #random: SeededRandom
   readonly #etags = new Map<KeyHistory, string>()
@@ -22,7 +22,7 @@ export class Conditions {
     this.#random = random
   }
 
-  /** Somebody was shown these writes under the ETag. Answers whether it has named no others before. */
+  /** Records the writes returned under an ETag. Returns false if the ETag identified other writes before. */
   note(history: KeyHistory, etag: string, shown: readonly WriteId[]): boolean {
     this.#etags.set(history, etag)
     const writes = shown.join()
@@ -36,12 +36,12 @@ export class Conditions {
     const isFound = ({ state }: KeyView) => state === 'found'
     const isMatch = (view: KeyView) => isFound(view) && view.etag === etag
     return this.#random.pick<Condition>([
-      { text: `it is ${etag}`, holds: isMatch, replaces: true },
+      { text: `the ETag is ${etag}`, holds: isMatch, replaces: true },
       { text: 'there is a value', holds: isFound, replaces: true },
-      { text: `it is not ${etag}`, holds: (view) => !isMatch(view), replaces: false },
-      { text: 'there is none', holds: (view) => !isFound(view), replaces: false },
-      // As If-Unmodified-Since says it, with a date before all writes.
-      { text: 'none was written', holds: (view) => !isFound(view), replaces: true }
+      { text: `the ETag is not ${etag}`, holds: (view) => !isMatch(view), replaces: false },
+      { text: 'there is no value', holds: (view) => !isFound(view), replaces: false },
+      // If-Unmodified-Since with a date before all writes.
+      { text: 'the key is unmodified', holds: (view) => !isFound(view), replaces: true }
     ])
   }
 }

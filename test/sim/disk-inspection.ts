@@ -13,11 +13,11 @@ import type { WriteId } from './key-history.ts'
 import type { SimDisk } from './sim-disk.ts'
 import { bucket, idOf } from './written-values.ts'
 
-// A row that is written anew is another buffer: what one says never changes.
+// Caching by buffer is safe because a rewritten row gets a new buffer.
 const writesOfRow = new WeakMap<Buffer, readonly WriteId[]>()
 const versionsOfRow = new WeakMap<Buffer, readonly Version[]>()
 const nothing: readonly WriteId[] = []
-// The names of all lives are the same few.
+// Stays small because all lives use the same key names.
 const keysByName = new Map<string, ObjectKey>()
 
 export function keyNamed(name: string): ObjectKey {
@@ -29,8 +29,8 @@ export function keyNamed(name: string): ObjectKey {
 }
 
 /**
- * The writes of a key that would be left on this disk if the power failed now, tombstones aside. What is damaged counts
- * as missing, as it does to the node. The same row gives the same array.
+ * Returns the writes of a key that would survive a power failure, without tombstones. Damaged data counts as missing.
+ * The same row gives the same array.
  */
 export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] {
   const bytes = disk.peek(key.id)
@@ -47,17 +47,14 @@ export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] 
   return writes
 }
 
-/**
- * What this disk keeps for another node of a key, as whole objects, tombstones included; none where it keeps nothing, or
- * what it keeps is damaged.
- */
+/** Returns the versions in a hint, including tombstones. Empty if the hint is missing or damaged. */
 export function hintOnDisk(disk: SimDisk, target: string, key: ObjectKey): readonly Version[] {
   const row = hintRowKey(target, key)
   const bytes = disk.peek(row.toString('latin1'))
   return bytes === undefined ? [] : versionsOfHint(row, bytes)
 }
 
-/** Whether the node of this disk keeps anything of the key for these others, be it synced or not. */
+/** Whether the disk holds a hint of the key for one of the targets, synced or not. */
 export function keepsHintsOf(disk: SimDisk, targets: readonly string[], key: ObjectKey): boolean {
   return targets.some((target) => {
     const row = hintRowKey(target, key).toString('latin1')
@@ -65,7 +62,7 @@ export function keepsHintsOf(disk: SimDisk, targets: readonly string[], key: Obj
   })
 }
 
-/** As `hintOnDisk`, of a row that was taken from there. */
+/** Like `hintOnDisk`, given the bytes of the row. */
 export function versionsOfHint(row: Buffer, bytes: Buffer): readonly Version[] {
   const known = versionsOfRow.get(bytes)
   if (known !== undefined) return known
@@ -75,7 +72,7 @@ export function versionsOfHint(row: Buffer, bytes: Buffer): readonly Version[] {
   return versions
 }
 
-/** The versions of a row; none where the row is damaged, or no object's. */
+/** Returns the versions of a row. Empty if the row is damaged or is not an object row. */
 export function versionsOnDisk(disk: SimDisk, rowId: string): readonly Version[] {
   const bytes = disk.peek(rowId)
   if (bytes === undefined) return []
@@ -86,7 +83,7 @@ export function versionsOnDisk(disk: SimDisk, rowId: string): readonly Version[]
   return versions
 }
 
-/** As `versionsOnDisk`, of a row that was taken from there. */
+/** Like `versionsOnDisk`, given the bytes of the row. */
 export function versionsOf(rowKey: Buffer, bytes: Buffer): readonly Version[] {
   try {
     return decodeRow(rowKey, bytes).versions
@@ -95,12 +92,12 @@ export function versionsOf(rowKey: Buffer, bytes: Buffer): readonly Version[] {
   }
 }
 
-/** From when on, by the time that versions have, it may be let go once it is proven; null for what lives on. */
+/** Returns when the version was deleted or expires, or null if it is permanent. */
 export function diesAtMs({ tombstone, timeMs, expiresAtMs }: Version): number | null {
   return tombstone || expiresAtMs > 0 ? Math.max(timeMs, expiresAtMs) : null
 }
 
-/** Whether there is a row of which the node could not read all now, its key included. */
+/** Whether the row exists and its key or contents are damaged. */
 export function isUnreadable(disk: SimDisk, rowId: string): boolean {
   const bytes = disk.look(rowId)
   if (bytes === undefined) return false
@@ -113,7 +110,7 @@ export function isUnreadable(disk: SimDisk, rowId: string): boolean {
   }
 }
 
-/** The versions that the node could read now, with their values; none where bits of the row's key have flipped. */
+/** Returns the versions and values that the node could read now. Empty if the row key is damaged. */
 export function versionsInUse(disk: SimDisk, rowId: string): readonly Version[] {
   const bytes = disk.look(rowId)
   if (bytes === undefined) return []

@@ -9,7 +9,7 @@ interface Owned {
   readonly disk: SimDisk
 }
 
-/** Dots that stand for more than one payload, on whatever disks. */
+/** Finds dots that identify more than one payload across all disks. */
 export function dotsWithTwoPayloads(nodes: readonly Owned[]): string[] {
   const payloads = new Map<string, string>()
   const wrong: string[] = []
@@ -18,7 +18,7 @@ export function dotsWithTwoPayloads(nodes: readonly Owned[]): string[] {
       for (const version of versionsOnDisk(disk, rowId)) {
         const dot = formatDot(version.dot)
         const hash = Buffer.from(version.contentHash).toString('hex')
-        if ((payloads.get(dot) ?? hash) !== hash) wrong.push(`dot ${dot} stands for two payloads`)
+        if ((payloads.get(dot) ?? hash) !== hash) wrong.push(`dot ${dot} identifies two payloads`)
         payloads.set(dot, hash)
       }
     }
@@ -26,7 +26,7 @@ export function dotsWithTwoPayloads(nodes: readonly Owned[]): string[] {
   return wrong
 }
 
-/** Values in rows of their own that belong to no version. */
+/** Finds large-value rows that no version refers to. */
 export function valuesOfNothing(nodes: readonly Owned[]): string[] {
   return nodes.flatMap(({ id, disk }) => {
     const owned = new Set<string>()

@@ -1,4 +1,4 @@
-/** Something that is to happen at a moment of virtual time. */
+/** A callback scheduled in virtual time. */
 export interface ScheduledEvent {
   readonly atMs: number
   readonly order: number
@@ -7,8 +7,8 @@ export interface ScheduledEvent {
 }
 
 /**
- * A binary heap of events, by time and, within one moment, in the order in which they were added. Cancelled events stay
- * where they are and are passed over; when they are the majority, the heap is rebuilt without them.
+ * A binary heap of events, ordered by time and then by insertion. Cancelled events are skipped, and the heap is rebuilt
+ * once they are the majority.
  */
 export class EventQueue {
   #heap: ScheduledEvent[] = []
@@ -33,13 +33,13 @@ export class EventQueue {
     if (this.#cancelled > 1000 && this.#cancelled > this.#heap.length / 2) this.#rebuild()
   }
 
-  /** The moment of the next event, or infinity. */
+  /** The time of the next event, or infinity. */
   get nextMs(): number {
     this.#dropCancelled()
     return this.#heap[0]?.atMs ?? Number.POSITIVE_INFINITY
   }
 
-  /** Removes the next event and returns what it calls. */
+  /** Removes the next event and returns its callback. */
   take(): (() => void) | null {
     this.#dropCancelled()
     const event = this.#heap[0]

@@ -6,7 +6,7 @@ import type { DiskImage } from './sim-disk.ts'
 import type { SimNode } from './sim-node.ts'
 import { bucket } from './written-values.ts'
 
-/** One thing that went wrong, for the report of a life. */
+/** An injected fault, as shown in the report. */
 export interface FaultEvent {
   readonly atMs: number
   readonly text: string
@@ -14,11 +14,11 @@ export interface FaultEvent {
 
 const supervisedChecks = 30
 const mebi = 1024 * 1024
-/** Free space that is too little for values, and for anything but what a node notes for itself. */
+/** Levels of free space at which a node accepts only deletes, or only its own system rows. */
 const forDeletesBytes = 100 * mebi
 const forNotesBytes = 20 * mebi
 
-/** Makes things go wrong at the rates of a life, until it is told to stop; then it puts everything right again. */
+/** Injects faults at the rates of a life until `heal` is called. */
 export class FaultInjector {
   readonly events: FaultEvent[] = []
   readonly #cluster: SimCluster
@@ -32,9 +32,9 @@ export class FaultInjector {
   #lostUnsynced = false
   /** A disk has lost data that was synced. */
   lostSynced = false
-  /** A clock was set, and others go by what it had said before until they are compared with its node. */
+  /** A clock has jumped. Peers use its earlier readings until their next session with that node. */
   clocksSet = false
-  /** How often a row was changed behind the back of its node. */
+  /** The number of silently corrupted rows. */
   tampered = 0
 
   constructor(cluster: SimCluster, parameters: LifeParameters) {
@@ -46,7 +46,7 @@ export class FaultInjector {
     this.#victim = this.#random.pick(cluster.nodes)
   }
 
-  /** The only node whose disk forgets. */
+  /** The only node whose disk loses synced data. */
   get victim(): string {
     return this.#victim.id
   }
@@ -73,7 +73,7 @@ export class FaultInjector {
     this.#repeat(modeChangesPerMinute, () => this.#changeMode())
   }
 
-  /** The end of all faults: everything is put right, and every node that is down begins a new life. */
+  /** Ends all faults and starts every node that is down. */
   heal(): void {
     this.#stopped = true
     const { network, nodes } = this.#cluster
@@ -88,7 +88,7 @@ export class FaultInjector {
     this.#supervise(supervisedChecks)
   }
 
-  /** Starts what is down: now, and what an error from before is still to end. */
+  /** Restarts stopped nodes repeatedly, because an earlier disk error may still stop one. */
   #supervise(checks: number): void {
     for (const node of this.#cluster.nodes) void node.start()
     if (checks > 0) this.#after(1000, 1000, () => this.#supervise(checks - 1))
@@ -114,7 +114,7 @@ export class FaultInjector {
     this.#cluster.time.schedule(act, this.#random.between(minMs, maxMs))
   }
 
-  /** A node has lost something that it had confirmed. */
+  /** Whether a node has lost acknowledged data. */
   get forgotten(): boolean {
     return this.lostSynced || this.#lostUnsynced
   }
@@ -137,7 +137,7 @@ export class FaultInjector {
   #startLater(node: SimNode): void {
     if (this.#settings.chance(this.#parameters.changedSettings)) {
       const settings = drawSettings(this.#settings, this.#parameters)
-      this.note(`${node.id} is to start with ${settings.join(' ')}`)
+      this.note(`${node.id} will start with ${settings.join(' ')}`)
       node.changeSettings(settings)
     }
     this.#after(50, 20_000, () => void node.start())
@@ -155,7 +155,7 @@ export class FaultInjector {
 
   #restart(node: SimNode): void {
     if (node.state !== 'up' || node.isPaused) return
-    this.note(`${node.id} stops in order`)
+    this.note(`${node.id} stops gracefully`)
     void node.stop().then(() => this.#startLater(node))
   }
 
@@ -165,13 +165,17 @@ export class FaultInjector {
     if (a === b) return
     const { network } = this.#cluster
     const oneWay = this.#random.chance(0.4)
-    this.note(oneWay ? `nothing gets from ${a.id} to ${b.id}` : `${a.id} and ${b.id} are cut off`)
+    this.note(
+      oneWay
+        ? `the link from ${a.id} to ${b.id} is cut one way`
+        : `the link between ${a.id} and ${b.id} is cut`
+    )
     if (oneWay) network.cutOneWay(a.id, b.id)
     else network.cut(a.id, b.id)
     this.#after(200, 30_000, () => network.heal(a.id, b.id))
   }
 
-  /** Two halves; now and then with one node that both still reach. */
+  /** Splits the network in two, sometimes with a bridge node that reaches both sides. */
   #split(): void {
     const { nodes } = this.#cluster
     const bridge = this.#random.chance(0.3) ? this.#anyNode() : null
@@ -206,7 +210,7 @@ export class FaultInjector {
     const a = this.#anyNode()
     const b = this.#anyNode()
     if (a === b) return
-    this.note(`the way between ${a.id} and ${b.id} is clogged`)
+    this.note(`the link between ${a.id} and ${b.id} is congested`)
     this.#cluster.network.setLatency(a.id, b.id, this.#latency(50))
     this.#after(500, 20_000, () => this.#cluster.network.setLatency(a.id, b.id, this.#latency(1)))
   }
@@ -254,7 +258,7 @@ export class FaultInjector {
     })
   }
 
-  /** Some disks have no room for values, and most of those have some for deletes. */
+  /** Fills some disks until they refuse values. Most of them still accept deletes. */
   #fillSome(): void {
     const random = this.#space
     const filled = this.#cluster.nodes.filter(() => random.chance(0.5))
@@ -275,12 +279,12 @@ export class FaultInjector {
     )
   }
 
-  // With `os`, acknowledged means handed to the operating system, and that is what a crash loses.
+  // With `durability: os`, a crash can lose acknowledged writes.
   #mayLoseUnsynced(): void {
     if (this.#parameters.durability === 'os') this.#lostUnsynced = true
   }
 
-  /** A node that ends by itself is started again, as a supervisor would. */
+  /** Restarts a node after it exits, as a supervisor would. */
   #restartWhenDown(node: SimNode): void {
     this.#after(1000, 5000, () => {
       if (this.#stopped) return
@@ -289,7 +293,7 @@ export class FaultInjector {
     })
   }
 
-  /** The victim loses something that it had promised to keep. */
+  /** Makes the victim lose synced data. */
   #forget(): void {
     const victim = this.#victim
     switch (this.#parameters.lossyFault) {
@@ -300,7 +304,7 @@ export class FaultInjector {
       case 'flip':
         return this.#tamper('flip', 'is damaged')
       case 'rot':
-        return this.#tamper('old', 'is what it was before')
+        return this.#tamper('old', 'is rolled back')
       case 'lostDisk':
         this.note(`${victim.id} loses its disk`)
         this.lostSynced = true
@@ -312,7 +316,7 @@ export class FaultInjector {
           victim.replaceDisk(image)
         )
       case 'salvage':
-        return this.#oldDisk(victim, 'what could be read of its disk', (image) => {
+        return this.#oldDisk(victim, 'a salvaged disk', (image) => {
           this.tampered++
           victim.salvageDisk(image)
         })
@@ -328,11 +332,11 @@ export class FaultInjector {
 
   #oldDisk(victim: SimNode, what: string, replace: (image: DiskImage) => void): void {
     if (this.#oldImage === null) {
-      this.note(`a copy is made of the disk of ${victim.id}`)
+      this.note(`the disk of ${victim.id} is copied`)
       this.#oldImage = victim.disk.copy()
       return
     }
-    this.note(`${victim.id} comes back with ${what}`)
+    this.note(`${victim.id} restarts with ${what}`)
     this.lostSynced = true
     victim.crash()
     replace(this.#oldImage)

@@ -12,23 +12,23 @@ const pollMs = 1000
 const healthyAfterMs = 90_000
 const healthyAfterIntervals = 6
 const requestMs = 10_000
-/** In so many intervals every pair is compared. */
+/** Every pair of replicas holds a session within this many intervals. */
 const roundIntervals = 1.5
-/** By then the side that was asked to compare has noticed that an exchange is over, even if its last message was lost. */
+/** A responder ends its session within this time, even if the last message was lost. */
 const answeringEndsMs = 11_000
 
 export interface HealingCheckOptions {
   readonly cluster: SimCluster
-  /** Between two rounds of repair with one peer. */
+  /** The interval between anti-entropy rounds with one peer. */
   readonly intervalMs: number
 }
 
 interface Ended {
-  /** How long the life lasts at least. */
+  /** The minimum length of the life. */
   readonly untilMs: number
-  /** A disk has lost something. */
+  /** A disk has lost data. */
   readonly hasForgotten: boolean
-  /** What a clock had said before it was set may have let something go that is alive by it now: a round settles that. */
+  /** A clock has jumped, so a value collected as expired may be live again. One more round resolves this. */
   readonly clocksSet: boolean
 }
 
@@ -38,8 +38,8 @@ export interface NotHealed {
 }
 
 /**
- * What has to come true by itself once there are no faults and no clients: replicas become equal, hints drain, what is
- * proven to be gone goes, and then nothing is sent any more.
+ * Checks convergence after faults and clients stop: replicas become equal, hints drain, proven tombstones are
+ * collected, and repair stops sending data.
  */
 export class HealingCheck {
   readonly #options: HealingCheckOptions
@@ -48,16 +48,16 @@ export class HealingCheck {
     this.#options = options
   }
 
-  /** Lets time pass, at least until `untilMs`, and tells what has not come true within bounds; mostly nothing. */
+  /** Runs at least until `untilMs` and reports the conditions that were not met in time. */
   async judge({ untilMs, hasForgotten, clocksSet }: Ended): Promise<readonly NotHealed[]> {
     const { cluster, intervalMs } = this.#options
     const limitMs = healthyAfterMs + healthyAfterIntervals * intervalMs
-    // What a coordinator has not heard of in time it keeps a hint for, and that takes as long as a request may.
+    // Coordinators store hints for unanswered writes up to one request timeout later.
     await cluster.time.advance(requestMs)
     if (clocksSet) await cluster.time.advance(intervalMs * roundIntervals)
     const obstacle = await this.#within(limitMs, () => this.#obstacle())
     if (obstacle !== null) return [{ invariant: 'convergence', detail: obstacle }]
-    // Of what a disk has lost nobody can say any more whether everybody knew it.
+    // After data loss, some tombstones may never be proven.
     const left = hasForgotten ? null : await this.#within(limitMs, () => this.#dueTombstone())
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#endOfExchanges())
@@ -68,7 +68,7 @@ export class HealingCheck {
     return this.#treeErrors()
   }
 
-  /** Looks again and again; null once nothing is in the way any more. */
+  /** Polls until no obstacle remains and returns null, or describes the obstacle on timeout. */
   async #within(limitMs: number, obstacle: () => string | null): Promise<string | null> {
     const { time } = this.#options.cluster
     const endMs = time.nowMs + limitMs
@@ -81,8 +81,8 @@ export class HealingCheck {
   }
 
   /**
-   * What an exchange has shipped is accounted for when it ends: those that are in progress now may have made the replicas
-   * equal, and must not be taken for a disturbance of the silence. Answers what tells of one that goes on.
+   * Returns a probe that reports if a currently running session is still running. Sessions count their rows when they
+   * end, so the quiescence check must wait for them.
    */
   #endOfExchanges(): () => string | null {
     const inProgress = () =>
@@ -93,18 +93,18 @@ export class HealingCheck {
     const begun = new Set(inProgress())
     return () => {
       const left = inProgress().find((exchange) => begun.has(exchange))
-      return left === undefined ? null : `the exchange of ${left} goes on`
+      return left === undefined ? null : `the session of ${left} is still running`
     }
   }
 
-  /** A whole further round in which nobody has anything to give to anybody. Answers what was sent after all. */
+  /** Runs one more round, which must transfer no data. Reports any transfer. */
   async #listen(untilMs: number): Promise<string | null> {
     const { cluster, intervalMs } = this.#options
     const before = this.#sent()
     await cluster.time.advance(Math.max(untilMs - cluster.time.nowMs, intervalMs * roundIntervals))
     const after = this.#sent()
     if (after === before) return null
-    return `although all replicas were equal something was sent: ${before}, then ${after}`
+    return `repair sent data between equal replicas: ${before}, then ${after}`
   }
 
   async #treeErrors(): Promise<NotHealed[]> {
@@ -112,7 +112,10 @@ export class HealingCheck {
     for (const { node } of this.#options.cluster.nodes) {
       if (node === null) continue
       for (const error of await this.#options.cluster.settle(treeErrors(node)))
-        wrong.push({ invariant: 'trees', detail: `of ${node.id}, a tree differs: ${error}` })
+        wrong.push({
+          invariant: 'trees',
+          detail: `a tree of ${node.id} differs from its rows: ${error}`
+        })
     }
     return wrong
   }
@@ -126,7 +129,7 @@ export class HealingCheck {
       const behind = node.replica.watermarks.partitionsBehind
       if (behind > 0) return `${id} is behind in ${behind} partitions`
       const run = node.repair.service.runs.list().find(({ state }) => state === 'running')
-      if (run !== undefined) return `${id} is still at repair ${run.id}: ${run.reason}`
+      if (run !== undefined) return `${id} is still running repair ${run.id}: ${run.reason}`
     }
     return this.#difference()
   }
@@ -164,7 +167,7 @@ export class HealingCheck {
             node.cluster.ring.partitions
           )
           const holdup = JSON.stringify(node.replica.watermarks.holdup(partition))
-          return `${id} still keeps of ${nameOf(key)} what is dead and may go: ${holdup}`
+          return `${id} has not collected a dead version of ${nameOf(key)}: ${holdup}`
         }
       }
     }
@@ -186,7 +189,7 @@ export class HealingCheck {
   }
 }
 
-/** The leaves that differed from the rows, by partition; empty where the node is stopped meanwhile. */
+/** Returns the leaves that differ from the rows, by partition. Empty if the node stops meanwhile. */
 export async function treeErrors({ repair, keeper }: Node): Promise<string[]> {
   const wrong: string[] = []
   for (const partition of repair.trees.partitions) {
@@ -196,12 +199,12 @@ export async function treeErrors({ repair, keeper }: Node): Promise<string[]> {
   return wrong
 }
 
-/** The first key of which replicas hold something else, tombstones that may go any moment aside. */
+/** Finds the first key on which replicas differ, ignoring collectable tombstones. */
 function rowsDiffer(replicas: readonly SimNode[], partition: number): string | null {
   const held = replicas.map((replica) => ({ replica, rows: rowsIn(replica, partition) }))
   const keys = new Set(held.flatMap(({ rows }) => rows))
   for (const key of [...keys].sort()) {
-    // Before the scrub has come past nobody knows, and then something is sent.
+    // A damaged row causes a transfer later, when the scrub finds it.
     const damaged = replicas.find(({ disk }) => isUnreadable(disk, key))
     if (damaged !== undefined) return `${damaged.id} holds a damaged row`
     const contents = held.map(({ replica }) => {
@@ -217,7 +220,10 @@ function rowsDiffer(replicas: readonly SimNode[], partition: number): string | n
   return null
 }
 
-/** In any two of them one knows that it may go, and no clock and no grace denies it; then exchanges count it as absent. */
+/**
+ * Whether sessions treat a dead version as absent: in every pair, one replica knows it is collectable, and neither
+ * clock nor grace period forbids that.
+ */
 function mayGo(replicas: readonly SimNode[], partition: number, version: Version): boolean {
   const diedMs = diesAtMs(version)
   const graceMs = Math.max(...replicas.map(({ node }) => graceOf(node)))
@@ -245,7 +251,7 @@ function graceOf(node: Node | null): number {
   return node?.config.tombstones.graceMs ?? 0
 }
 
-/** By the clock of a node; one that is down knows no time. */
+/** Measures by the node's clock, which is available only while the node is up. */
 function ageOf({ node }: SimNode, timeMs: number): number {
   return node === null ? Number.NEGATIVE_INFINITY : node.clock.now() - timeMs
 }

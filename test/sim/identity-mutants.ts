@@ -32,7 +32,7 @@ export const identityMutants: readonly Mutant[] = [
   },
   {
     name: 'serves-before-seeds-are-tried',
-    rule: 'A node without data has tried its seeds before it serves.',
+    rule: 'A node without data tries its seeds before it serves.',
     test: twoClustersTest,
     edits: [
       {

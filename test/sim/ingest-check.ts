@@ -6,14 +6,14 @@ import { hasMet } from './claim-check.ts'
 
 export interface ArrivalCheckOptions {
   readonly mode: ConflictMode
-  /** How often rows were changed behind the back of their nodes, so far. */
+  /** The number of silently corrupted rows so far. */
   readonly tampered: () => number
   readonly violation: (key: ObjectKey, detail: string) => void
 }
 
 /**
- * An object that a node takes it takes whole: when it has said so, it holds every version of it, or what has overwritten
- * that. Looks at every object that arrives at the node from now on, and changes neither what happens nor when.
+ * Checks that ingest is atomic: after accepting an object, the node holds each of its versions or a successor. Does not
+ * affect behaviour or timing.
  */
 export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
   const { ingest } = node.replica
@@ -32,7 +32,10 @@ export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
         const [first] = lacking
         if (first === undefined) return
         const dots = arriving.map(({ dot }) => formatDot(dot)).join(', ')
-        options.violation(key, `${node.id} has taken ${dots}, but not ${formatDot(first.dot)}`)
+        options.violation(
+          key,
+          `${node.id} accepted ${dots} but did not store ${formatDot(first.dot)}`
+        )
       },
       () => {}
     )
@@ -40,7 +43,7 @@ export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
   }
 }
 
-/** Null where that cannot be said. */
+/** Returns null if the row cannot be read. */
 function heldBy({ store }: Node, key: ObjectKey): Versions | null {
   try {
     return store.read(key)?.versions ?? []

@@ -1,13 +1,13 @@
-/** The number of a write in a life; its value says it. */
+/** Identifies a write within a life. The written value contains it. */
 export type WriteId = number
 
-/** So many replicas held a write at a moment, and all that its coordinator held then. */
+/** Records how many replicas held a write at some time, together with the rest of the coordinator's row. */
 export interface Confirmation {
   readonly atMs: number
   readonly replicas: number
-  /** With those that keep it for replicas, which have it in the end. */
+  /** Replicas plus fallbacks that hold a hint. */
   readonly copies: number
-  /** So many at least in each region. */
+  /** The minimum number of replicas in each region. */
   readonly inRegions?: readonly number[]
 }
 
@@ -15,23 +15,23 @@ export interface Confirmation {
 export interface WriteRecord {
   readonly id: WriteId
   readonly kind: 'put' | 'delete'
-  /** Everything that its writer had been shown, directly or through what it was shown. */
+  /** All writes that the client had seen, directly or transitively. */
   readonly seen: ReadonlySet<WriteId>
-  /** A delete without a context takes with it whatever the coordinator held. */
+  /** A delete without a context supersedes every version on the coordinator. */
   readonly takesAll: boolean
   readonly invokedMs: number
-  /** From when on it may have expired by the clock of some node; absent where it never does. */
+  /** The earliest expiry by any node's clock. Absent if the write never expires. */
   readonly expiresFromMs?: number
   readonly node: string
-  /** Empty where its outcome is not known; the first is its own acknowledgement. */
+  /** Starts with the write's own acknowledgement. Empty if the outcome is unknown. */
   readonly confirmations: Confirmation[]
-  /** When its client was told that it failed, or gave it up; null where neither is so. */
+  /** When the write failed or the client timed out, otherwise null. */
   givenUpMs: number | null
-  /** The node that coordinated it, and which of its lives that was; null where that is not certain. */
+  /** The coordinating node and its process generation, or null if uncertain. */
   coordinator: string | null
 }
 
-/** One thing that happened to a key, for people. */
+/** An entry of a key's timeline in failure reports. */
 export interface KeyEvent {
   readonly atMs: number
   readonly text: string
@@ -40,21 +40,18 @@ export interface KeyEvent {
 export interface ReadObservation {
   readonly node: string
   readonly invokedMs: number
-  /** The writes whose values were shown. */
+  /** The writes that the read returned. */
   readonly shown: readonly WriteId[]
   readonly replicas: number
-  /** How many of each region may know more, and as many more as have forgotten something; absent where nobody asked. */
+  /** Per region, the replicas that did not answer plus those that lost data. Absent if regions are not checked. */
   readonly unheard?: readonly number[]
-  /**
-   * A write counts as held by one more replica for each node that keeps it for one, up to so many in all; absent where hints may
-   * be out of reach.
-   */
+  /** Hints count as replicas of a write up to this total. Absent if hints may be unreachable. */
   readonly copiesMax?: number
 }
 
 /**
- * The true history of one key: for each write what its writer had really been shown. Version vectors stand for this
- * truth, and the checks hold the one against the other.
+ * The true causal history of one key: the writes that each writer had seen. It is the oracle against which version
+ * vectors are checked.
  */
 export class KeyHistory {
   readonly name: string
@@ -64,7 +61,7 @@ export class KeyHistory {
   readonly #writes = new Map<WriteId, WriteRecord>()
   readonly #closures = new WeakMap<readonly WriteId[], ReadonlySet<WriteId>>()
 
-  /** `nowMs`: for writes that expire. */
+  /** `nowMs` is needed only for expiring writes. */
   constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0) {
     this.name = name
     this.#mode = mode
@@ -92,13 +89,13 @@ export class KeyHistory {
   acknowledge(record: WriteRecord, confirmation: Confirmation): void {
     const { atMs, replicas, copies } = confirmation
     record.confirmations.push(confirmation)
-    const others = copies > replicas ? `, kept for ${copies - replicas} more` : ''
+    const others = copies > replicas ? `, hinted for ${copies - replicas} more` : ''
     this.note(atMs, `${record.node}: ${record.id} acknowledged by ${replicas}${others}`)
   }
 
   /**
-   * A coordinator sends out all that it holds, never the new version alone: what it had acknowledged before, and not
-   * forgotten since, is now where this write is.
+   * Extends a confirmation to the coordinator's earlier acknowledged writes, because a coordinator replicates its whole
+   * row.
    */
   carryAlong(record: WriteRecord, confirmation: Confirmation): void {
     for (const earlier of this.#writes.values()) {
@@ -119,7 +116,7 @@ export class KeyHistory {
     return this.#writes.get(id)?.givenUpMs ?? null
   }
 
-  /** A value that was set aside is written anew, with a quorum: what had overwritten it has not seen this write. */
+  /** Records that a quarantined value was restored with a quorum. Its former successors have not seen the new write. */
   restore(id: WriteId, confirmation: Confirmation): void {
     this.note(confirmation.atMs, `${id} is restored`)
     for (const [later, write] of this.#writes) {
@@ -132,7 +129,7 @@ export class KeyHistory {
     restored.givenUpMs = null
   }
 
-  /** All that somebody has been shown who sees these values. */
+  /** Returns these writes and all their causal predecessors. */
   closure(shown: Iterable<WriteId>): Set<WriteId> {
     const seen = new Set<WriteId>()
     for (const id of shown) {
@@ -143,8 +140,8 @@ export class KeyHistory {
   }
 
   /**
-   * What is wrong with a read; empty where nothing is. `n`: the replicas of a key, and as many more as have forgotten
-   * something that they had confirmed.
+   * Returns the violations in a read. `n` is the replication factor plus the number of nodes that lost acknowledged
+   * data.
    */
   judge(read: ReadObservation, n: number): string[] {
     return [
@@ -155,19 +152,19 @@ export class KeyHistory {
     ]
   }
 
-  /** What is wrong with a listing that names the key, as a read shows something, or does not, as a read shows nothing. */
+  /** Returns the violations in a listing, which must include a key exactly if a read could find it. */
   judgeListing(isNamed: boolean, read: Omit<ReadObservation, 'shown'>, n: number): string[] {
     const observed = { ...read, shown: [] }
     if (!isNamed) return this.#missing(observed, n)
     const met = this.#mustHaveMet(observed, n)
     const mayBeShown = ({ id, kind }: WriteRecord) =>
       kind === 'put' && !met.some(({ seen }) => seen.has(id))
-    return [...this.#writes.values()].some(mayBeShown) ? [] : ['is named, and has no value']
+    return [...this.#writes.values()].some(mayBeShown) ? [] : ['is listed but has no value']
   }
 
   /**
-   * After the faults, on all replicas: every acknowledged write is there, or overwritten by what had seen it, as long
-   * as more replicas had confirmed it than have forgotten something since.
+   * Checks the final state: every acknowledged write is present or superseded, provided more replicas acknowledged it
+   * than lost data.
    */
   judgeEnd(shown: readonly WriteId[], copiesLost: number): string[] {
     const replicas = Number.MAX_SAFE_INTEGER
@@ -176,13 +173,13 @@ export class KeyHistory {
     return this.judge(read, replicas + copiesLost)
   }
 
-  /** By some clock. */
+  /** Whether the write may have expired by any node's clock. */
   mayBeExpired(id: WriteId): boolean {
     const write = this.#writes.get(id)
     return write !== undefined && this.#mayBeExpired(write)
   }
 
-  /** Whether some write has overwritten or deleted it, or may have, or it has expired. */
+  /** Whether the write may have been superseded or has expired. */
   mayBeOverwritten(id: WriteId): boolean {
     if (this.#mode === 'lww' || this.mayBeExpired(id)) return true
     for (const { seen, kind, takesAll } of this.#writes.values()) {
@@ -192,8 +189,8 @@ export class KeyHistory {
   }
 
   /**
-   * What is wrong with a read that was to be as new as a context that has seen these. What all who had confirmed it have
-   * forgotten counts as gone, once the others are known to be equal.
+   * Returns the violations in a read that must cover the context `seen`. Exempts writes that all acknowledging replicas
+   * may have lost.
    */
   judgeNewness(shown: readonly WriteId[], seen: Iterable<WriteId>, copiesLost: number): string[] {
     const known = this.closure(shown)
@@ -206,13 +203,10 @@ export class KeyHistory {
     return [...seen]
       .flatMap((id) => this.#writes.get(id) ?? [])
       .filter((write) => !isThere(write))
-      .map(({ id }) => `shows nothing that knows of ${id}, which its context had seen`)
+      .map(({ id }) => `shows neither ${id}, which its context covers, nor a successor`)
   }
 
-  /**
-   * Given what lies on each disk: every acknowledged write is on as many as have confirmed it, or something is that has
-   * seen it, and what it has overwritten is not.
-   */
+  /** Checks durability: as many disks as acknowledged a write hold it or a successor, and none of its predecessors. */
   judgeCopies(disks: readonly (readonly WriteId[])[], copiesLost: number): string[] {
     const wrong: string[] = []
     for (const write of this.#writes.values()) {
@@ -222,13 +216,13 @@ export class KeyHistory {
       if (copies.length >= needed) continue
       const disksHold = disks.map((held) => `[${held.join(' ')}]`).join(' ')
       wrong.push(
-        `${write.kind} ${write.id} is on ${copies.length} disks, and ${needed} should have it: ${disksHold}`
+        `${write.kind} ${write.id} is on ${copies.length} disks instead of ${needed}: ${disksHold}`
       )
     }
     return wrong
   }
 
-  /** Whether the write is among these, or what has seen it, and nothing is that it has overwritten; or the write has given way. */
+  /** Whether `held` has the write or a successor and no predecessor, or the write lost under last-write-wins. */
   #hasMet(held: readonly WriteId[], write: WriteRecord): boolean {
     if (held.some((id) => write.seen.has(id))) return this.#mayHaveGivenWay(write, held)
     return (
@@ -247,7 +241,7 @@ export class KeyHistory {
   #inventions({ shown }: ReadObservation): string[] {
     const wrong = shown
       .filter((id) => this.#writes.get(id)?.kind !== 'put')
-      .map((id) => `shows ${id}, which nobody wrote here`)
+      .map((id) => `shows ${id}, which was never written to this key`)
     if (new Set(shown).size < shown.length) wrong.push(`shows one write twice: ${shown.join(', ')}`)
     return wrong
   }
@@ -260,7 +254,7 @@ export class KeyHistory {
     )
   }
 
-  /** Acknowledged writes that the read must have met, and that neither are shown nor can have been overwritten. */
+  /** Finds acknowledged writes that the read had to return and that cannot have been superseded. */
   #missing(read: ReadObservation, n: number): string[] {
     const known = this.closure(read.shown)
     return this.#mustHaveMet(read, n)
@@ -270,11 +264,11 @@ export class KeyHistory {
       )
       .map(
         (write) =>
-          `does not show ${write.id}, which ${mostReplicas(write)} replicas held before, nor anything that has seen it`
+          `does not show ${write.id}, which ${mostReplicas(write)} replicas held before, or a successor`
       )
   }
 
-  /** Writes that come back although an acknowledged one had overwritten or deleted them. */
+  /** Finds returned writes that an acknowledged write had superseded. */
   #revived(read: ReadObservation, n: number): string[] {
     const wrong: string[] = []
     for (const write of this.#mustHaveMet(read, n)) {
@@ -287,8 +281,8 @@ export class KeyHistory {
   }
 
   /**
-   * While the latest write won, replicas let go of the others, and of what these had overwritten. Where siblings are shown
-   * now the mode has changed since.
+   * Under last-write-wins, replicas drop a losing write with its causal context. The bucket may have switched to
+   * siblings since.
    */
   #mayHaveGivenWay(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (this.#mode !== 'lww' || shown.length === 1) return false
@@ -296,8 +290,8 @@ export class KeyHistory {
     return !known.has(write.id) && [...known].some((id) => !write.seen.has(id))
   }
 
-  // A read that asks r replicas meets every write that more than n - r had confirmed before it began.
-  // The same holds within each region.
+  // Quorum intersection: a read of r replicas sees every write that more than n - r acknowledged before it began. The
+  // same holds per region.
   #mustHaveMet(read: ReadObservation, n: number): WriteRecord[] {
     const { unheard = [], copiesMax = 0 } = read
     return [...this.#writes.values()].filter(({ confirmations }) =>
@@ -310,7 +304,7 @@ export class KeyHistory {
     )
   }
 
-  /** Nothing that is dead is shown: a write that may have taken this one, and is dead itself, explains its absence. */
+  /** Reads omit dead versions, so a dead successor explains the absence of a write. */
   #mayBeGone(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (this.#mayBeExpired(write)) return true
     if (this.#mode === 'lww') return this.#mayBeSurpassed(write, shown)
@@ -328,7 +322,7 @@ export class KeyHistory {
     return expiresFromMs !== undefined && expiresFromMs <= this.#nowMs()
   }
 
-  /** The latest write wins; which one that is, clocks decide. Something must be there, unless the latest may be dead. */
+  /** Under last-write-wins, clocks pick the winner. The read must return a value unless the winner may be dead. */
   #mayBeSurpassed(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (shown.some((id) => !write.seen.has(id))) return true
     for (const other of this.#writes.values()) if (this.#mayBeDead(other)) return true
@@ -336,7 +330,7 @@ export class KeyHistory {
   }
 }
 
-/** Where it was acknowledged, or carried along, by the most. */
+/** Returns the largest replica count among the write's confirmations. */
 function mostReplicas({ confirmations }: WriteRecord): number {
   return confirmations.reduce((most, { replicas }) => Math.max(most, replicas), 0)
 }

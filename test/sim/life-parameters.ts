@@ -2,7 +2,7 @@ import type { ConflictMode } from '../../storage/versions/version.ts'
 import { ReplicaPlaces } from './replica-places.ts'
 import { SeededRandom } from './seeded-random.ts'
 
-/** What one node, the victim, may suffer beyond what the others do: it forgets what it had promised to keep. */
+/** Faults that lose synced data. They strike only one node, the victim. */
 export const lossyFaults = [
   'none',
   'forget',
@@ -14,7 +14,7 @@ export const lossyFaults = [
 ] as const
 export type LossyFault = (typeof lossyFaults)[number]
 
-/** Faults per virtual minute, on average. Zero: none of that kind in this life. */
+/** Mean faults per virtual minute. Zero disables a fault. */
 export interface FaultRates {
   readonly crash: number
   readonly restart: number
@@ -27,7 +27,7 @@ export interface FaultRates {
   readonly lossy: number
 }
 
-/** How replicas come together again in this life. Short intervals and little room: whatever can happen then does. */
+/** Repair settings. Short intervals and tight limits provoke edge cases. */
 export interface HealingParameters {
   readonly intervalMs: number
   readonly concurrency: number
@@ -37,84 +37,84 @@ export interface HealingParameters {
   readonly hints: boolean
   readonly hintBytesMax: number
   readonly hintAgeMs: number
-  /** How many requests accept replicas alone. */
+  /** The fraction of requests that use a strict quorum. */
   readonly strictProbability: number
   readonly graceMs: number
   readonly readRepair: 'off' | 'async' | 'sync'
 }
 
-/** Everything that makes a life what it is. All of it is drawn from the seed, unless a caller says otherwise. */
+/** All parameters of a life, drawn from the seed unless overridden. Rates are means per virtual minute. */
 export interface LifeParameters {
   readonly seed: number
-  /** There are at least as many as replicas. */
+  /** Raised to the number of replicas if lower. */
   readonly nodes: number
-  /** Of a key: in each region, where there are several. */
+  /** The replication factor of each region. */
   readonly replicas: readonly number[]
-  /** The fewer, the more keys share one, and the less a life costs. */
+  /** Fewer partitions hold more keys each and make a life cheaper. */
   readonly partitions: number
-  /** Until when faults happen and clients are at work. */
+  /** How long faults and clients run. */
   readonly durationMs: number
-  /** At least as long as that is looked on; later by as much as healing takes. */
+  /** The minimum length of the life. Healing may extend it. */
   readonly lifeMs: number
   readonly hotKeys: number
   readonly coldKeys: number
   readonly clients: number
-  /** Between two operations of one client, on average. */
+  /** The mean pause between a client's operations. */
   readonly pauseMs: number
   readonly mode: 'siblings' | 'lww'
-  /** How often the bucket changes to the other mode, in a virtual minute, on average. */
+  /** The rate at which the bucket switches its conflict mode. */
   readonly modeChangesPerMinute: number
   readonly durability: 'fsync' | 'os'
-  /** Whether keys may be deleted; those of the others are judged more strictly. */
+  /** Whether keys may be deleted. Keys without deletes are checked more strictly. */
   readonly deletes: boolean
   readonly largeValues: boolean
-  /** How many writes expire, and after how long at the most. */
+  /** The fraction of writes with a time to live. */
   readonly expiring: number
   readonly ttlSecondsMax: number
-  /** How often a client has company: several writes of one key at once, through different nodes. */
+  /** The probability of concurrent writes to one key through different nodes. */
   readonly burstProbability: number
   readonly heartbeatMs: number
-  /** By how much less often than `heartbeatMs` and `healing.intervalMs` say nodes do what they do by themselves. */
+  /** A factor that stretches `heartbeatMs` and `healing.intervalMs`. */
   readonly calm: number
   readonly latencyMaxMs: number
   readonly diskMaxMs: number
-  /** Small enough for rows to be pushed out; without any what happens to a disk is met sooner. */
+  /** Small enough to force evictions. Zero exposes disk damage sooner. */
   readonly rowCacheBytes: number
   readonly clockOffsetMaxMs: number
   readonly driftPpmMax: number
-  /** Of the contexts that clients are handed, which have the heads alone from then on. */
+  /** Client contexts with more entries contain only the heads. */
   readonly contextEntriesMax: number
   readonly loseProbability: number
   readonly repeatProbability: number
-  /** How often the process of a node is stopped for a while, in a virtual minute, on average. */
+  /** The rate of process pauses. */
   readonly pausesPerMinute: number
   /** How often a running node takes a new incarnation. */
   readonly incarnationsPerMinute: number
-  /** How often a region is cut off from the others, in a virtual minute, on average. */
+  /** The rate at which a region is isolated. */
   readonly regionCutsPerMinute: number
-  /** What repair of one node may send to other regions in a second. */
+  /** One node's limit on cross-region repair traffic, per second. */
   readonly bytesAcrossRegionsMax: number
-  /** How often a node comes back with other settings, as in a rolling change. */
+  /** The probability that a node restarts with different settings. */
   readonly changedSettings: number
-  /** How many starts are of the release before, as in an upgrade that is undone now and then. */
+  /** The probability that a node starts as the previous release, which simulates upgrades and rollbacks. */
   readonly previousReleases: number
-  /** How often a node that has just come back is asked alone, before it has heard what it missed. */
+  /** The number of r=1 reads sent to a node right after its restart. */
   readonly returnReads: number
-  /** What operators ask of nodes in a virtual minute, on average. */
+  /** The rate of admin requests. */
   readonly operatorsPerMinute: number
-  /** How often operators change the properties of buckets, in a virtual minute, on average. */
+  /** The rate of changes to bucket properties. */
   readonly bucketChangesPerMinute: number
-  /** Clients that list the bucket, one listing after the other. */
+  /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
-  /** How many writes are made only if the key is as its client expects. */
+  /** The fraction of writes with a precondition. */
   readonly conditional: number
-  /** How many writes ask for the key as it is afterwards. */
+  /** The fraction of writes that return the resulting object. */
   readonly returning: number
-  /** How many reads have hardly any time. */
+  /** The fraction of reads with a very short timeout. */
   readonly hasty: number
-  /** How often a disk has no room for values for a while, in a virtual minute, on average. */
+  /** The rate at which disks become nearly full. */
   readonly scarcePerMinute: number
-  /** How often the cluster meets another one that has data, too, in a virtual minute; 0: there is none. */
+  /** The rate of contacts with a second cluster. Zero means that there is none. */
   readonly meetingsPerMinute: number
   /** Whether the other cluster has data of its own, or runs on copied directories. */
   readonly meets: 'cluster' | 'copies'
@@ -131,7 +131,7 @@ export function drawParameters(seed: number): LifeParameters {
   const nodesAtMost = random.pick([3, 3, 3, 4, 4, 5, 5, 6, 7])
   const releases = new SeededRandom(seed).fork('releases')
   const previousReleases = releases.pick([0, 0, 0, 0, 0, 0, 0, 0.5])
-  // A node that has lost its disk joins the cluster that it meets first, and one of release 0.1 does so with its data.
+  // A node that lost its disk joins the first cluster it meets. Release 0.1 does so even with data.
   const mayMeet = previousReleases === 0 && !['oldDisk', 'lostDisk', 'salvage'].includes(lossyFault)
   return {
     seed,
@@ -208,17 +208,17 @@ const otherReplicas = [
   [2, 2, 1]
 ]
 
-/** Most of what can go wrong among many goes wrong among three or four, at half the cost. */
+/** Prefers three or four nodes, which expose most bugs at half the cost. */
 function drawNodes(random: SeededRandom, atMost: number): number {
   return atMost > 4 && random.chance(0.5) ? Math.ceil(atMost / 2) : atMost
 }
 
-/** Mostly three in one region. */
+/** Prefers three replicas in one region. */
 function drawReplicas(random: SeededRandom): readonly number[] {
   return random.chance(0.85) ? [3] : random.pick(otherReplicas)
 }
 
-/** Faults that meet each other do so within a minute or two: many lives see more than long ones. */
+/** Faults interact within a minute or two, so many short lives find more bugs than a few long ones. */
 function drawDuration(random: SeededRandom): number {
   return random.pick([30_000, 30_000, 60_000, 60_000, 60_000, 120_000])
 }
@@ -235,7 +235,7 @@ function drawModeChanges(random: SeededRandom): number {
   return random.chance(0.1) ? random.between(0.5, 3) : 0
 }
 
-/** In a large cluster there are more pairs, and what a life costs is how often they compare themselves. */
+/** Scales with the cluster size, because sessions between pairs dominate the cost of a life. */
 function drawHealing(random: SeededRandom, nodes: number): HealingParameters {
   return {
     intervalMs: Math.round(random.between(2000, 20_000) * (nodes - 2)),
@@ -255,7 +255,7 @@ function drawHealing(random: SeededRandom, nodes: number): HealingParameters {
 const calmHeartbeatMsMax = 10_000
 const calmIntervalMsMax = 60_000
 
-/** The parameters with what `calm` makes of them, so that it is 1. */
+/** Applies `calm` to the intervals and resets it to 1. */
 export function withCalm(parameters: LifeParameters): LifeParameters {
   const { heartbeatMs, healing, calm } = parameters
   const slower = (ms: number, msMax: number) => Math.max(ms, Math.min(ms * calm, msMax))
@@ -267,12 +267,12 @@ export function withCalm(parameters: LifeParameters): LifeParameters {
   }
 }
 
-/** Where the mode changes, the latest write may have won at any time. */
+/** Returns `lww` if the bucket may be in that mode at any time. */
 export function loosestMode({ mode, modeChangesPerMinute }: LifeParameters): ConflictMode {
   return modeChangesPerMinute > 0 ? 'lww' : mode
 }
 
-/** As `--set` takes them. */
+/** Returns the node settings in `--set` syntax. */
 export function settingsOf(parameters: LifeParameters): string[] {
   const { healing, heartbeatMs, durability, rowCacheBytes } = parameters
   return [
@@ -294,11 +294,11 @@ export function settingsOf(parameters: LifeParameters): string[] {
   ]
 }
 
-/** What one node may have otherwise than the others, as `--set` takes it. */
+/** Draws settings that may differ between nodes, in `--set` syntax. */
 export function drawSettings(random: SeededRandom, parameters: LifeParameters): string[] {
   const { healing, durability } = parameters
   return [
-    // Where a crash must lose nothing, it is so on every node.
+    // A life that assumes `fsync` needs it on every node.
     `durability=${durability === 'os' ? random.pick(['os', 'fsync']) : durability}`,
     `storage.rowCacheBytes=${random.pick([0, 2048, 16_384])}`,
     `hints.enabled=${random.chance(0.5)}`,
@@ -309,7 +309,7 @@ export function drawSettings(random: SeededRandom, parameters: LifeParameters): 
   ]
 }
 
-/** One line that says how this life differs from others. */
+/** Summarizes the parameters in one line. */
 export function describeParameters(parameters: LifeParameters): string {
   const { faults, healing, ...rest } = parameters
   const round = (value: unknown) =>

@@ -30,12 +30,12 @@ import { probeWithOldEpoch, probeWithOldSnapshots } from './stale-peer.ts'
 import { Workload } from './workload.ts'
 import { bucket, idOf } from './written-values.ts'
 
-/** Something that must never happen, and happened. */
+/** A violation of an invariant. */
 export interface Violation {
   readonly atMs: number
   readonly invariant: string
   readonly detail: string
-  /** The history of the key, as lines for people; empty where no key is concerned. */
+  /** The history of the affected key, if there is one. */
   readonly timeline: readonly string[]
 }
 
@@ -48,7 +48,7 @@ export interface LifeReport {
   readonly acknowledged: number
   readonly failed: number
   readonly faults: number
-  /** Digest of every message and its moment: equal seeds give equal digests. */
+  /** A digest of every message and its time. Equal seeds give equal digests. */
   readonly traceDigest: string
 }
 
@@ -56,7 +56,7 @@ const readyLimitMs = 120_000
 const operationLimitMs = 60_000
 const boundsEveryMs = 5000
 const claimsEveryMs = 1000
-/** After the last fault; what would be wrong later is still so at the end. */
+/** How long watermarks are polled after the last fault. The final check catches later errors. */
 const claimsAfterMs = 60_000
 const triesMax = 3
 const repairMs = 10_000
@@ -65,7 +65,7 @@ const keysOfOtherMax = 5
 const pendingBytesMax = 64 * 1024 * 1024
 const inFlightMax = 4096
 
-/** One life of a cluster: faults and clients, then no more faults, then the reckoning. */
+/** Runs one life: clients under faults, then healing, then the final checks. */
 export async function live(
   seed: number,
   overrides: Partial<LifeParameters> = {}
@@ -75,7 +75,7 @@ export async function live(
   return life.report()
 }
 
-/** One write after all others, and what its writer had been shown. */
+/** The last write to a key, and the writes that its client had read. */
 interface Settled {
   readonly kind: 'settled'
   readonly id: WriteId
@@ -127,7 +127,7 @@ class Life {
       cluster: this.#cluster,
       perMinute: parameters.operatorsPerMinute,
       keys: [...this.#workload.histories.keys()],
-      // A full disk keeps nobody waiting, and what did not fit is not written down.
+      // On a full disk, admin requests succeed without being persisted.
       mayForget: () => this.#faults.forgotten || parameters.faults.diskFull > 0,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
@@ -168,7 +168,7 @@ class Life {
   async run(): Promise<void> {
     const { time } = this.#cluster
     if (!(await this.#cluster.start(readyLimitMs))) {
-      return this.#violate('liveness', 'the cluster did not get ready')
+      return this.#violate('liveness', 'the cluster did not become ready')
     }
     await this.#setMode()
     const unready = await this.#other?.start()
@@ -214,7 +214,7 @@ class Life {
     }
   }
 
-  /** Faults have ended: every operation succeeds again within bounded time, and nothing acknowledged is gone. */
+  /** Checks that after the faults every operation succeeds in bounded time and no acknowledged write is lost. */
   async #liveness(): Promise<void> {
     const { time } = this.#cluster
     if (!(await this.#cluster.untilReady(readyLimitMs))) {
@@ -236,11 +236,10 @@ class Life {
     this.#checkClaims()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))
-    if (!refused)
-      this.#violate('epoch', 'a node took a write from a peer that goes by another ring')
+    if (!refused) this.#violate('epoch', 'a node accepted a request despite a ring epoch mismatch')
     const keptTo = await this.#cluster.settle(probeWithOldSnapshots(this.#cluster))
     if (!keptTo)
-      this.#violate('snapshots', 'a node compared itself by other snapshots than it had named')
+      this.#violate('snapshots', 'a node accepted an anti-entropy request for the wrong snapshot')
     this.#checkAllCopies()
     for (const history of this.#workload.histories.values()) {
       if (this.#violations.length >= violationsMax) return
@@ -256,7 +255,7 @@ class Life {
     this.#checkBounds(0)
   }
 
-  /** Before anybody reads or writes again: replicas become equal by themselves, and then silent. */
+  /** Checks that replicas converge and go quiet without client traffic. */
   async #heal(): Promise<void> {
     const { forgotten: hasForgotten, clocksSet } = this.#faults
     const ended = { untilMs: this.#parameters.lifeMs, hasForgotten, clocksSet }
@@ -265,13 +264,13 @@ class Life {
     if (wrong.length === 0 && !hasForgotten) await this.#checkQuarantine()
   }
 
-  /** Operators find nothing to repair, and get back what was set aside. */
+  /** Checks that a requested repair finds no work and that quarantined values can be restored. */
   async #operate(): Promise<void> {
     const { operatorsPerMinute, durationMs } = this.#parameters
     if (operatorsPerMinute === 0) return
     const cluster = this.#cluster
     await this.#operators.checkNothingToRepair()
-    // What is set aside on purpose is no lie of those who take it to be on all replicas.
+    // Wait for the watermark checks to end: a forced quarantine would violate them.
     await cluster.time.run(durationMs + claimsAfterMs)
     await quarantineKey(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
     const { restored, wrong } = await emptyQuarantine(cluster)
@@ -279,7 +278,7 @@ class Life {
     for (const [name, id] of restored) this.#workload.restore(name, id)
   }
 
-  /** What is set aside was overwritten or deleted in truth, unless a disk has lost something. */
+  /** Checks that only superseded versions are quarantined, unless a disk has lost data. */
   async #checkQuarantine(): Promise<void> {
     for (const { id, replica } of this.#nodes) {
       const aside = await this.#cluster.settle(replica.quarantine.list(100))
@@ -287,7 +286,7 @@ class Life {
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
         const value = replica.quarantine.get(entry)?.version.value ?? null
         if (value === null || history?.mayBeOverwritten(idOf(value))) continue
-        this.#violate('quarantine', `${id} has set aside what nothing has overwritten`, history)
+        this.#violate('quarantine', `${id} quarantined a version that was not superseded`, history)
       }
     }
   }
@@ -304,7 +303,7 @@ class Life {
     })
   }
 
-  /** After a start the trees say what the rows say, whatever the end before was like. */
+  /** Checks that the Merkle trees match the rows after a start. */
   #checkTrees({ id, node, lives }: SimNode): void {
     if (node === null || (this.#faults.tampered > 0 && id === this.#faults.victim)) return
     void treeErrors(node).then(
@@ -317,14 +316,14 @@ class Life {
     )
   }
 
-  /** Reads the key from all replicas, settles it with one write, and sees that write on every node. */
+  /** Reads the key from all replicas, resolves it with one write, and expects that write on every node. */
   async #reckon(history: KeyHistory): Promise<void> {
     for (let tries = 1; tries <= triesMax; tries++) {
       const reader = this.#cluster.random.pick(this.#nodes)
       const settled = await this.#settleKey(reader, history)
       if (settled.kind === 'settled') return this.#seeOnAll(history, settled)
       if (tries === triesMax) this.#violate('liveness', settled.what, history)
-      // A damaged replica is given a copy meanwhile, and it gets round that a disk is not full any more.
+      // Allow time to repair a damaged replica and to announce that a disk has space again.
       await this.#cluster.time.advance(repairMs)
     }
   }
@@ -351,7 +350,7 @@ class Life {
   }
 
   async #seeOnAll(history: KeyHistory, { id, shown }: Settled): Promise<void> {
-    // What the clock of the reader hid from it nobody has written over, and that of another node may show it.
+    // A value expired by the reader's clock was not superseded, so another node may still return it.
     const wasHidden = (other: WriteId) => !shown.includes(other) && history.mayBeExpired(other)
     for (const node of this.#nodes) {
       const seen = await this.#cluster.settle(this.#workload.read(node, history, 1, 0))
@@ -363,7 +362,7 @@ class Life {
     }
   }
 
-  /** Every key has a value now, on all replicas. */
+  /** Checks that a listing has all keys, which all have a value by now. */
   async #listAll({ id, requests }: Node): Promise<void> {
     const names = [...this.#workload.histories.keys()]
     const cursor = { partition: 0, from: noBytes }
@@ -375,7 +374,7 @@ class Life {
     this.#violate('listing', `${id} lists ${keys.join(' ') || 'nothing'} at the end`)
   }
 
-  // With `os`, a crash loses what was acknowledged, on any number of nodes; otherwise only the victim forgets.
+  // With `durability: os`, any node can lose acknowledged writes. Otherwise only the victim can.
   get #copiesLost(): number {
     if (!this.#faults.forgotten) return 0
     return this.#parameters.durability === 'os' ? Number.POSITIVE_INFINITY : 1
@@ -385,7 +384,7 @@ class Life {
     for (const history of this.#workload.histories.values()) this.#checkCopies(history)
   }
 
-  /** What was acknowledged is on that many disks, and a power failure would leave it there. */
+  /** Checks that acknowledged writes would survive a power failure on enough disks. */
   #checkCopies(history: KeyHistory): void {
     if (this.#parameters.durability === 'os') return
     const key = keyNamed(history.name)
@@ -395,7 +394,7 @@ class Life {
     }
   }
 
-  /** What a node has kept for another goes only once it is safe elsewhere, as long as no disk has lost anything. */
+  /** Checks that a deleted hint is safe elsewhere, unless a disk has lost data. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
     const { healing, lifeMs } = this.#parameters
@@ -423,7 +422,7 @@ class Life {
     }, claimsEveryMs)
   }
 
-  /** What nodes take to be on all replicas is there, as long as no disk has lost anything. */
+  /** Checks that versions below a watermark are on all replicas, unless a disk has lost data. */
   #checkClaims(): void {
     if (this.#faults.lostSynced) return
     for (const history of this.#workload.histories.values()) {
@@ -436,13 +435,13 @@ class Life {
     }
   }
 
-  /** Whoever has lost nothing can answer for all that its peers have proven, whatever ended in the middle. */
+  /** Checks that no intact node considers itself behind its peers' proofs, even after interrupted sessions. */
   #checkNobodyIsBehind(): void {
     if (this.#faults.lostSynced || this.#faults.tampered > 0) return
     for (const { id, replica, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {
         if (!replica.watermarks.isBehind(partition)) continue
-        this.#violate('behind', `${id} takes its disk for an old copy, in partition ${partition}`)
+        this.#violate('behind', `${id} mistakes its disk for an old copy in partition ${partition}`)
         return
       }
     }
@@ -456,7 +455,7 @@ class Life {
         service.outgoing.inFlight.length > concurrency ||
         service.incoming.inProgress.length > concurrency
       )
-        this.#violate('bounds', `${id} takes part in more exchanges than it may`)
+        this.#violate('bounds', `${id} exceeds its limit of anti-entropy sessions`)
       for (const { target, bytes } of handoff.store.backlog()) {
         if (bytes > hintBytesMax)
           this.#violate('bounds', `${id} keeps ${bytes} bytes of hints for ${target}`)
@@ -484,7 +483,7 @@ class Life {
     })
   }
 
-  /** What happened to the key and around it, in order. */
+  /** Merges the key's events with the faults, by time. */
   #timelineOf(history: KeyHistory): string[] {
     return [
       ...history.events,

@@ -12,18 +12,18 @@ export interface ListerOptions {
   readonly random: SeededRandom
   readonly histories: ReadonlyMap<string, KeyHistory>
   readonly nowMs: () => number
-  /** One that takes requests; null where there is none. */
+  /** Returns a node that accepts requests, or null. */
   readonly anyNode: () => Node | null
-  /** The answer, unless the client gives up before; it is wrong for a node that lives not to answer in time. */
+  /** Awaits a response with a client timeout. A late response from a running node is a violation. */
   readonly answerOf: <T>(node: Node, answer: Promise<T>, withinMs: number) => Promise<T>
   readonly places: ReplicaPlaces
-  /** The replicas of a key, and as many more as have forgotten something. */
+  /** The replication factor plus the number of nodes that lost data. */
   readonly n: () => number
   /** Whether other nodes may answer for replicas that are down. */
   readonly hasFallbacks: boolean
   /** See `ReadObservation`. */
   readonly copiesMax: number
-  /** Answers, when it is called later, whether the node has reached all others meanwhile. */
+  /** Returns a probe for whether the node has reached all peers since this call. */
   readonly watchOthers: (node: Node) => () => boolean
   readonly violation: (invariant: string, detail: string, history?: KeyHistory) => void
 }
@@ -41,7 +41,7 @@ interface Page extends KeyPage {
 const prefixes = ['', '', 'hot/', 'cold/', 'cold/1']
 const triesMax = 5
 
-/** Lists the bucket as clients do, page by page through any nodes, and holds what is named against the true history. */
+/** Lists the bucket page by page through random nodes and checks the keys against their histories. */
 export class Lister {
   readonly #options: ListerOptions
 
@@ -49,7 +49,7 @@ export class Lister {
     this.#options = options
   }
 
-  /** One listing, judged as far as it came. */
+  /** Runs one listing and checks the pages that it received. */
   async list(): Promise<void> {
     const { random, histories, nowMs, places, n, hasFallbacks, copiesMax, violation } =
       this.#options
@@ -57,7 +57,7 @@ export class Lister {
     const r = random.pick<QuorumSpec>(places.hasRegions ? places.quorums : anywhere)
     const request = { prefix: random.pick(prefixes), r, sloppy: random.chance(0.5) }
     const startedMs = nowMs()
-    /** When the page was asked for that names a key. */
+    /** For each listed key, when its page was requested. */
     const named = new Map<string, number>()
     let cursor: Cursor | null = { partition: 0, from: Buffer.alloc(0) }
     let failures = 0
@@ -94,7 +94,7 @@ export class Lister {
     }
   }
 
-  /** Null where it failed. */
+  /** Returns null on failure. */
   async #page({ prefix, ...how }: Request, cursor: Cursor): Promise<Page | null> {
     const { random, anyNode, answerOf, watchOthers, violation } = this.#options
     const node = anyNode()
@@ -106,10 +106,10 @@ export class Lister {
     const hasReachedAll = watchOthers(node)
     try {
       const { keys, next } = await answerOf(node, node.requests.keyScan.page(request), timeoutMs)
-      if (keys.length > limit) violation('listing', `${node.id} names more than ${limit} keys`)
+      if (keys.length > limit) violation('listing', `${node.id} lists more than ${limit} keys`)
       const reachesAll = hasReachedAll()
       if (next === null) return { keys, next, reachesAll }
-      if (!isBehind(next, cursor)) violation('listing', `${node.id} gets no further`)
+      if (!isBehind(next, cursor)) violation('listing', `the cursor of ${node.id} does not advance`)
       return { keys, next: decodeCursor(encodeCursor(next, listing), listing), reachesAll }
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)

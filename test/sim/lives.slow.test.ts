@@ -5,7 +5,7 @@ import { failedSeeds, lifeOf } from './seeds.ts'
 import { lifeViolatesNothing, livesViolateNothing } from './sound-lives.ts'
 
 const freshLives = 4
-/** The nightly run lives them to their end. */
+/** The nightly run covers their full length. */
 const keptMsMax = 60_000
 const repeatedSeeds = [2, 30]
 
@@ -30,7 +30,7 @@ describe('lives of whole clusters', () => {
   })
 })
 
-test('a life that goes round in circles is ended and named, and the next one is lived', async () => {
+test('an endless life is aborted and reported, and the next one runs', async () => {
   const impatient = new LifePool({ workers: 1, lifeCpuMsMax: 1, pollMs: 10 })
   try {
     const lives = [1, 2].map((seed) => impatient.run({ seed, override: {} }))
@@ -45,7 +45,7 @@ test('a life that goes round in circles is ended and named, and the next one is 
   }
 })
 
-describe('lives that once went wrong, in their first minute', { concurrency: pool.workers }, () => {
+describe('the first minute of each regression seed', { concurrency: pool.workers }, () => {
   for (const failed of failedSeeds) {
     const { seed, override } = lifeOf(failed)
     const durationMs = Math.min(keptMsMax, override.durationMs ?? keptMsMax)

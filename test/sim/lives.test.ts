@@ -3,7 +3,7 @@ import { LifePool } from './runner-pool.ts'
 import { livesViolateNothing } from './sound-lives.ts'
 
 const lives = 6
-/** They are there for what once was right: `npm run sim` lives whole lives, and others. */
+/** Shortened for a smoke test. `npm run sim` runs full lives. */
 const shorter = { durationMs: 60_000, lifeMs: 90_000 }
 
 const pool = new LifePool()

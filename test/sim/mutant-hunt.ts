@@ -6,20 +6,16 @@ import { createMutatedTree, type Mutant } from './mutant.ts'
 import { LifePool } from './runner-pool.ts'
 
 export interface Hunt {
-  /** Lives until the mutant was noticed, that one included; null: it was not. */
+  /** The number of lives needed to kill the mutant, or null if it survived. */
   readonly lives: number | null
-  /** The life that noticed it, or null. */
+  /** The life that killed it, or null. */
   readonly report: LifeReport | null
-  /** The test that noticed it, or null. */
+  /** The test that killed it, or null. */
   readonly test: string | null
   readonly seconds: number
 }
 
-/**
- * Lives with a mutant, from seed 1 on, until something notices it.
- *
- * Errors: where the mutant cannot be made or does not even load; then it proves nothing.
- */
+/** Runs lives from seed 1 until one kills the mutant. Throws if the mutant cannot be applied or loaded. */
 export async function huntMutant(
   mutant: Mutant,
   options: { readonly livesMax: number; readonly workers?: number }
@@ -32,7 +28,7 @@ export async function huntMutant(
   let next = 1
   const noticed: LifeReport[] = []
   const liveOn = async () => {
-    // Lower seeds that are still being lived go to their end, so that the answer is the same on any number of threads.
+    // Lower seeds run to completion, so that the result does not depend on the number of threads.
     while (next <= livesMax && noticed.length === 0) {
       const seed = next++
       const override = mutant.situation?.(drawParameters(seed)) ?? {}
@@ -54,7 +50,7 @@ async function huntByTest(mutant: Mutant, test: string, startedMs: number): Prom
   const tree = createMutatedTree(mutant)
   try {
     const { passed, failed } = await runTest(tree.root, test)
-    if (passed === 0) throw new Error(`${test} passes nothing with mutant "${mutant.name}"`)
+    if (passed === 0) throw new Error(`no test of ${test} passes with mutant "${mutant.name}"`)
     const noticed = failed > 0 ? test : null
     return { lives: null, report: null, test: noticed, seconds: secondsSince(startedMs) }
   } finally {
@@ -63,7 +59,7 @@ async function huntByTest(mutant: Mutant, test: string, startedMs: number): Prom
 }
 
 async function runTest(root: string, test: string): Promise<{ passed: number; failed: number }> {
-  // What tells a process that it runs inside a test would make the test runner run nothing.
+  // A nested test runner would run no tests.
   const { NODE_TEST_CONTEXT: _, ...env } = process.env
   const child = spawn(process.execPath, ['--test', '--test-reporter=tap', test], {
     cwd: root,

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Situation } from './situations.ts'
 
-/** One place of the source and what it becomes. */
+/** A text replacement in a source file. */
 export interface Edit {
-  /** From the root of the project. */
+  /** Relative to the project root. */
   readonly file: string
   /** Must occur exactly once. Line breaks and indentation inside it may differ. */
   readonly find: string
@@ -15,12 +15,12 @@ export interface Edit {
 /** The program with one rule broken. */
 export interface Mutant {
   readonly name: string
-  /** The rule that it breaks, as a sentence that is true of the program. */
+  /** The rule that the mutant breaks. */
   readonly rule: string
   readonly edits: readonly Edit[]
-  /** Of lives that come to what it breaks more often than those that are drawn; see situations.ts. */
+  /** Biases lives towards exercising the rule. */
   readonly situation?: Situation
-  /** For what lives cannot show, or hardly ever do: the test, from the root of the project, that is to notice it. */
+  /** The test file that kills the mutant if lives rarely or never do. Relative to the project root. */
   readonly test?: string
 }
 
@@ -44,9 +44,8 @@ const copied = [
 ]
 
 /**
- * The files that a mutant changes, as they become. The checkout is only read.
- *
- * Errors: where a text is not found exactly once, since the program is then no longer what the mutant was made for.
+ * Returns the mutated contents of the affected files without writing them. Throws unless each edit matches exactly
+ * once.
  */
 export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
   const files = new Map<string, string>()
@@ -73,13 +72,13 @@ function anyLayoutOf(code: string): RegExp {
   return new RegExp(tokens.map((token) => token.replace(/[^\w\s]/, '\\$&')).join('\\s*'), 'g')
 }
 
-/** A copy of the program, with the mutant's changes in it, until `remove` is called. */
+/** A temporary, mutated copy of the program. The caller must call `remove`. */
 export interface MutatedTree {
   readonly root: string
   remove(): void
 }
 
-/** Errors: as `mutatedFiles`. */
+/** Throws like `mutatedFiles`. */
 export function createMutatedTree(mutant: Mutant): MutatedTree {
   const files = mutatedFiles(mutant)
   const directory = mkdtempSync(join(tmpdir(), 'anneal-mutant-'))

@@ -4,14 +4,14 @@ import { mutatedFiles } from './mutant.ts'
 import { mutants } from './mutant-list.ts'
 
 describe('mutants', () => {
-  test('fit the program, and have names of their own', () => {
+  test('apply to the program and have unique names', () => {
     for (const mutant of mutants) {
       for (const [file, text] of mutatedFiles(mutant)) assert.ok(text.length > 0, file)
     }
     assert.equal(new Set(mutants.map(({ name }) => name)).size, mutants.length)
   })
 
-  test('a text that is not there is an error, as is one that is there twice', () => {
+  test('an edit must match exactly once', () => {
     const mutant = (find: string) => ({
       name: 'none',
       rule: 'None.',

@@ -3,11 +3,11 @@ import { runCommand } from './command.ts'
 import { huntMutant } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
-const usage = `Breaks one rule of the program after the other, in a copy, and sees whether the lives notice.
+const usage = `Applies each mutant to a copy of the program and checks that a life or a test kills it.
 
   npm run sim:mutants [-- --only NAME[,NAME]] [--lives 1000] [--workers N] [--json]
 
-Exit codes: 0 every mutant was noticed, 1 one was not, 2 the arguments are wrong.`
+Exit codes: 0 all mutants killed, 1 a mutant survived, 2 invalid arguments.`
 
 const livesDefault = 1000
 const nameCells = 32
@@ -36,8 +36,7 @@ async function main(): Promise<number> {
   const workers = values.workers === undefined ? {} : { workers: Number(values.workers) }
   const results: object[] = []
   let survivors = 0
-  if (!values.json)
-    console.log(row(['mutant', 'the rule that it breaks', 'lives', 'seconds', 'noticed as']))
+  if (!values.json) console.log(row(['mutant', 'broken rule', 'lives', 'seconds', 'noticed as']))
   for (const mutant of mutants) {
     if (names !== undefined && !names.includes(mutant.name)) continue
     const { lives, report, test, seconds } = await huntMutant(mutant, { livesMax, ...workers })
@@ -51,11 +50,11 @@ async function main(): Promise<number> {
     if (!values.json) console.log(row([...cells, noticed ?? 'NOT NOTICED']))
   }
   if (values.json) console.log(JSON.stringify(results, null, 2))
-  else console.log(`${results.length} mutants, ${survivors} not noticed within ${livesMax} lives`)
+  else console.log(`${results.length} mutants, ${survivors} survived ${livesMax} lives`)
   return survivors === 0 ? 0 : 1
 }
 
-/** A rule that is longer than its column goes on in lines of its own. */
+/** Formats a table row and wraps a long rule. */
 function row([name = '', rule = '', lives = '', seconds = '', noticed = '']: string[]): string {
   const lines = wrap(rule)
   const [first = ''] = lines

@@ -3,16 +3,13 @@ import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import { ticksPerMs, type VirtualTime, wallClockStartMs } from './virtual-time.ts'
 
 export interface NodeTimeOptions {
-  /** How far ahead the wall clock of the node is; negative: behind. */
+  /** The offset of the wall clock; positive is ahead. */
   readonly offsetMs?: number
-  /** How many seconds too many the node counts in a million; both of its clocks and its timers run by that. */
+  /** The drift of both clocks and the timers, in parts per million. */
   readonly driftPpm?: number
 }
 
-/**
- * Virtual time as one life of a node sees it. `stop` is the end of that life: none of its timers fires afterwards, as
- * none does in a process that was killed.
- */
+/** Virtual time as one node process sees it. No timer fires after `stop`, as in a killed process. */
 export class NodeTime {
   readonly #time: VirtualTime
   readonly #rate: number
@@ -20,11 +17,11 @@ export class NodeTime {
   #offsetMs: number
   #isStopped = false
   #isPaused = false
-  /** What has come due during a pause, in that order. */
+  /** The timers that came due during a pause, in order. */
   readonly #held = new Map<TimerHandle, () => void>()
 
   constructor(time: VirtualTime, { offsetMs = 0, driftPpm = 0 }: NodeTimeOptions = {}) {
-    assert(driftPpm > -1e6, 'a clock that stands still never lets a timer fire')
+    assert(driftPpm > -1e6, 'the clock rate must be positive')
     this.#time = time
     this.#rate = 1 + driftPpm / 1e6
     this.#startMs = time.nowMs
@@ -45,7 +42,7 @@ export class NodeTime {
     atEndOfTick: (callback) => this.#time.atEndOfTick(() => this.#call(callback))
   }
 
-  /** Sets the wall clock forward, or back, as a person or a time server would. */
+  /** Steps the wall clock forward or back. */
   jump(byMs: number): void {
     this.#offsetMs += byMs
   }
@@ -55,12 +52,12 @@ export class NodeTime {
     this.#held.clear()
   }
 
-  /** The process is stopped, while its clocks go on. */
+  /** Pauses the process. Its clocks keep running. */
   pause(): void {
     this.#isPaused = true
   }
 
-  /** The process goes on: with the timers that have come due, each in a turn of its own. */
+  /** Resumes the process and fires each overdue timer in a separate tick. */
   resume(): void {
     this.#isPaused = false
     for (const timer of this.#held.keys()) this.#time.schedule(() => this.#catchUp(timer), 0)
@@ -78,7 +75,7 @@ export class NodeTime {
   }
 
   #set(callback: () => void, delayMs: number): TimerHandle {
-    // A clock that drifts is rounded; one tick more, and no timer fires before its own node's clock allows it.
+    // One extra tick keeps rounding from firing the timer early by the drifting clock.
     const ownMs = this.#rate === 1 ? delayMs : delayMs / this.#rate + 1 / ticksPerMs
     const timer: TimerHandle = this.#time.schedule(() => {
       if (this.#isPaused) this.#held.set(timer, callback)

@@ -1,10 +1,10 @@
 import type { Mutant } from './mutant.ts'
 
-/** What operators rely on, each broken. */
+/** Mutants of admin operations and metrics. */
 export const operatorMutants: readonly Mutant[] = [
   {
     name: 'pause-forgotten',
-    rule: 'Background repair that was paused is so after a restart.',
+    rule: 'Paused background repair stays paused after a restart.',
     edits: [
       {
         file: 'server/node/open-repair.ts',
@@ -15,7 +15,7 @@ export const operatorMutants: readonly Mutant[] = [
   },
   {
     name: 'cancelled-repair-goes-on',
-    rule: 'Nothing is written on behalf of a repair that was cancelled.',
+    rule: 'A cancelled repair writes no more rows.',
     edits: [
       {
         file: 'repair/schedule/repair-runs.ts',
@@ -26,7 +26,7 @@ export const operatorMutants: readonly Mutant[] = [
   },
   {
     name: 'dry-run-ships',
-    rule: 'A dry run ships nothing.',
+    rule: 'A dry run transfers no rows.',
     edits: [
       {
         file: 'repair/anti-entropy/initiator/leaf-repair.ts',
@@ -37,7 +37,7 @@ export const operatorMutants: readonly Mutant[] = [
   },
   {
     name: 'failed-read-repair-counts-as-repaired',
-    rule: 'A replica counts as repaired once it has taken what a read gave it.',
+    rule: 'A read repair counts only after the replica has accepted it.',
     test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [
       {
@@ -49,7 +49,7 @@ export const operatorMutants: readonly Mutant[] = [
   },
   {
     name: 'failed-exchange-counts-as-done',
-    rule: 'Exchanges are counted by how they ended.',
+    rule: 'Sessions are counted by outcome.',
     test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [
       {

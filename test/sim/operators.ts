@@ -14,10 +14,10 @@ import { bucket } from './written-values.ts'
 
 export interface OperatorsOptions {
   readonly cluster: SimCluster
-  /** What they ask for in a virtual minute, on average. */
+  /** Mean requests per virtual minute. */
   readonly perMinute: number
   readonly keys: readonly string[]
-  /** Whether what a node has written down may be gone after a restart. */
+  /** Whether a node may lose persisted state in a restart. */
   readonly mayForget: () => boolean
   readonly violation: (invariant: string, detail: string) => void
 }
@@ -26,14 +26,14 @@ const pollMs = 1000
 const silentMsMax = 15_000
 const cancelledAfterMsMax = 20_000
 
-/** People who ask of nodes, at any moment, what `/admin` offers; and look whether they are given what it promises. */
+/** Simulates operators who run admin operations at random times and check their guarantees. */
 export class Operators {
   readonly events: FaultEvent[] = []
   readonly #options: OperatorsOptions
   readonly #random: SeededRandom
-  /** By node, what it was told last and has confirmed: whether background repair is paused. */
+  /** Each node's last acknowledged pause state of background repair. */
   readonly #paused = new Map<string, boolean>()
-  /** Since when runs have neither an exchange in progress nor a reason. */
+  /** Since when each repair run has had neither a session nor a reason to wait. */
   readonly #silentSince = new Map<string, number>()
   #stopped = false
 
@@ -48,7 +48,7 @@ export class Operators {
     this.#watch()
   }
 
-  /** They leave, and nothing stays paused. */
+  /** Stops the operators and resumes repair on all nodes. */
   async stop(): Promise<void> {
     this.#stopped = true
     for (const { node } of this.#options.cluster.nodes) {
@@ -56,16 +56,16 @@ export class Operators {
     }
   }
 
-  /** A node has started: what it was told holds still. */
+  /** Checks that the pause state has survived a restart. */
   checkReturned({ id, node }: SimNode): void {
     const told = this.#paused.get(id)
     if (node === null || told === undefined || this.#options.mayForget()) return
     if (node.repair.service.isPaused === told) return
-    const detail = `${id} was told ${told ? 'to pause' : 'to resume'}, and has forgotten it`
+    const detail = `${id} lost the request ${told ? 'to pause' : 'to resume'} in a restart`
     this.#options.violation('operators', detail)
   }
 
-  /** Where all replicas are equal, a repair ends and has nothing to do. */
+  /** Checks that a repair of equal replicas completes without work. */
   async checkNothingToRepair(): Promise<void> {
     const { cluster, violation } = this.#options
     for (const { node } of cluster.nodes) {
@@ -99,7 +99,7 @@ export class Operators {
     if (dice < 35) this.#repair(host)
     else if (dice < 50) this.#repairAtOnce()
     else if (dice < 65) void this.#pause(node, !node.repair.service.isPaused)
-    else if (dice < 75) void this.#ask(node, 'to hand over hints', () => node.repair.hints.flush())
+    else if (dice < 75) void this.#ask(node, 'to deliver hints', () => node.repair.hints.flush())
     else if (dice < 85) {
       const name = this.#random.pick(this.#options.keys)
       void this.#ask(node, `to repair ${name}`, () => repairKey(node, name))
@@ -130,7 +130,7 @@ export class Operators {
     })
   }
 
-  /** From then on nothing is done on its behalf. */
+  /** Cancels a repair and checks that it does no further work. */
   #cancel({ host, node }: UpNode, id: string): void {
     if (host.node !== node || host.isPaused) return
     this.#note(`${node.id} is asked to cancel repair ${id}`)
@@ -141,7 +141,10 @@ export class Operators {
       const before = shipped()
       this.#after(patienceMs, () => {
         if (shipped() === before) return
-        this.#options.violation('operators', `repair ${id} of ${node.id} goes on, though cancelled`)
+        this.#options.violation(
+          'operators',
+          `repair ${id} of ${node.id} continues after it was cancelled`
+        )
       })
     })
   }
@@ -156,7 +159,7 @@ export class Operators {
     if (isTold && service.isPaused === isPaused) this.#paused.set(node.id, isPaused)
   }
 
-  /** Answers whether it was done. */
+  /** Returns whether the operation succeeded. */
   async #ask(node: Node, what: string, work: () => Promise<unknown>): Promise<boolean> {
     const { cluster, violation } = this.#options
     this.#note(`${node.id} is asked ${what}`)
@@ -188,11 +191,11 @@ export class Operators {
     for (const status of service.runs.list()) {
       const { id, dryRun, state, counters } = status
       if (dryRun && shippedBy(counters) > 0)
-        this.#options.violation('operators', `dry run ${id} of ${nodeId} has shipped rows`)
+        this.#options.violation('operators', `dry run ${id} of ${nodeId} transferred rows`)
       const isSilent = runReport(status, governor.pace).reason === null && !inProgress.has(id)
       if (state !== 'running' || !isSilent) this.#silentSince.delete(id)
       else if (nowMs - (this.#silentSince.get(id) ?? nowMs) > silentMsMax)
-        this.#options.violation('operators', `repair ${id} of ${nodeId} waits and does not say why`)
+        this.#options.violation('operators', `repair ${id} of ${nodeId} waits without a reason`)
       else if (!this.#silentSince.has(id)) this.#silentSince.set(id, nowMs)
     }
   }

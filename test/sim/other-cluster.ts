@@ -36,7 +36,7 @@ export class OtherCluster {
 
   /** Starts the cluster and writes its keys. Returns a problem, or null. */
   async start(): Promise<string | null> {
-    if (!(await this.#cluster.start(readyLimitMs))) return 'the other cluster did not get ready'
+    if (!(await this.#cluster.start(readyLimitMs))) return 'the other cluster did not become ready'
     for (const key of this.#options.keys)
       await this.#cluster.settle(this.#cluster.nodeAt(0).data.put(bucket, key, write))
     this.#meetLater()
@@ -70,7 +70,7 @@ export class OtherCluster {
     return cluster.nodes.flatMap(({ id, node }) => {
       const members = [...(node?.cluster.metadata.members.values() ?? [])]
       const strangers = members.filter(({ peer }) => !own.includes(peer))
-      return strangers.map(({ peer }) => `${id} at ${own[0]} takes ${peer} for a member`)
+      return strangers.map(({ peer }) => `${id} at ${own[0]} accepted ${peer} as a member`)
     })
   }
 
@@ -103,7 +103,7 @@ export class OtherCluster {
   }
 
   #restart(node: SimNode, how: string, change: () => void): void {
-    this.#options.note(`${node.id} at ${node.address} starts again ${how}`)
+    this.#options.note(`${node.id} at ${node.address} restarts ${how}`)
     void node.stop().then(() => {
       if (this.#stopped) return void node.start()
       change()

@@ -6,18 +6,18 @@ import type { SimCluster } from './sim-cluster.ts'
 import { bucket, idOf } from './written-values.ts'
 
 export interface Emptied {
-  /** Which writes live again, with the names of their keys. */
+  /** The restored writes and their keys. */
   readonly restored: readonly (readonly [name: string, id: WriteId])[]
   readonly wrong: readonly string[]
 }
 
 const entriesMax = 1000
-/** It has expired, or would replace what was written since. */
+/** Expected if the value has expired or would replace a newer write. */
 const refusals = ['bad_request', 'precondition_failed', 'too_many_siblings']
 /** A restored value is acknowledged before all replicas have it. */
 const arrivesMs = 5000
 
-/** Sets aside on every replica what it holds of a key, as if that had come up again after all had done away with it. */
+/** Quarantines a key on every replica, as if its versions had been resurrected. */
 export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
   const done = cluster.nodes.map(async ({ node }) => {
@@ -27,7 +27,7 @@ export async function quarantineKey(cluster: SimCluster, name: string): Promise<
   await cluster.settle(Promise.all(done))
 }
 
-/** As an operator who wants back what is in quarantine: restores each value once, and drops the rest. */
+/** Restores each quarantined value once and drops the other entries. */
 export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
   const restored = new Map<string, readonly [string, WriteId]>()
   const wrong: string[] = []
@@ -49,7 +49,7 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
   return { restored: [...restored.values()], wrong }
 }
 
-/** Answers with the code of the error, null where there was none. */
+/** Returns the error code, or null on success. */
 async function restore(
   cluster: SimCluster,
   { quarantine }: Node,

@@ -16,11 +16,11 @@ const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'
 const responder = 'repair/anti-entropy/responder/responder-session.ts'
 
-/** Rules of hints, hash trees, exchanges and watermarks, each broken. */
+/** Mutants of hints, Merkle trees, anti-entropy and watermarks. */
 export const repairMutants: readonly Mutant[] = [
   {
     name: 'hint-deleted-though-changed',
-    rule: 'A hint goes only when the very object that it holds was acknowledged.',
+    rule: 'A hint is deleted only if its exact object was acknowledged.',
     situation: hintsThatChange,
     edits: [
       {
@@ -32,7 +32,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'hint-deleted-before-synced',
-    rule: 'A hint goes only when its target has it on disk.',
+    rule: 'A hint is deleted only after its target has synced it.',
     edits: [
       {
         file: 'server/replica/replica-service.ts',
@@ -44,7 +44,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'ended-before-hints-are-asked-for',
-    rule: 'That an incarnation has ended is reported when all members have said what their hints hold of it.',
+    rule: 'An incarnation is reported as ended only after all members have reported its hinted dots.',
     situation: slowHintsAndLostDisks,
     edits: [
       {
@@ -56,7 +56,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'report-ignores-hints-elsewhere',
-    rule: 'A report stays below what other members keep as hints.',
+    rule: "A report stays below the dots in other members' hints.",
     test: 'test/repair/hints/hinted-handoff.slow.test.ts',
     edits: [
       {
@@ -68,7 +68,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'hints-dropped-when-expired',
-    rule: 'A hint that has expired goes when somebody else holds what it holds.',
+    rule: 'An expired hint is deleted only if other nodes hold its versions.',
     situation: hintsThatExpire,
     edits: [
       {
@@ -81,7 +81,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'hints-without-bound',
-    rule: 'The hints for one target have a bound.',
+    rule: 'The hints for one target are bounded.',
     edits: [
       {
         file: 'storage/hints/hint-store.ts',
@@ -107,7 +107,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'leaf-not-updated-on-repair',
-    rule: 'Whatever changes a row changes its leaf.',
+    rule: 'Every change to a row updates its leaf.',
     edits: [
       {
         file: 'storage/rows/store.ts',
@@ -131,7 +131,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'dirty-mark-not-written',
-    rule: 'The first change near a leaf since its checkpoint leaves a mark in the same batch.',
+    rule: 'The first change near a leaf after a checkpoint writes a dirty mark in the same batch.',
     edits: [
       {
         file: hashTrees,
@@ -153,7 +153,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'past-not-proven',
-    rule: 'A tombstone is collected when all that it has overwritten is proven to be everywhere too.',
+    rule: 'A tombstone is collected only after its causal context is proven too.',
     situation: slowHintsOfDeleted,
     edits: [
       {
@@ -165,7 +165,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'proven-though-unequal',
-    rule: 'A proof is made of two replicas that were found equal.',
+    rule: 'A proof requires two equal replicas.',
     situation: busyComparisons,
     edits: [
       {
@@ -182,7 +182,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'proven-though-not-synced',
-    rule: 'A proof is made of rows that are on disk on both sides.',
+    rule: 'A proof covers only rows that both sides have synced.',
     edits: [
       {
         file: 'repair/anti-entropy/initiator/close-partitions.ts',
@@ -198,7 +198,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'hot-leaf-taken-for-equal',
-    rule: 'A difference too young to act on keeps its partition from being proven.',
+    rule: 'A difference too recent to repair prevents the proof of its partition.',
     situation: busyComparisons,
     edits: [
       {
@@ -210,7 +210,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'watermark-ignored-on-arrival',
-    rule: 'What was once known to all and is not held here is not taken before the others were asked.',
+    rule: 'A missing version below the watermark is ingested only after a peer check.',
     situation: oldDisks,
     edits: [
       {
@@ -222,7 +222,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'own-absence-concludes',
-    rule: 'That a replica lacks a version proves nothing; the others are asked.',
+    rule: "A version's absence on one replica does not replace the peer check.",
     situation: forgottenProofs,
     edits: [
       {
@@ -234,7 +234,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'part-of-a-row-taken',
-    rule: 'An object is taken whole or not at all.',
+    rule: 'An object is ingested whole or not at all.',
     situation: forgottenProofs,
     edits: [
       {
@@ -252,7 +252,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'report-ignores-hints',
-    rule: 'A report vouches for what lies in rows, not for what waits among hints.',
+    rule: 'A report excludes dots that are still in hints.',
     situation: slowHints,
     edits: [
       {
@@ -264,7 +264,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'behind-and-reading',
-    rule: 'A node whose disk is behind what its peers have proven answers no reads.',
+    rule: "A node whose disk is behind its peers' proofs serves no reads.",
     situation: oldDisks,
     edits: [
       {
@@ -276,7 +276,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'proofs-not-prepared',
-    rule: 'Before a peer can note a proof, this node can answer for it.',
+    rule: 'A node prepares a proof before its peer can record it.',
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
@@ -287,7 +287,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'reads-before-hearing',
-    rule: 'A node that has come back answers no reads before it has heard the watermarks of those it can reach.',
+    rule: 'A restarted node serves no reads until it has the watermarks of its reachable peers.',
     situation: oldDisks,
     edits: [
       {
@@ -304,7 +304,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'repair-overwrites',
-    rule: 'What an exchange brings is merged, never put in the place of what is held.',
+    rule: 'Anti-entropy merges incoming rows and never overwrites local ones.',
     edits: [
       {
         file: ingest,
@@ -321,7 +321,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'snapshot-not-compared',
-    rule: 'Both sides of an exchange speak of the same two snapshots.',
+    rule: 'Both sides of a session use the same two snapshots.',
     edits: [
       {
         file: responder,
@@ -332,7 +332,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'crashed-node-is-sure',
-    rule: 'Where a crash may have cost a node its own copy it does not speak against the others.',
+    rule: 'A node that may have lost its copy in a crash does not vote against its peers.',
     test: 'test/repair/ingest/ingest.test.ts',
     edits: [
       {
@@ -344,7 +344,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'cancelled-session-goes-on',
-    rule: 'An exchange that was ended writes nothing any more, and is over.',
+    rule: 'A cancelled session ends and writes no more rows.',
     test: 'test/repair/anti-entropy/faults.test.ts',
     edits: [
       {
@@ -356,7 +356,7 @@ export const repairMutants: readonly Mutant[] = [
   },
   {
     name: 'scrub-finds-nothing',
-    rule: 'What has rotted on disk is found, and taken from the other replicas.',
+    rule: 'The scrub finds corrupt rows, and repair restores them.',
     edits: [
       {
         file: 'repair/schedule/maintenance-tasks.ts',

@@ -1,7 +1,7 @@
 import { majority } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 
-/** How many replicas a key has, in each region where there are several, and what quorums of them amount to. */
+/** The replication factor per region, and the resulting quorum sizes. */
 export class ReplicaPlaces {
   readonly #counts: readonly number[]
   readonly total: number
@@ -15,21 +15,21 @@ export class ReplicaPlaces {
     return this.#counts.length > 1
   }
 
-  /** As `--set` takes it. */
+  /** The replication setting in `--set` syntax. */
   get setting(): string {
     if (!this.hasRegions) return `replication.n=${this.total}`
     const counts = this.#counts.map((count, i) => `${regionName(i)}=${count}`)
     return `replication.regions=${counts.join(',')}`
   }
 
-  /** Of each node in turn: every region has as many as it has replicas, and then they begin again. */
+  /** Assigns regions to nodes: one node per replica, repeated cyclically. */
   regionsOf(nodes: number): string[] {
     if (!this.hasRegions) return []
     const regions = this.#counts.flatMap((count, i) => Array<string>(count).fill(regionName(i)))
     return Array.from({ length: nodes }, (_, i) => regions[i % regions.length] ?? '')
   }
 
-  /** What clients ask for. */
+  /** The quorums that clients may request. */
   get quorums(): QuorumSpec[] {
     const most = majority(this.total)
     const anywhere = ['quorum', 'quorum', most, most, 'one', 'all', this.total, 1] as const
@@ -40,7 +40,7 @@ export class ReplicaPlaces {
     ]
   }
 
-  /** How many replicas make up a quorum for somebody in this region. */
+  /** Returns the quorum size for a request in this region. */
   needed(quorum: QuorumSpec, region: string | null): number {
     if (typeof quorum === 'number') return quorum
     if (quorum === 'one') return 1
@@ -49,7 +49,7 @@ export class ReplicaPlaces {
     return this.#inRegions(quorum, region).reduce((sum, count) => sum + count, 0)
   }
 
-  /** How many replicas of each region are at least among those that have answered, where `hinted` stand-ins did too. */
+  /** Returns the minimum number of replicas per region that answered, if `hinted` answers came from fallbacks. */
   heard(
     quorum: QuorumSpec,
     region: string | null,
@@ -61,7 +61,7 @@ export class ReplicaPlaces {
     )
   }
 
-  /** How many replicas of each region have not answered at the most. */
+  /** Returns the maximum number of replicas per region that did not answer. */
   unheard(heard: readonly number[]): number[] {
     return this.#counts.map((count, i) => count - (heard[i] ?? 0))
   }

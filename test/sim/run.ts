@@ -13,19 +13,19 @@ import { failedSeeds, lifeOf } from './seeds.ts'
 import { type Shrunk, shrink as shrinkLife } from './shrink.ts'
 import { type Situation, situations } from './situations.ts'
 
-const usage = `Lives many lives of a simulated cluster and says which of them violated an invariant.
+const usage = `Runs many lives of a simulated cluster and reports invariant violations.
 
   npm run sim -- [--seeds 1000] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
-  npm run sim -- --seed N [--override JSON]      lives one life again and shows what happened
-  npm run sim:nightly -- [--from N]              those that once went wrong, and 20,000 that nobody has lived before
+  npm run sim -- --seed N [--override JSON]      replays one life and prints its report
+  npm run sim:nightly -- [--from N]              runs the regression seeds and 20,000 new ones
 
-A situation makes of the lives that are drawn such that come to something rare: ${Object.keys(situations).join(', ')}.
+A situation biases the lives towards a rare condition: ${Object.keys(situations).join(', ')}.
 
-Exit codes: 0 nothing was violated, 1 something was, 2 the arguments are wrong.`
+Exit codes: 0 no violation, 1 a violation, 2 invalid arguments.`
 
 const nightlySeeds = 20_000
 const seedsDefault = 1000
-/** Further failures are named, but neither shown in full nor shrunk: they mostly are the same one again. */
+/** Further failures are only listed, because they usually have the same cause. */
 const failuresShownMax = 3
 const shrinkLivesMax = 400
 
@@ -85,7 +85,7 @@ async function replay(pool: LifePool, task: LifeTask, json: boolean): Promise<nu
 }
 
 interface LivesOptions {
-  /** Lived before the others, whatever `override` and `situation` say. */
+  /** These lives run first and ignore `override` and `situation`. */
   readonly first: readonly LifeTask[]
   readonly from: number
   readonly total: number
@@ -134,7 +134,7 @@ async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> 
 }
 
 function shrinkOn(pool: LifePool, task: LifeTask, report: LifeReport): Promise<Shrunk> {
-  process.stderr.write(`shrinking seed ${task.seed}, in ${shrinkLivesMax} lives at the most\n`)
+  process.stderr.write(`shrinking seed ${task.seed} in at most ${shrinkLivesMax} lives\n`)
   const live = async (simpler: LifeTask) => (await pool.run(simpler)).report
   return shrinkLife(task, report, { live, livesMax: shrinkLivesMax })
 }
@@ -145,7 +145,7 @@ function keep(from: number, failures: readonly Failure[]): void {
   process.stderr.write(`the failing seeds are in ${file}\n`)
 }
 
-/** Every night begins where no other one has been. */
+/** Gives each nightly run a fresh range of seeds. */
 function firstSeed(nightly: boolean): number {
   if (!nightly) return 1
   const today = new Date().toISOString().slice(0, 10).replaceAll('-', '')
@@ -163,7 +163,7 @@ function parseOverride(text: string): Partial<LifeParameters> {
     const value: unknown = JSON.parse(text)
     if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value
   } catch {
-    // Said below.
+    // Reported below.
   }
   throw new UsageError(`--override is ${text}, and must be a JSON object of life parameters`)
 }
@@ -172,7 +172,9 @@ function parseSituation(name: string | undefined): Situation {
   if (name === undefined) return () => ({})
   const situation = situations[name]
   if (situation !== undefined) return situation
-  throw new UsageError(`--situation is ${name}; there are ${Object.keys(situations).join(', ')}`)
+  throw new UsageError(
+    `unknown --situation ${name}; use one of: ${Object.keys(situations).join(', ')}`
+  )
 }
 
 await runCommand(main, usage)

@@ -1,13 +1,13 @@
 import type { LifeReport } from './life.ts'
 import type { LifeParameters } from './life-parameters.ts'
 
-/** One life to be lived: what its seed draws, except for what is said here. */
+/** A life to run: a seed and parameter overrides. */
 export interface LifeTask {
   readonly seed: number
   readonly override: Partial<LifeParameters>
 }
 
-/** From a worker: that it has loaded the program, or how a life went. */
+/** A worker's notice that it has loaded, or the result of a life. */
 export type WorkerMessage =
   | { readonly kind: 'loaded' }
   | { readonly kind: 'lived'; readonly report: LifeReport; readonly cpuMs: number }

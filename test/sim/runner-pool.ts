@@ -6,11 +6,11 @@ import { describeParameters, drawParameters } from './life-parameters.ts'
 import type { LifeTask, WorkerMessage } from './runner-messages.ts'
 
 export interface LifePoolOptions {
-  /** Lives at a time; one for each core unless given. */
+  /** The number of threads. Defaults to one per core. */
   readonly workers?: number
-  /** The tree whose program is lived with; this one unless given. */
+  /** The source tree to run. Defaults to this checkout. */
   readonly root?: string
-  /** Of a thread's time; a life that takes longer is going round in circles. */
+  /** The CPU time after which a life counts as endless. */
   readonly lifeCpuMsMax?: number
   readonly pollMs?: number
 }
@@ -33,19 +33,19 @@ interface Thread {
   timer: NodeJS.Timeout | null
 }
 
-// No life takes more than a few seconds. Real time would say little on a machine with other work.
+// A life takes a few seconds. The limit uses CPU time because wall time is unreliable on a busy machine.
 const lifeCpuMsMaxDefault = 60_000
 const pollMsDefault = 30_000
-/** A thread that does nothing at all waits for something that never comes. */
+/** Bounds the wait for a deadlocked thread, which uses no CPU time. */
 const looksMax = 60
 const heapMebibytesMax = 1024
-/** A life makes much garbage: a small young generation is collected so often that it costs a twelfth of all. */
+/** With a small young generation, garbage collection takes 8 % of the time. */
 const youngMebibytes = 192
 const thisRoot = join(import.meta.dirname, '../..')
 
 /**
- * Lives many lives at a time, in threads. A life that throws, or that ends its thread (a promise that nobody caught, no
- * memory left), or that does not end, is reported like one that violated an invariant: `exception` or `endless`.
+ * Runs lives in worker threads. A life that throws or kills its thread is reported as an `exception` violation, and one
+ * that hangs as `endless`.
  */
 export class LifePool {
   readonly workers: number
@@ -63,7 +63,7 @@ export class LifePool {
     this.#pollMs = options.pollMs ?? pollMsDefault
   }
 
-  /** Errors: rejects where the program cannot even be loaded, and for what waits when the pool is closed. */
+  /** Rejects if the program cannot be loaded, or if the pool closes while the task is queued. */
   run(task: LifeTask): Promise<LifeOutcome> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ task, resolve, reject })
@@ -95,7 +95,7 @@ export class LifePool {
     const job = this.#waiting.shift()
     if (job === undefined) return
     thread.job = job
-    // Rejects where the thread has ended, which its own events tell.
+    // Rejects if the thread has exited, which its event handlers report.
     this.#watch(thread, job).catch(() => {})
     thread.worker.postMessage(job.task)
   }
@@ -113,8 +113,8 @@ export class LifePool {
     }
     if (thread.job !== job) return
     this.#threads.delete(thread)
-    const limit = `${this.#lifeCpuMsMax} ms of its thread's time`
-    this.#fail(thread, 'endless', `it did not end within ${limit}`)
+    const limit = `${this.#lifeCpuMsMax} ms of CPU time`
+    this.#fail(thread, 'endless', `the life did not end within ${limit}`)
     void worker.terminate()
   }
 

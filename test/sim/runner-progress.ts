@@ -6,7 +6,7 @@ const barCells = 24
 const msPerMinute = 60_000
 const msPerHour = 3_600_000
 
-/** How far a run of lives is: a bar where there is a terminal, else a line every few seconds. */
+/** Shows progress: a bar on a terminal, otherwise a line every few seconds. */
 export class RunnerProgress {
   readonly #total: number
   readonly #stream: NodeJS.WriteStream
@@ -31,17 +31,17 @@ export class RunnerProgress {
     if (performance.now() - this.#shownMs - this.#startedMs >= everyMs) this.#show()
   }
 
-  /** Takes the bar off the screen, so that something can be said. */
+  /** Erases the bar before other output. */
   clear(): void {
     if (this.#stream.isTTY) this.#stream.write('\r\u001b[K')
   }
 
-  /** What it all came to, in one line. */
+  /** Returns the totals in one line. */
   summary(): string {
     const seconds = ((performance.now() - this.#startedMs) / 1000).toFixed(1)
     const cpu = this.#lives === 0 ? 0 : this.#cpuMs / this.#lives
     const failures = this.#failed === 0 ? 'no failure' : `${this.#failed} failed`
-    return `${this.#lives} lives in ${seconds} s: ${failures}; ${this.#rates()}; ${cpu.toFixed(0)} ms of CPU a life`
+    return `${this.#lives} lives in ${seconds} s: ${failures}; ${this.#rates()}; ${cpu.toFixed(0)} ms of CPU per life`
   }
 
   #show(): void {
@@ -60,6 +60,6 @@ export class RunnerProgress {
   #rates(): string {
     const minutes = (performance.now() - this.#startedMs) / msPerMinute
     const hours = this.#virtualMs / msPerHour
-    return `${(this.#lives / minutes).toFixed(0)} lives and ${(hours / minutes).toFixed(1)} virtual hours a minute`
+    return `${(this.#lives / minutes).toFixed(0)} lives and ${(hours / minutes).toFixed(1)} virtual hours per minute`
   }
 }

@@ -4,13 +4,13 @@ import type { Shrunk } from './shrink.ts'
 
 const timelineLinesMax = 60
 
-/** The command that lives exactly this life once more. */
+/** Returns the command that replays this life. */
 export function replayCommand({ seed, override }: LifeTask): string {
   const isPlain = Object.keys(override).length === 0
   return `npm run sim -- --seed ${seed}${isPlain ? '' : ` --override '${JSON.stringify(override)}'`}`
 }
 
-/** A failed life, for people: what was violated, what had happened to the key, and how to see it again. */
+/** Formats a failed life: the violations, the key's history and the replay command. */
 export function describeFailure(task: LifeTask, report: LifeReport, shrunk: Shrunk | null): string {
   const [first] = report.violations
   const lines = [
@@ -33,7 +33,7 @@ export function describeFailure(task: LifeTask, report: LifeReport, shrunk: Shru
   return lines.join('\n')
 }
 
-/** One life, for people who replay it. */
+/** Formats the report of a replayed life. */
 export function describeLife(task: LifeTask, report: LifeReport): string {
   const { operations, acknowledged, failed, faults, virtualMs, traceDigest } = report
   const facts = `${operations} operations, ${acknowledged} writes acknowledged, ${failed} operations failed, ${faults} faults, ${(virtualMs / 1000).toFixed(0)} virtual seconds, trace ${traceDigest}`
@@ -50,9 +50,5 @@ function timelineOf(violation: Violation | undefined): string[] {
   const left = timeline.length - timelineLinesMax
   const shown = timeline.slice(-timelineLinesMax).map((line) => `    ${line}`)
   if (timeline.length === 0) return []
-  return [
-    '  what happened to the key:',
-    ...(left > 0 ? [`    (${left} lines before)`] : []),
-    ...shown
-  ]
+  return ['  history of the key:', ...(left > 0 ? [`    (${left} lines before)`] : []), ...shown]
 }

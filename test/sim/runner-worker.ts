@@ -2,10 +2,10 @@ import { parentPort } from 'node:worker_threads'
 import { live } from './life.ts'
 import type { LifeTask, WorkerMessage } from './runner-messages.ts'
 
-/** Lives one life after the other, as it is told to, in a thread of its own. */
+/** A worker thread that runs the lives it receives, one at a time. */
 
 const port = parentPort
-if (port === null) throw new Error('runner-worker.ts is started by runner-pool.ts, as a thread')
+if (port === null) throw new Error('this file must run in a worker thread of LifePool')
 const tell = (message: WorkerMessage) => port.postMessage(message)
 
 async function run({ seed, override }: LifeTask): Promise<void> {
@@ -15,7 +15,7 @@ async function run({ seed, override }: LifeTask): Promise<void> {
     const { user, system } = process.threadCpuUsage(before)
     tell({ kind: 'lived', report, cpuMs: (user + system) / 1000 })
   } catch (thrown) {
-    // An error that got out of an event: no node and no client has caught it.
+    // An uncaught error from a simulated event.
     const stack = thrown instanceof Error ? thrown.stack : undefined
     tell({ kind: 'threw', stack: stack ?? String(thrown) })
   }

@@ -6,7 +6,7 @@ import { SeededRandom } from './seeded-random.ts'
 const draw = (random: SeededRandom): number[] => Array.from({ length: 8 }, () => random.uint32())
 
 describe('seeded random', () => {
-  test('is the same for the same seed, and else not', () => {
+  test('gives the same sequence only for the same seed', () => {
     fc.assert(
       fc.property(fc.integer(), fc.integer(), (a, b) => {
         assert.deepEqual(draw(new SeededRandom(a)), draw(new SeededRandom(a)))
@@ -15,15 +15,15 @@ describe('seeded random', () => {
     )
   })
 
-  // Seeds are written into bug reports: a generator that changes makes them worthless.
-  test('stays what it is', () => {
+  // Bug reports cite seeds, so the generator must never change.
+  test('matches known values', () => {
     assert.deepEqual(
       draw(new SeededRandom(1)).slice(0, 4),
       [3254355304, 4114590001, 1344197155, 548719296]
     )
   })
 
-  test('a fork depends on seed and names, not on what was drawn before', () => {
+  test('a fork depends on seed and names, not on earlier draws', () => {
     const random = new SeededRandom(7)
     const early = draw(random.fork('disk'))
     draw(random)
@@ -32,7 +32,7 @@ describe('seeded random', () => {
     assert.notDeepEqual(draw(random.fork('disk').fork('disk')), early)
   })
 
-  test('int and fraction stay in range and use all of it evenly', () => {
+  test('int and fraction are uniform within their range', () => {
     const random = new SeededRandom(11)
     const counts = new Array<number>(10).fill(0)
     for (let i = 0; i < 100_000; i++) {
@@ -58,7 +58,7 @@ describe('seeded random', () => {
     assert.throws(() => random.pick([]), RangeError)
   })
 
-  test('bytes of any length, every bit of them random', () => {
+  test('bytes of any length are random in every bit', () => {
     const random = new SeededRandom(13)
     for (let length = 0; length < 40; length++) assert.equal(random.bytes(length).length, length)
     const bytes = random.bytes(8000)

@@ -1,11 +1,11 @@
 import type { RandomSource } from '../../core/ports.ts'
 
 /**
- * Random numbers that a seed determines: sfc32 by Chris Doty-Humphrey, which is fast, passes the usual test batteries,
- * and has no cycle shorter than 2^32 numbers. Not for secrets.
+ * The sfc32 generator by Chris Doty-Humphrey. It is fast, passes the usual test batteries, and has a period of at least
+ * 2^32. Not for secrets.
  */
 export class SeededRandom implements RandomSource {
-  /** Where this generator comes from: the seed and the names it was forked by. */
+  /** The seed and the fork names. */
   readonly origin: string
   #a: number
   #b: number
@@ -22,8 +22,8 @@ export class SeededRandom implements RandomSource {
   }
 
   /**
-   * A generator of its own for one part of a run. It depends on the seed and the names alone, not on how much was drawn
-   * before, so that one part that changes leaves the others as they were.
+   * Derives an independent stream from the seed and the names. It ignores earlier draws, so a change to one component
+   * does not affect the others.
    */
   fork(name: string): SeededRandom {
     return new SeededRandom(`${this.origin}/${name}`)
@@ -57,7 +57,7 @@ export class SeededRandom implements RandomSource {
     return this.fraction() < probability
   }
 
-  /** Errors: RangeError where there is nothing to pick from. */
+  /** Throws a RangeError if `items` is empty. */
   pick<T>(items: readonly T[]): T {
     const index = this.int(items.length)
     for (const item of items.slice(index, index + 1)) return item
@@ -74,7 +74,7 @@ export class SeededRandom implements RandomSource {
   }
 }
 
-/** FNV-1a over the characters of a string, with a finish that spreads its last ones over all bits. */
+/** FNV-1a with a finalizer that mixes the last characters into all bits. */
 function fnv1a(text: string, basis: number): number {
   let hash = basis
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)

@@ -1,85 +1,82 @@
 import type { LifeParameters } from './life-parameters.ts'
 import type { LifeTask } from './runner-messages.ts'
 
-/** A life in which something had gone wrong once. */
+/** A life that once failed. */
 export interface FailedSeed {
   readonly seed: number
   readonly override: Partial<LifeParameters>
-  /** What it had found. */
+  /** The bug that it found. */
   readonly found: string
 }
 
-/** What once went wrong does not do so again unnoticed: see `lifeOf`. */
+/** Regression seeds. Run them through `lifeOf`. */
 export const failedSeeds: readonly FailedSeed[] = [
   {
     seed: 1047,
     override: { nodes: 7 },
-    found: 'a damaged row that no other replica had anything for could not be read from all, ever'
+    found: 'reads with r=all failed forever on a damaged row that no other replica held'
   },
   {
     seed: 1394,
     override: {},
-    found: 'likewise, with synced writes: one replica had confirmed, and then its row was damaged'
+    found:
+      'the same with synced writes: the row was damaged on the only replica that had acknowledged it'
   },
   {
     seed: 7322,
     override: {},
-    found:
-      'a damaged large value that no other replica had: the repair changed nothing, so the row stayed unreadable'
+    found: 'a row stayed unreadable because no other replica had its damaged large value'
   },
   {
     seed: 535,
     override: {},
-    found:
-      'two minutes ahead of a clock, differences were too young to be repaired, until it had caught up'
+    found: 'differences two minutes ahead of a clock counted as too recent to repair'
   },
   {
     seed: 580,
     override: {},
-    found:
-      'late messages of an exchange that was over made room for more exchanges at a time than allowed'
+    found: 'late messages of a finished session let a node exceed its session limit'
   },
   {
     seed: 100122,
     override: { nodes: 5 },
     found:
-      'an old copy of a disk was called equal to a replica whose tombstone counted as absent, and showed the value once that was collected'
+      'an old disk compared equal to a replica with a collectable tombstone, and resurrected the value after collection'
   },
   {
     seed: 100348,
     override: {},
-    found:
-      'a damaged tombstone that all others had collected: with read repair off the row stayed unreadable, and reads from all replicas failed for ever'
+    found: 'without read repair, a damaged tombstone that all peers had collected stayed unreadable'
   },
   {
     seed: 100761,
     override: {},
     found:
-      'of the check itself: rows of an exchange that made the replicas equal were counted when it ended, and taken for a disturbance of the silence'
+      'checker bug: rows of the last converging session were counted as traffic between equal replicas'
   },
   {
     seed: 1000234,
     override: { pausesPerMinute: 1.4168987864123568, returnReads: 2 },
     found:
-      'a proof that was learned in the very moment in which the store closed was written down too late, and that ended the process'
+      'a proof that arrived while the store closed was written too late and crashed the process'
   },
   {
     seed: 4000538,
     override: { nodes: 5, pausesPerMinute: 2.9757809909802115, returnReads: 0 },
     found:
-      'of the check itself: what a hint held and a collected tombstone had overwritten was taken for something that a replica has never met'
+      'checker bug: a hinted version superseded by a collected tombstone counted as never seen by a replica'
   },
   {
     seed: 5000066,
     override: { nodes: 6, returnReads: 6 },
     found:
-      'the disk of a coordinator failed after a hint of the write had gone out: nobody held it but as a hint, and watermarks passed it'
+      "a coordinator's disk failed after a hint was sent, and watermarks passed a write that existed only as that hint"
   },
   {
     seed: 5004203,
     override: { pausesPerMinute: 2.4801314154647636, returnReads: 6 },
     found:
-      'a node that was back with an old copy of its disk was asked alone, before it had heard what it missed, and showed what was deleted'
+      "a node with an old disk served a deleted value to an r=1 read before it had its peers' watermarks"
   },
   {
     seed: 5005803,
@@ -105,30 +102,29 @@ export const failedSeeds: readonly FailedSeed[] = [
     seed: 5015707,
     override: {},
     found:
-      'a row that had turned old was pushed by the read repair of a read that had failed, to replicas that had let it go'
+      'read repair after a failed read pushed a rolled-back row to replicas that had collected it'
   },
   {
     seed: 5010311,
     override: { pausesPerMinute: 1.701102131273977 },
     found:
-      'a write was held by its coordinator and as a hint elsewhere; the disk of the coordinator was lost, watermarks passed the write, and the hint was put into quarantine'
+      'a coordinator lost its disk, watermarks passed a write that survived only as a hint, and the hint was quarantined'
   },
   {
     seed: 7000289,
     override: { nodes: 5, returnReads: 2 },
-    found:
-      'of the check itself: a replica whose row had just turned old was asked alone, and cannot know better before the scrub has come past'
+    found: 'checker bug: an r=1 read cannot detect a rolled-back row before the scrub'
   },
   {
     seed: 7013777,
     override: { pausesPerMinute: 2.6674354761243846, returnReads: 0 },
     found:
-      'a damaged row of which one other replica had the tombstone, and one had collected it, was never given a copy'
+      'a damaged row was never repaired if one peer held its tombstone and another had collected it'
   },
   {
     seed: 7009778,
     override: { pausesPerMinute: 2.775487930824024 },
-    found: 'of the check itself: a node with an old disk that could reach nobody was asked alone'
+    found: 'checker bug: an isolated node cannot detect that its disk is old'
   },
   {
     seed: 8503862,
@@ -140,13 +136,12 @@ export const failedSeeds: readonly FailedSeed[] = [
       pausesPerMinute: 1.68872316935442
     },
     found:
-      'a row turned old, its actor went on there, and the next write deleted elsewhere what the row had forgotten'
+      'an actor continued on a rolled-back row, so its next write superseded the lost versions on other replicas'
   },
   {
     seed: 8516476,
     override: { partitions: 8, durationMs: 30_000, calm: 2, rowCacheBytes: 2048, returnReads: 6 },
-    found:
-      'of the check itself: replicas were called equal while one had rows that nobody had synced, and the others lacked them'
+    found: 'checker bug: replicas counted as equal while only one had some unsynced rows'
   },
   {
     seed: 8519725,
@@ -157,24 +152,23 @@ export const failedSeeds: readonly FailedSeed[] = [
     seed: 8604586,
     override: {},
     found:
-      'of the check itself: a read was to know of a write that power failures had taken from both who had confirmed it'
+      'checker bug: a read had to return a write that both acknowledging replicas had lost in power failures'
   },
   {
     seed: 8805233,
     override: {},
     found:
-      'a node that became a member alone dropped its half open links to the others, and nobody dialed anybody again'
+      'a node that became a member alone dropped its half-open links, and neither side redialed'
   },
   {
     seed: 21001099,
     override: {},
-    found: 'of the check itself: it could not read a key in which bits had flipped'
+    found: 'checker bug: a row key with flipped bits could not be parsed'
   },
   {
     seed: 21003611,
     override: {},
-    found:
-      'of the check itself: it took replicas for equal while one had a damaged row that nobody had come past yet'
+    found: 'checker bug: replicas counted as equal while one had an undetected damaged row'
   },
   {
     seed: 600000016,
@@ -185,8 +179,7 @@ export const failedSeeds: readonly FailedSeed[] = [
       pausesPerMinute: 1.5670603240748302,
       expiring: 0.5
     },
-    found:
-      'a value that had expired by the clock of one replica alone was shipped to it with every exchange, and never kept'
+    found: "every session resent a value that had expired only by the receiver's clock"
   },
   {
     seed: 100000450,
@@ -202,7 +195,7 @@ export const failedSeeds: readonly FailedSeed[] = [
       hasty: 0.2
     },
     found:
-      'of the check itself: it took replicas for equal by clocks that were ahead, while others still had values to give'
+      'checker bug: replicas counted as equal by fast clocks while others still had values to send'
   },
   {
     seed: 2000000041,
@@ -215,8 +208,7 @@ export const failedSeeds: readonly FailedSeed[] = [
       listers: 1,
       returning: 0.5
     },
-    found:
-      'of the check itself: a value expires by clocks of whole milliseconds, up to one sooner than it thought'
+    found: 'checker bug: clocks count whole milliseconds, so a value can expire up to 1 ms early'
   },
   {
     seed: 2000021597,
@@ -231,7 +223,7 @@ export const failedSeeds: readonly FailedSeed[] = [
       hasty: 0.2
     },
     found:
-      'of the check itself: where the latest write won, replicas let go of a delete, and siblings came to show what one that was away still had'
+      'checker bug: last-write-wins dropped a delete, and an absent replica later returned the value as a sibling'
   },
   {
     seed: 2100011445,
@@ -243,7 +235,7 @@ export const failedSeeds: readonly FailedSeed[] = [
       modeChangesPerMinute: 2.512471344788733,
       returning: 0.5
     },
-    found: 'of the check itself: likewise, of a write that had overwritten what came up again'
+    found: 'checker bug: the same with an overwrite instead of a delete'
   },
   {
     seed: 2300001056,
@@ -256,11 +248,11 @@ export const failedSeeds: readonly FailedSeed[] = [
       hasty: 0.2
     },
     found:
-      'a write that was passed on over a slow way, before the other node had told its clock, was carried out long after it was given up'
+      "a write forwarded over a slow link, before the peer's clock was known, was applied long after its timeout"
   }
 ]
 
-/** They are older than these parameters, and are to stay the lives that they were. */
+/** Pins the parameters that were added after these seeds, so that their lives stay the same. */
 const older: Partial<LifeParameters> = {
   partitions: 16,
   durationMs: 240_000,
@@ -282,7 +274,7 @@ const older: Partial<LifeParameters> = {
   scarcePerMinute: 0
 }
 
-/** All that makes it the life that it was. The nightly run lives these before any other, the tests their first minute. */
+/** Returns the task for a regression seed. The nightly run starts with these; the tests run their first minute. */
 export function lifeOf({ seed, override }: FailedSeed): LifeTask {
   return { seed, override: { ...older, ...override } }
 }

@@ -12,7 +12,7 @@ const returnedReplicasTest = 'test/server/requests/read/returned-replicas.test.t
 const writeTally = 'server/requests/write/write-tally.ts'
 const readTally = 'server/requests/read/read-tally.ts'
 
-/** Rules of coordinators, contexts and peer links, each broken. */
+/** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
   {
     name: 'only-the-new-version',
@@ -44,7 +44,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'proof-that-old-nodes-cannot-make',
-    rule: 'A greeting is proven to a node of the release before by the fields that it knows.',
+    rule: 'A handshake with the previous release authenticates only the fields that release knows.',
     situation: mixedReleases,
     edits: [
       {
@@ -56,7 +56,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'buckets-not-compared',
-    rule: 'A node that has missed a change of a bucket finds out by the next heartbeat.',
+    rule: 'A node detects a missed bucket change with the next heartbeat.',
     situation: bucketsThatChange,
     edits: [
       {
@@ -68,7 +68,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'bucket-confirmed-before-written',
-    rule: 'A change of a bucket is confirmed by a node that has it on disk.',
+    rule: 'A node acknowledges a bucket change only after it is on disk.',
     test: 'test/server/cluster/buckets.test.ts',
     edits: [
       {
@@ -104,7 +104,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'deletes-refused-with-values',
-    rule: 'A disk that is nearly full takes deletes, which make room.',
+    rule: 'A nearly full disk accepts deletes.',
     test: 'test/server/process/nearly-full-disk.test.ts',
     edits: [
       {
@@ -116,7 +116,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'values-from-the-reserve-for-deletes',
-    rule: 'What peers bring to a disk that is nearly full is taken only where it has no value that is new there.',
+    rule: 'A nearly full disk accepts rows from peers only if they add no value.',
     test: 'test/server/process/nearly-full-disk.test.ts',
     edits: [
       {
@@ -139,7 +139,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements-counted',
-    rule: 'Acknowledgements are counted by the node, so that one that comes twice counts once.',
+    rule: 'A duplicate acknowledgement counts once.',
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -172,7 +172,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'old-epoch-accepted',
-    rule: 'A request of a peer that goes by another ring is refused.',
+    rule: 'A request with a mismatched ring epoch is refused.',
     edits: [
       {
         file: 'server/node/peer-service.ts',
@@ -183,7 +183,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'repeated-request-carried-out',
-    rule: 'A request that arrives twice is carried out once.',
+    rule: 'A duplicate request is executed once.',
     edits: [
       {
         file: 'server/peers/peer-acceptor.ts',
@@ -194,7 +194,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'begun-after-a-stall',
-    rule: 'After a stall no write is begun that its client may have given up.',
+    rule: 'After a process pause, a node starts no write that may have timed out.',
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
       {
@@ -228,7 +228,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'hints-not-read',
-    rule: 'A replica that has missed writes counts for a read only together with the hints that are kept for it.',
+    rule: 'A replica that missed writes counts for a read only together with its hints.',
     situation: returningReplicas,
     edits: [
       {
@@ -252,7 +252,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'hint-confirmed-in-silence',
-    rule: 'A hint counts for a write once all nodes know who keeps hints for its target.',
+    rule: 'A hint counts for a write only after all nodes know the hint holders of its target.',
     test: returnedReplicasTest,
     edits: [
       {
@@ -264,7 +264,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'old-word-taken',
-    rule: 'What a peer has told of its hints long ago says nothing any more.',
+    rule: "A peer's announcement of its hints expires.",
     test: returnedReplicasTest,
     edits: [
       { file: 'server/peers/reported-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }
@@ -272,7 +272,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'hinted-keys-not-listed',
-    rule: 'A listing looks at the hints for the replicas that it asks.',
+    rule: 'A listing includes the hints for the replicas that it reads.',
     test: returnedReplicasTest,
     edits: [
       {
@@ -284,7 +284,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'failure-taken-for-nothing',
-    rule: 'A replica that did not answer a read does not count as one that holds nothing.',
+    rule: 'A failed replica read does not count as not found.',
     edits: [
       {
         file: readTally,
@@ -312,7 +312,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'replicas-that-are-up',
-    rule: 'The replicas of a key are those that the ring names, not those that are up at the moment.',
+    rule: "The ring determines a key's replicas, whether they are up or down.",
     edits: [
       {
         file: 'server/requests/open-requests.ts',
@@ -347,7 +347,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'lost-request-forgotten',
-    rule: 'Every request to a peer ends, also where its link is lost.',
+    rule: 'Every request to a peer ends, even if its link is lost.',
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -369,7 +369,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'context-without-time',
-    rule: 'A context carries the time of what was seen, so that what is written next is later.',
+    rule: 'A context carries a timestamp, so that the next write gets a later one.',
     edits: [
       {
         file: 'server/requests/context-token.ts',
@@ -414,7 +414,7 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'condition-of-one-replica',
-    rule: 'A condition is checked against what a read quorum holds.',
+    rule: 'A precondition is checked against a read quorum.',
     edits: [
       {
         file: 'server/requests/data-service.ts',

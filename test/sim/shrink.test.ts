@@ -25,7 +25,7 @@ const base: Partial<LifeParameters> = {
   }
 }
 
-/** A program that is wrong under certain circumstances. */
+/** A fake simulator that fails for certain parameters. */
 function liveWhere(isWrong: (parameters: LifeParameters) => boolean, invariant = 'survival') {
   return async ({ seed: drawn, override }: LifeTask): Promise<LifeReport> => {
     const parameters = { ...drawParameters(drawn), ...override }
@@ -44,7 +44,7 @@ function liveWhere(isWrong: (parameters: LifeParameters) => boolean, invariant =
   }
 }
 
-test('a life is shrunk to what it takes', async () => {
+test('a life shrinks to the parameters that cause the failure', async () => {
   const live = liveWhere(
     ({ faults, clients, nodes }) => faults.crash > 0 && clients > 1 && nodes > 3
   )
@@ -61,7 +61,7 @@ test('a life is shrunk to what it takes', async () => {
   assert.ok(parameters.durationMs <= 41_000)
 })
 
-test('another invariant is another bug', async () => {
+test('a violation of another invariant does not count', async () => {
   const task = { seed, override: base }
   const report = await liveWhere(() => true)(task)
   const live = liveWhere(() => true, 'convergence')
@@ -69,7 +69,7 @@ test('another invariant is another bug', async () => {
   assert.deepEqual(shrunk.task, task)
 })
 
-test('a change that works only with other choices is kept with those', async () => {
+test('a simplification that fails only with another seed keeps that seed', async () => {
   const live = liveWhere(({ seed: run, nodes }) => nodes > 3 || run !== seed)
   const task = { seed, override: base }
   const shrunk = await shrink(task, await live(task), { live, livesMax: 2000 })

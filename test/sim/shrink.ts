@@ -12,7 +12,7 @@ import type { LifeTask } from './runner-messages.ts'
 export interface Shrunk {
   readonly task: LifeTask
   readonly report: LifeReport
-  /** Lives that it took to find it. */
+  /** The number of lives that shrinking ran. */
   readonly lives: number
 }
 
@@ -25,13 +25,12 @@ type Change = Partial<LifeParameters>
 
 const marginMs = 1000
 const durationMsMin = 5000
-/** A change moves every later choice of a life, so it is also tried on lives that choose otherwise. */
+/** A change shifts all later random choices, so each change is also tried with other seeds. */
 const otherSeeds = [1, 2, 3].map((i) => i * 1_000_003)
 
 /**
- * Makes a life that violates an invariant simpler, one change at a time, and keeps each change with which the same
- * invariant is still violated: shorter, without this fault or that, with fewer keys, clients and nodes, on a quiet
- * network (as "delta debugging" does; Zeller and Hildebrandt, 2002).
+ * Simplifies a failing life by delta debugging (Zeller and Hildebrandt, 2002). Tries less time and fewer faults, keys,
+ * clients and nodes, and keeps each change that still violates the same invariant.
  */
 export async function shrink(
   { seed, override }: LifeTask,
@@ -86,7 +85,7 @@ const faultKinds: readonly (keyof FaultRates)[] = [
   'diskFull'
 ]
 
-/** Each setting of the healing, and what it is where it plays no part. */
+/** The neutral value of each repair setting. */
 const quietHealing: readonly (readonly [keyof HealingParameters, number | string | boolean])[] = [
   ['hints', false],
   ['readRepair', 'off'],
@@ -101,7 +100,7 @@ const quietHealing: readonly (readonly [keyof HealingParameters, number | string
   ['intervalMs', 20_000]
 ]
 
-/** Those that make most lives cheapest come first. */
+/** The largest savings come first. */
 const proposals: readonly Propose[] = [
   ({ durationMs }, { violations }) => {
     const neededMs = Math.ceil((violations[0]?.atMs ?? durationMs) + marginMs)

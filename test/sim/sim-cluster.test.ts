@@ -6,7 +6,7 @@ const text = (bytes: Uint8Array | null | undefined) => Buffer.from(bytes ?? []).
 
 async function script(seed: number) {
   const cluster = new SimCluster({ seed, nodes: 3, clockOffsetMsMax: 1000, driftPpmMax: 100 })
-  assert.equal(await cluster.start(), true, 'the cluster gets ready')
+  assert.equal(await cluster.start(), true, 'the cluster becomes ready')
   const [n1, n2, n3] = cluster.nodes.map(({ node }) => node)
   assert.ok(n1 && n2 && n3)
   const put = { contentType: 'text/plain', meta: [] }
@@ -51,7 +51,7 @@ describe('a simulated cluster', () => {
     assert.notEqual((await script(7)).digest, (await script(8)).digest)
   })
 
-  it("has a node that was paused go on at once, which takes its own silence for nobody else's", async () => {
+  it('lets a paused node resume at once without marking its peers down', async () => {
     const cluster = new SimCluster({ seed: 5, nodes: 3 })
     assert.equal(await cluster.start(), true)
     const [victim, other] = cluster.nodes
@@ -60,7 +60,7 @@ describe('a simulated cluster', () => {
     const isDown = () => other.node?.peers.isUp(victim.id) === false
     assert.equal(await cluster.time.runUntil(isDown, 10_000), true, 'its peers notice')
     victim.resume()
-    // The timers that are due come first; nothing that peers have sent is heard before the write begins.
+    // Overdue timers fire first, so the write begins before any peer message is read.
     await cluster.time.advance(0)
     const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 'all' } as const
     const receipt = await cluster.settle(victim.node.data.put('b', 'k', { ...put, sloppy: false }))

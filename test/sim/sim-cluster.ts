@@ -15,26 +15,23 @@ const partitionsUsually = 16
 export interface SimClusterOptions {
   readonly seed: number | string
   readonly nodes: number
-  /** Another cluster, in whose network this one is; its nodes have the same ids. */
+  /** Another cluster that shares the network and has the same node ids. */
   readonly beside?: SimCluster
-  /** How many members a node waits for before it serves; by default for all. */
+  /** How many members a node waits for before it serves. Defaults to all. */
   readonly expectedNodes?: number
   /** 16 by default. */
   readonly partitions?: number
-  /** Further settings, as `--set` takes them. */
+  /** Additional settings in `--set` syntax. */
   readonly settings?: readonly string[]
-  /**
-   * Under which names the nodes find each other first, where several may have the same; by default under the addresses
-   * that they advertise.
-   */
+  /** The seed name of each node; nodes may share one. Defaults to the advertised addresses. */
   readonly seedNames?: readonly string[]
-  /** Of each node in turn; by default they are all in the same. */
+  /** The region of each node. Defaults to a single region. */
   readonly regions?: readonly string[]
   readonly latencyMs?: { readonly minMs: number; readonly maxMs: number }
   readonly diskMs?: { readonly min: number; readonly max: number }
   readonly clockOffsetMsMax?: number
   readonly driftPpmMax?: number
-  /** How many starts are of the release before, as far as peers can tell. */
+  /** The probability that a node starts with the protocol of the previous release. */
   readonly previousReleases?: number
   /** See `NodePorts`. */
   readonly contextEntriesMax?: number
@@ -50,7 +47,7 @@ export class SimCluster {
   readonly network: SimNetwork
   readonly nodes: readonly SimNode[]
   readonly partitions: number
-  /** Which cluster of its network it is. */
+  /** The index of this cluster in its network. */
   readonly place: number
   /** Called whenever a node has started. */
   onNodeUp: (node: SimNode) => void = () => {}
@@ -106,7 +103,7 @@ export class SimCluster {
     })
   }
 
-  /** Starts all nodes and lets time pass until all are ready. Answers whether they are. */
+  /** Starts all nodes and returns whether they became ready in time. */
   async start(limitMs = 60_000): Promise<boolean> {
     for (const node of this.nodes) void node.start()
     return this.untilReady(limitMs)
@@ -129,14 +126,14 @@ export class SimCluster {
     )
   }
 
-  /** Errors: where the node is not up. */
+  /** Throws if the node is down. */
   nodeAt(index: number): Node {
     const node = this.nodes[index]?.node ?? null
     assert.ok(node, `node ${index} is up`)
     return node
   }
 
-  /** Lets time pass until the promise has settled. */
+  /** Advances time until the promise settles. */
   async settle<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
     let settled = false
     const done = () => {
@@ -144,7 +141,7 @@ export class SimCluster {
     }
     promise.then(done, done)
     await this.time.runUntil(() => settled, limitMs)
-    if (!settled) throw new Error(`nothing happened within ${limitMs} virtual ms`)
+    if (!settled) throw new Error(`the promise did not settle within ${limitMs} virtual ms`)
     return promise
   }
 

@@ -6,13 +6,13 @@ import { survivesSalvage } from '../../storage/leveldb/salvage/salvaged-rows.ts'
 import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
 import type { SeededRandom } from './seeded-random.ts'
 
-/** What lies on a platter: rows by their key as a string of characters below 256. */
+/** The durable rows of a disk, by their key as a Latin-1 string. */
 export type DiskImage = Map<string, Buffer>
 
 export interface SimDiskOptions {
   readonly image: DiskImage
   readonly random: SeededRandom
-  /** How long a batch takes, drawn anew for each. */
+  /** The range from which each batch's latency is drawn. */
   readonly writeMs: { readonly min: number; readonly max: number }
 }
 
@@ -27,9 +27,9 @@ interface Unsynced {
 }
 
 /**
- * The disk of one node: memory-level in front, and beside it what would be left if the power failed now. A batch takes
- * virtual time; any batch that was not synced may be lost. After a write error nothing more reaches the platter,
- * whatever is reported, as a log with a hole in it is read up to the hole.
+ * A simulated disk: a memory-level database plus the image that would survive a power failure. Batches take virtual
+ * time, and unsynced ones may be lost. After a write error no later batch becomes durable, because recovery stops at a
+ * hole in the log.
  */
 export class SimDisk {
   readonly #random: SeededRandom
@@ -48,9 +48,9 @@ export class SimDisk {
   #isSalvaged = false
   /** A power cut has lost a batch and kept a later one. */
   hasReordered = false
-  /** An object's row has no tombstone any more; told what it was and what it is. */
+  /** Called with the old and new bytes when an object row loses its tombstones. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
-  /** A hint is gone for good; told its row. */
+  /** Called when a hint is durably deleted. */
   onHintGone: (row: Buffer, before: Buffer) => void = () => {}
 
   constructor(options: SimDiskOptions) {
@@ -60,7 +60,7 @@ export class SimDisk {
     this.#writeMs = options.writeMs
   }
 
-  /** Opens the database for one life of the node; batches wait on that life's timers. */
+  /** Opens the database for one node process. Batches wait on its timers. */
   async open(timers: Timers): Promise<Database> {
     const session = ++this.#session
     this.#isSalvaged = false
@@ -107,27 +107,27 @@ export class SimDisk {
     this.#level = null
   }
 
-  /** One row of what a power failure would leave for certain. */
+  /** Returns the durable contents of a row. */
   peek(id: string): Buffer | undefined {
     return this.#image.get(id)
   }
 
-  /** Whether a power failure now would leave anything that is kept for another node. */
+  /** Whether any hint would survive a power failure. */
   get hasHints(): boolean {
     return this.#hintRows > 0
   }
 
-  /** One row as the node would read it now, staged rows aside. */
+  /** Returns a row as the node would read it now, ignoring staged rows. */
   look(id: string): Buffer | undefined {
     return this.#level?.getSync(Buffer.from(id, 'latin1'))
   }
 
-  /** The keys of all rows of a kind, which the first character of a key tells. */
+  /** Returns the keys of the durable rows whose first character is `kind`. */
   rowsOf(kind: string): string[] {
     return [...this.#image.keys()].filter((id) => id.startsWith(kind))
   }
 
-  /** As `rowsOf`, with those that were written and not synced. */
+  /** Like `rowsOf`, but includes unsynced rows. */
   rowsWritten(kind: string): string[] {
     const ids = new Set(this.rowsOf(kind))
     for (const { operations } of this.#unsynced) {
@@ -139,12 +139,12 @@ export class SimDisk {
     return [...ids]
   }
 
-  /** A copy of what a power failure would leave for certain. */
+  /** Copies the durable image. */
   copy(): DiskImage {
     return new Map(this.#image)
   }
 
-  /** Only while the node is down. */
+  /** The node must be down. */
   replace(image: DiskImage): void {
     this.#image = new Map(image)
     this.#hintRows = hintRowsIn(image)
@@ -152,8 +152,8 @@ export class SimDisk {
   }
 
   /**
-   * What is left of a damaged database, only while the node is down: most rows as they are, some as they were in an older
-   * image, which may also bring deleted ones back, and some not at all.
+   * Simulates salvage: most rows survive, some vanish, and some revert to `older`, which may resurrect deleted rows.
+   * The node must be down.
    */
   salvage(older: DiskImage): void {
     const image: DiskImage = new Map()
@@ -176,7 +176,7 @@ export class SimDisk {
     this.#failNextBatch = true
   }
 
-  /** No more errors from now on; what a past one has torn stays torn until the database is opened anew. */
+  /** Stops injecting errors. A hole in the log remains until the database is reopened. */
   heal(): void {
     this.#failNextBatch = false
     this.#full = false
@@ -191,7 +191,7 @@ export class SimDisk {
     return this.#full
   }
 
-  /** What the file system says. Whatever is written fits, unless the disk is full. */
+  /** The reported free space. Writes ignore it and fail only if the disk is set to full. */
   get freeBytes(): number {
     return this.isFull ? 0 : this.#freeBytes
   }
@@ -200,17 +200,17 @@ export class SimDisk {
     this.#freeBytes = bytes
   }
 
-  /** Nearly all of it is free again. */
+  /** Resets the reported free space. */
   empty(): void {
     this.#freeBytes = emptyDiskBytes
   }
 
-  /** Whether the object's row has become what it was before, at some time. */
+  /** Whether the row was ever rolled back. */
   hasTurnedOld(row: Buffer): boolean {
     return this.#turnedOld.has(row.toString('latin1'))
   }
 
-  /** Makes something else of one row of data, behind the back of the node. Answers whether there was one. */
+  /** Silently corrupts one data row. Returns false if there is none. */
   async tamper(how: 'forget' | 'flip' | 'old'): Promise<boolean> {
     const ids = [...this.#image.keys()].filter((id) => /^[ov]/.test(id))
     if (ids.length === 0) return false
@@ -231,7 +231,7 @@ export class SimDisk {
     return true
   }
 
-  /** The row lies under another key now, of the same kind. */
+  /** Moves the row to a corrupted key of the same kind. */
   async #flipKey(id: string): Promise<boolean> {
     const value = this.#image.get(id)
     if (value === undefined) return false
@@ -267,7 +267,7 @@ export class SimDisk {
     const fails = this.#failNextBatch || this.#full
     this.#failNextBatch = false
     if (fails) this.#holed = true
-    // From the moment it is handed over, a crash may find the batch on the platter, or not.
+    // From here on, the batch may or may not survive a crash.
     const entry: Unsynced = { operations, sync }
     if (!this.#holed) this.#unsynced.push(entry)
     const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max)

@@ -2,26 +2,26 @@ import type { Channel, Connection, ConnectionEvents } from '../../core/ports.ts'
 import type { Parcel, SimWire } from './sim-wire.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
-/** One life of a node on the network; it ends with a crash, and then its code is told nothing any more. */
+/** One node process on the network. It receives no events after a crash. */
 export interface SimHost {
   readonly name: string
   isAlive: boolean
-  /** What happened to it during a pause. */
+  /** Events deferred during a pause. */
   readonly untold: (() => void)[]
 }
 
-/** What an endpoint needs of the network that it is part of. */
+/** The part of the network that an endpoint uses. */
 export interface EndpointNetwork {
   readonly time: VirtualTime
   readonly messageBytesMax: number
   readonly sendWindowBytes: number
-  /** Notes what happened in the trace. */
+  /** Adds an event to the trace. */
   note(what: string, endpoint: SimEndpoint, bytes?: Uint8Array): void
-  /** How many of `count` parcels that were under way when their sender closed still arrive. */
+  /** Draws how many of `count` packets in flight arrive after their sender has closed. */
   survivors(count: number): number
   isLost(): boolean
   isPaused(nodeName: string): boolean
-  /** How much later a message arrives a second time; null: it does not. */
+  /** Draws the delay of a duplicate, or null for no duplicate. */
   repeatDelayMs(): number | null
   finished(endpoint: SimEndpoint): void
 }
@@ -83,7 +83,7 @@ export class SimEndpoint implements Connection {
       return false
     }
     this.#network.note('send', this, message)
-    // A copy, as between two processes: neither side may see what the other does to its memory afterwards.
+    // Copy, because real processes share no memory.
     const bytes = Buffer.from(message)
     this.#inFlightBytes += bytes.length + messageOverheadBytes
     this.#outgoing.send({ kind: 'message', bytes })
@@ -98,7 +98,7 @@ export class SimEndpoint implements Connection {
     this.finish(reason)
   }
 
-  /** Ends without a word to the other side. */
+  /** Closes without notifying the peer. */
   finish(reason: string): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
@@ -109,7 +109,7 @@ export class SimEndpoint implements Connection {
     this.#network.finished(this)
   }
 
-  /** The host died: what is under way may be lost, and the other side learns of it after a while. */
+  /** Handles a host crash: packets in flight may be lost, and the peer gets a reset after the delay. */
   reset(delayMs: number): void {
     this.#outgoing.keepFirst(this.#network.survivors(this.#outgoing.length))
     this.#outgoing.send({ kind: 'close', reason: 'the connection was reset' }, delayMs)
@@ -168,14 +168,14 @@ export class SimEndpoint implements Connection {
     })
   }
 
-  /** Now, or once the pause of this side is over. */
+  /** Delivers an event now, or after the host's pause. */
   #tell(what: () => void): void {
     if (!this.host.isAlive) return
     if (this.#network.isPaused(this.host.name)) this.host.untold.push(() => this.#tell(what))
     else what()
   }
 
-  /** A message of this side is off the wire. That there is room again travels back as everything else does. */
+  /** Handles the delivery of a sent message. The window update travels back like any other packet. */
   hasArrived(bytes: number): void {
     const hadRoom = this.#hasRoom()
     this.#inFlightBytes -= bytes + messageOverheadBytes

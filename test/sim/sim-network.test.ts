@@ -58,7 +58,7 @@ describe('simulated network', () => {
     return network.traceDigest
   }
 
-  test('the same seed gives the same run, another seed another', async () => {
+  test('only the same seed gives the same run', async () => {
     const [first, again, other] = [await digestOf(1), await digestOf(1), await digestOf(2)]
     assert.equal(first, again)
     assert.notEqual(first, other)
@@ -79,7 +79,7 @@ describe('simulated network', () => {
     )
   })
 
-  test('a sender may reuse its memory, and a receiver may keep what it got', async () => {
+  test('sender and receiver share no memory', async () => {
     const { time, dialed, accepted } = await connectedWorld()
     const message = Buffer.from('before')
     dialed.connection.send(message)
@@ -88,7 +88,7 @@ describe('simulated network', () => {
     assert.deepEqual(texts(accepted.recorder), ['before'])
   })
 
-  test('a cut is silence; what was sent arrives after a heal', async () => {
+  test('a cut holds messages back until it heals', async () => {
     const { time, network, dialed, accepted } = await connectedWorld()
     network.cut('a', 'b')
     dialed.connection.send(Buffer.from('one'))
@@ -101,10 +101,10 @@ describe('simulated network', () => {
     await time.advance(100)
     assert.deepEqual(texts(accepted.recorder), ['one', 'two'])
     await time.advance(60_000)
-    assert.ok(!dialed.recorder.isClosed, 'the keepalive of a cut that has healed is void')
+    assert.ok(!dialed.recorder.isClosed, 'healing a cut cancels its keepalive timeout')
   })
 
-  test('a cut of one direction leaves the other', async () => {
+  test('a one-way cut leaves the other direction working', async () => {
     const { time, network, dialed, accepted } = await connectedWorld()
     network.cutOneWay('a', 'b')
     dialed.connection.send(Buffer.from('to b'))
@@ -114,7 +114,7 @@ describe('simulated network', () => {
     assert.deepEqual(texts(dialed.recorder), ['to a'])
   })
 
-  test('a cut that lasts ends the connection on both sides', async () => {
+  test('a long cut closes the connection on both sides', async () => {
     const { time, network, dialed, accepted } = await connectedWorld(1, { keepaliveMs: 3000 })
     network.cutOneWay('b', 'a')
     await time.advance(2999)
@@ -124,7 +124,7 @@ describe('simulated network', () => {
     assert.match(accepted.recorder.closeReason ?? '', /keepalive/)
   })
 
-  test('dialing across a cut gives up in time', async () => {
+  test('dialing across a cut times out', async () => {
     const { time, network } = await connectedWorld(1, { connectTimeoutMs: 2000 })
     network.cut('a', 'b')
     const recorder = record()
@@ -135,7 +135,7 @@ describe('simulated network', () => {
     assert.match(recorder.closeReason ?? '', /did not answer/)
   })
 
-  test('a crashed node hears nothing more, and its peer sees a close', async () => {
+  test('a crashed node gets no events, and its peer sees a close', async () => {
     for (const [victim, side] of [
       ['a', 'dialed'],
       ['b', 'accepted']
@@ -146,7 +146,7 @@ describe('simulated network', () => {
       other.connection.send(Buffer.from('too late'))
       world.network.crash(victim)
       world[side].connection.send(Buffer.from('from beyond'))
-      assert.ok(!other.recorder.isClosed, 'the close takes its time')
+      assert.ok(!other.recorder.isClosed, 'the close is delayed')
       await world.time.advance(100)
       assert.match(other.recorder.closeReason ?? '', /reset/)
       assert.deepEqual(other.recorder.messages, [])
@@ -154,7 +154,7 @@ describe('simulated network', () => {
     }
   })
 
-  test('a crashed node frees its address for its next life', async () => {
+  test('a crashed node frees its address for a restart', async () => {
     const { time, network } = await connectedWorld()
     network.crash('b')
     const refused = record()
@@ -168,7 +168,7 @@ describe('simulated network', () => {
     assert.ok(welcome.isOpen)
   })
 
-  test('repeats and losses strike messages, and leave the connection open', async () => {
+  test('duplicated and lost messages leave the connection open', async () => {
     const { time, network, dialed, accepted } = await connectedWorld()
     network.faults.repeat = 1
     dialed.connection.send(Buffer.from('twice'))

@@ -22,15 +22,15 @@ export interface SimNetworkOptions {
   readonly messageBytesMax?: number
   readonly sendWindowBytes?: number
   readonly connectTimeoutMs?: number
-  /** How long a connection survives that a cut has silenced. */
+  /** How long a connection survives a cut. */
   readonly keepaliveMs?: number
 }
 
-/** Faults that strike by chance, each a probability; may be changed while the network runs. */
+/** Per-message fault probabilities. They may change during a run. */
 export interface ChanceFaults {
   /** A message arrives a second time, later. */
   repeat: number
-  /** A message never arrives, though the connection lives on. */
+  /** A message is lost while the connection stays open. */
   lose: number
 }
 
@@ -53,15 +53,15 @@ const repeatDelayMsMax = 50
 const firstChosenPort = 20_000
 
 /**
- * A network between simulated nodes, on virtual time. Every choice comes from the seed, so that a run can be repeated,
- * and a digest over everything that happened proves that it was.
+ * A deterministic network on virtual time. Every choice comes from the seed, and a trace digest shows whether two runs
+ * were identical.
  */
 export class SimNetwork implements EndpointNetwork {
   readonly time: VirtualTime
   readonly messageBytesMax: number
   readonly sendWindowBytes: number
   readonly faults: ChanceFaults = { repeat: 0, lose: 0 }
-  /** Called with each line of the trace, to see where two runs part. */
+  /** Called with each trace line, to find where two runs diverge. */
   onTrace: ((line: string) => void) | null = null
   /** Called with each message just before its receiver gets it. */
   onReceive: ((from: string, to: string, message: Uint8Array) => void) | null = null
@@ -71,7 +71,7 @@ export class SimNetwork implements EndpointNetwork {
   readonly #topology: SimTopology
   readonly #hosts = new Map<string, SimHost>()
   readonly #listeners = new Map<string, SimListener>()
-  // Which node an address belongs to, also while nobody listens there: a cut applies to it all the same.
+  // The owner of each address. Cuts apply even while the owner is not listening.
   readonly #owners = new Map<string, string>()
   readonly #aliases = new Map<string, readonly string[]>()
   readonly #links = new Set<Link>()
@@ -89,12 +89,12 @@ export class SimNetwork implements EndpointNetwork {
     this.#keepaliveMs = options.keepaliveMs ?? 10_000
   }
 
-  /** Digest of everything that has happened so far: equal for equal seeds, and else for nothing. */
+  /** The digest of all events so far. */
   get traceDigest(): string {
     return this.#trace.hex
   }
 
-  /** The network as one life of the node sees it; after a crash, a new call begins a new life. */
+  /** Returns the transport of one node process. Call it again after a crash. */
   transportFor(nodeName: string): Transport {
     const host = this.#hosts.get(nodeName) ?? { name: nodeName, isAlive: true, untold: [] }
     this.#hosts.set(nodeName, host)
@@ -104,7 +104,7 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
-  /** What a resolver gives for a name. Of several addresses, those who dial get one after the other. */
+  /** Registers a DNS name. Several addresses are served round-robin. */
   alias(name: string, ...addresses: readonly string[]): void {
     this.#aliases.set(name, addresses)
   }
@@ -114,7 +114,7 @@ export class SimNetwork implements EndpointNetwork {
     this.#topology.setLatency(a, b, latency)
   }
 
-  /** Silences both directions: nothing arrives, and neither side is told. */
+  /** Blocks both directions without notifying either side. */
   cut(a: string, b: string): void {
     this.cutOneWay(a, b)
     this.cutOneWay(b, a)
@@ -136,7 +136,7 @@ export class SimNetwork implements EndpointNetwork {
     return this.#topology.isCut(from, to)
   }
 
-  /** Ends the cuts between two nodes, in both directions; what waited goes on its way. */
+  /** Removes the cuts between two nodes and releases the waiting packets. */
   heal(a: string, b: string): void {
     this.#topology.heal(a, b)
     for (const link of this.#linksBetween(a, b)) for (const wire of link.wires) wire.resume()
@@ -147,10 +147,7 @@ export class SimNetwork implements EndpointNetwork {
     for (const link of this.#links) for (const wire of link.wires) wire.resume()
   }
 
-  /**
-   * The process of a node is stopped: what is sent to it waits, and its peers are told nothing until keepalive tells them.
-   * Then they hang up, and what they have sent before is still there for the node to read.
-   */
+  /** Pauses a node's process. Its peers disconnect when the keepalive expires; their earlier messages stay readable. */
   pause(nodeName: string): void {
     const host = this.#hosts.get(nodeName)
     if (host === undefined) return
@@ -164,7 +161,7 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
-  /** The process goes on, and hears what it has missed. */
+  /** Resumes the process and delivers its deferred events. */
   resume(nodeName: string): void {
     if (!this.#topology.isPaused(nodeName)) return
     this.#topology.resume(nodeName)
@@ -176,12 +173,12 @@ export class SimNetwork implements EndpointNetwork {
     return this.#topology.isPaused(nodeName)
   }
 
-  /** Ends the life of a node with its machine, which tells nobody: to its peers the connections are open until the keepalive. */
+  /** Simulates a machine failure: peers see open connections until the keepalive expires. */
   vanish(nodeName: string): void {
     this.crash(nodeName, this.#keepaliveMs)
   }
 
-  /** Ends the life of a node: it hears nothing any more, and its peers see their connections close after a while. */
+  /** Simulates a process crash: peers see their connections close after a delay. */
   crash(nodeName: string, untoldMs = 0): void {
     const host = this.#hosts.get(nodeName)
     if (host === undefined) return
@@ -233,7 +230,7 @@ export class SimNetwork implements EndpointNetwork {
     }
   }
 
-  /** Who is to listen there: a link that is dialed before has to know whose faults it shares. */
+  /** Registers the owner of an address, so that its faults apply to links dialed before it listens. */
   expect(address: string, nodeName: string): void {
     this.#owners.set(address, nodeName)
   }

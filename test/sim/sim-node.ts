@@ -13,9 +13,9 @@ import type { VirtualTime } from './virtual-time.ts'
 
 export interface SimNodeOptions {
   readonly config: Config
-  /** The name of its machine in the network; by default the id of the node. */
+  /** The host name. Defaults to the node id. */
   readonly host?: string
-  /** The same with further settings, as `--set` takes them. */
+  /** Returns the configuration with additional settings in `--set` syntax. */
   readonly configWith: (settings: readonly string[]) => Config
   readonly time: VirtualTime
   readonly network: SimNetwork
@@ -26,13 +26,13 @@ export interface SimNodeOptions {
   readonly offsetMs: number
   readonly log: Log
   readonly onUp: (node: SimNode) => void
-  /** Asked at each start: whether the node speaks as one of the release before. */
+  /** Decides at each start whether the node uses the protocol of the previous release. */
   readonly isOfPreviousRelease: () => boolean
 }
 
 export type SimNodeState = 'down' | 'starting' | 'up' | 'stopping'
 
-/** One node of a simulated cluster through all its lives: the very node that production runs, on simulated ports. */
+/** A simulated node across its restarts: the production code on simulated ports. */
 export class SimNode {
   readonly id: string
   readonly host: string
@@ -49,7 +49,7 @@ export class SimNode {
   #offsetMs: number
   #isOfPreviousRelease = false
   #pausedMs = Number.NEGATIVE_INFINITY
-  /** Errors that ended a life by themselves. */
+  /** The fatal errors that have stopped the node. */
   readonly failures: AnnealError[] = []
 
   constructor(options: SimNodeOptions) {
@@ -67,22 +67,22 @@ export class SimNode {
     return this.#state
   }
 
-  /** Goes up with every life that begins, and with every one that ends. */
+  /** Increases with every start and every stop. */
   get lives(): number {
     return this.#lives
   }
 
-  /** Where its peers find it. */
+  /** The peer address. */
   get address(): string {
     return this.#config.node.peer
   }
 
-  /** The node, where it is up. */
+  /** The running node, or null. */
   get node(): Node | null {
     return this.#state === 'up' ? this.#node : null
   }
 
-  /** Begins a life; whoever waits for it lets virtual time run meanwhile. */
+  /** Starts the node. The caller must advance virtual time while it waits. */
   async start(): Promise<void> {
     if (this.#state !== 'down') return
     const life = ++this.#lives
@@ -125,13 +125,13 @@ export class SimNode {
       this.#state = 'up'
       this.#options.onUp(this)
     } catch (thrown) {
-      // A disk that fails while the node starts ends this life, as it would end the process.
+      // A disk error during startup is fatal, as in a real process.
       this.failures.push(AnnealError.from(thrown))
       if (life === this.#lives) this.crash()
     }
   }
 
-  /** Ends the life at once: nothing that it still had to do is done. */
+  /** Kills the node and discards its pending work. */
   crash(): void {
     if (this.#state === 'down') return
     this.#end()
@@ -146,12 +146,12 @@ export class SimNode {
     return this.#state !== 'down' && this.#options.network.isPaused(this.host)
   }
 
-  /** When the process was last stopped for a while; in the infinite past where it never was. */
+  /** The time of the last pause, or negative infinity. */
   get pausedMs(): number {
     return this.#pausedMs
   }
 
-  /** Stops the process for a while, as a debugger does, or a machine that swaps: its clocks go on, and it does nothing. */
+  /** Pauses the process, as a debugger or swapping would. Its clocks keep running. */
   pause(): void {
     if (this.#state !== 'up' || this.isPaused) return
     this.#pausedMs = this.#options.time.nowMs
@@ -159,14 +159,14 @@ export class SimNode {
     this.#options.network.pause(this.host)
   }
 
-  /** Lets the process go on: first with its timers, as Node.js does, then with what peers have sent. */
+  /** Resumes the process. As in Node.js, timers fire before peer messages are read. */
   resume(): void {
     if (!this.isPaused) return
     this.#nodeTime?.resume()
     this.#options.network.resume(this.host)
   }
 
-  /** Ends the life in order. */
+  /** Stops the node gracefully. */
   async stop(): Promise<void> {
     const node = this.node
     if (node === null || this.isPaused) return
@@ -181,19 +181,19 @@ export class SimNode {
     this.#end()
   }
 
-  /** With these settings it starts from now on, and with those of the cluster else. */
+  /** Overrides the cluster's settings for later starts. */
   changeSettings(settings: readonly string[]): void {
     this.#config = this.#options.configWith(settings)
   }
 
   replaceDisk(image: DiskImage): void {
-    if (this.#state !== 'down') throw new Error('a disk is replaced while the node is down')
+    if (this.#state !== 'down') throw new Error('the node must be down to replace its disk')
     this.disk.replace(image)
     this.directoryMark = `${this.host}@${this.#lives}`
   }
 
   salvageDisk(older: DiskImage): void {
-    if (this.#state !== 'down') throw new Error('a disk is salvaged while the node is down')
+    if (this.#state !== 'down') throw new Error('the node must be down to salvage its disk')
     this.disk.salvage(older)
   }
 

@@ -6,18 +6,18 @@ export interface LatencyRange {
   readonly maxMs: number
 }
 
-/** A cut from its beginning to its end; a later cut of the same direction is another. */
+/** One cut of one direction. Each later cut is a new object. */
 export interface Cut {
   lasts(): boolean
 }
 
-/** Which nodes reach each other at the moment, in which direction, and how fast. */
+/** The current reachability and latency between nodes, per direction. */
 export class SimTopology {
   readonly #random: SeededRandom
   readonly #defaultLatency: LatencyRange
   readonly #latencies = new Map<string, LatencyRange>()
   readonly #cuts = new Map<string, Cut>()
-  /** Nodes that take nothing off the wire. */
+  /** Paused nodes, which read no packets. */
   readonly #paused = new Set<string>()
 
   constructor(random: SeededRandom, defaultLatency: LatencyRange) {
@@ -34,7 +34,7 @@ export class SimTopology {
     return this.#cuts.has(direction(from, to))
   }
 
-  /** Null where the direction is cut already. */
+  /** Returns null if the direction is already cut. */
   cut(from: string, to: string): Cut | null {
     const key = direction(from, to)
     if (this.#cuts.has(key)) return null

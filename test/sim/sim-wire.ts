@@ -1,6 +1,6 @@
 import type { VirtualTime } from './virtual-time.ts'
 
-/** What travels from one end of a connection to the other. */
+/** A unit of transmission on a connection. */
 export type Parcel =
   | { readonly kind: 'connect' }
   | { readonly kind: 'accepted' }
@@ -9,7 +9,7 @@ export type Parcel =
   | { readonly kind: 'room' }
   | { readonly kind: 'close'; readonly reason: string }
 
-/** The way from one node to another, as it is at the moment. */
+/** The current route from one node to another. */
 export interface Path {
   isCut(): boolean
   latencyMs(): number
@@ -21,8 +21,8 @@ interface Travelling {
 }
 
 /**
- * One direction of one connection. Parcels arrive in the order in which they were sent, each after its own latency or
- * right behind the one before it. Where the path is cut they wait: a connection that survives the cut loses nothing.
+ * One direction of a connection. Packets arrive in order, each after its own latency or right behind its predecessor.
+ * They wait during a cut, so a surviving connection loses none.
  */
 export class SimWire {
   readonly #time: VirtualTime
@@ -47,12 +47,12 @@ export class SimWire {
     this.#move()
   }
 
-  /** Loses all but the first `count` parcels that have not arrived yet. */
+  /** Drops all but the first `count` packets in flight. */
   keepFirst(count: number): void {
     this.#queue = this.#queue.slice(0, count)
   }
 
-  /** Goes on after a cut. */
+  /** Resumes delivery after a cut. */
   resume(): void {
     this.#move(this.#path.latencyMs())
   }

@@ -1,11 +1,11 @@
 import type { LifeParameters } from './life-parameters.ts'
 
-/** Makes of a life as it is drawn one that comes to something rare more often. */
+/** Biases the drawn parameters towards a rare condition. */
 export type Situation = (drawn: LifeParameters) => Partial<LifeParameters>
 
 const mebi = 1_048_576
 
-/** What is rare needs time, and nodes that do much; the numbers of nodes are those that go with three replicas. */
+/** Rare conditions need long, busy lives. The node counts below assume three replicas. */
 const longAndBusy = {
   durationMs: 240_000,
   calm: 1,
@@ -14,7 +14,7 @@ const longAndBusy = {
   changedSettings: 0
 }
 
-/** Nodes come and go, so that much is kept as hints for long, and there are no other faults. */
+/** Node outages build up long-lived hints, with no other faults. */
 export const manyHints: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   nodes: 5,
@@ -42,7 +42,7 @@ export const powerCuts: Situation = (drawn) => {
   }
 }
 
-/** As `manyHints`, on few keys and a slow network: a hint is still on its way when it is changed. */
+/** Like `manyHints`, with few keys and a slow network, so that hints change during delivery. */
 export const hintsThatChange: Situation = (drawn) => {
   const life = { ...drawn, ...manyHints(drawn) }
   return {
@@ -63,10 +63,7 @@ export const hintsThatExpire: Situation = (drawn) => {
   return { ...life, healing: { ...life.healing, intervalMs: 60_000, hintAgeMs: 10_000 } }
 }
 
-/**
- * Now and then the cluster falls apart, and afterwards what was kept as hints meanwhile takes long to be handed over: large
- * values at a low rate, while replicas go on comparing what they have.
- */
+/** Network splits leave large hints that drain slowly while anti-entropy continues. */
 export const slowHints: Situation = (drawn) => {
   const life = { ...drawn, ...manyHints(drawn) }
   return {
@@ -87,8 +84,8 @@ export const slowHints: Situation = (drawn) => {
 }
 
 /**
- * As `slowHints`, and nodes crash: the replica that has a write goes, and those that have missed it come back and are asked at
- * once, before the hints for them are delivered.
+ * Like `slowHints`, with crashes: the replica that has a write fails, and the others are read before their hints
+ * arrive.
  */
 export const returningReplicas: Situation = (drawn) => {
   const life = { ...drawn, ...slowHints(drawn) }
@@ -106,8 +103,8 @@ export const returningReplicas: Situation = (drawn) => {
 }
 
 /**
- * As `slowHints`, and now and then a node loses its disk, and does not reach all others when it is back: what one of them
- * keeps as a hint is all that is left of a write.
+ * Like `slowHints`, but a node loses its disk and returns without reaching all peers. A hint may be the last copy of a
+ * write.
  */
 export const slowHintsAndLostDisks: Situation = (drawn) => {
   const life = { ...drawn, ...slowHints(drawn) }
@@ -120,13 +117,13 @@ export const slowHintsAndLostDisks: Situation = (drawn) => {
   }
 }
 
-/** As `slowHints`, and what is still to be handed over is deleted meanwhile, and the tombstones go as soon as they may. */
+/** Like `slowHints`, but hinted values are deleted before delivery, and tombstones are collected early. */
 export const slowHintsOfDeleted: Situation = (drawn) => {
   const life = { ...drawn, ...slowHints(drawn) }
   return { ...life, deletes: true, healing: { ...life.healing, graceMs: 0 } }
 }
 
-/** Nodes come back with old disks after what is on them was deleted and collected, and are asked at once. */
+/** Nodes restart from old disks that hold values since deleted and collected, and are read at once. */
 export const oldDisks: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   nodes: 3,
@@ -140,10 +137,10 @@ export const oldDisks: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 2000, graceMs: 0, bytesPerSecondMax: 16 * mebi }
 })
 
-/** As `oldDisks`, of disks whose databases were damaged and salvaged. */
+/** Like `oldDisks`, with salvaged databases. */
 export const salvagedDisks: Situation = (drawn) => ({ ...oldDisks(drawn), lossyFault: 'salvage' })
 
-/** A node loses rows of keys that are written all the time, and nothing brings them back for long. */
+/** A node loses rows of hot keys, and repair is slow to restore them. */
 export const forgottenRows: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   durationMs: 120_000,
@@ -159,7 +156,7 @@ export const forgottenRows: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 60_000, scrubRowsPerSecond: 2, readRepair: 'off' }
 })
 
-/** As `forgottenRows`, but of what was forgotten all had been proven to have it, and it meets new writes as it comes back. */
+/** Like `forgottenRows`, but watermarks cover the lost versions, and their repair races with new writes. */
 export const forgottenProofs: Situation = (drawn) => {
   const life = { ...drawn, ...forgottenRows(drawn) }
   return {
@@ -171,7 +168,7 @@ export const forgottenProofs: Situation = (drawn) => {
   }
 }
 
-/** As `forgottenRows`, but what a row loses is what it became last, in a cluster that does not stop. */
+/** Like `forgottenRows`, but rows are rolled back while the cluster runs. */
 export const oldRows: Situation = (drawn) => {
   const life = { ...drawn, ...forgottenRows(drawn) }
   return {
@@ -184,7 +181,7 @@ export const oldRows: Situation = (drawn) => {
   }
 }
 
-/** Many writes that only some replicas get, and comparisons all the time. */
+/** Many partially replicated writes under constant anti-entropy. */
 export const busyComparisons: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   nodes: 3,
@@ -198,21 +195,21 @@ export const busyComparisons: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 2000, hints: false, readRepair: 'off', concurrency: 4 }
 })
 
-/** Nodes are upgraded, and go back to the release before, all the time. */
+/** Frequent upgrades and rollbacks. */
 export const mixedReleases: Situation = ({ faults }) => ({
   previousReleases: 0.5,
   meetingsPerMinute: 0,
   faults: { ...faults, crash: 3, restart: 6 }
 })
 
-/** Operators change buckets all the time, while nodes are cut off from each other and messages are lost. */
+/** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   bucketChangesPerMinute: 60,
   loseProbability: 0.05,
   faults: { ...faults, crash: 3, cut: 6 }
 })
 
-/** Replicas in two regions fail one by one, and many are asked who hold nothing themselves. */
+/** Replicas in two regions fail one by one, and many requests go to non-replicas. */
 export const regionsThatFail: Situation = ({ faults, healing }) => ({
   replicas: [1, 1],
   nodes: 5,
@@ -236,7 +233,7 @@ export const regionsThatFail: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 20_000, hints: false, strictProbability: 1, readRepair: 'off' }
 })
 
-/** Keys that were written through so many incarnations that no context of theirs is whole. */
+/** Simulates keys written by so many incarnations that every context is truncated. */
 export const oldKeys: Situation = () => ({ contextEntriesMax: 0 })
 
 /** Nodes go through thousands of incarnations that write, so that reports are archived all the time. */
@@ -267,7 +264,7 @@ export const twoClusters: Situation = ({ faults }) => ({
   faults: { ...faults, lossy: 0 }
 })
 
-/** By the name that the runner knows them by. */
+/** The situations by their `--situation` name. */
 export const situations: Readonly<Record<string, Situation>> = {
   copiedDirectories,
   manyHints,

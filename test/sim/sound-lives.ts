@@ -3,7 +3,7 @@ import type { LifeTask } from './runner-messages.ts'
 import type { LifePool } from './runner-pool.ts'
 import { describeFailure } from './runner-report.ts'
 
-/** Lives with these seeds, one after the other for each worker. Errors: AssertionError with the report of one that went wrong. */
+/** Runs the lives of these seeds and asserts that they pass. */
 export async function livesViolateNothing(
   pool: LifePool,
   from: number,
@@ -17,9 +17,9 @@ export async function livesViolateNothing(
   await Promise.all(Array.from({ length: pool.workers }, liveOn))
 }
 
-/** Errors: AssertionError with the report of the life, if something went wrong in it or nothing happened. */
+/** Asserts that the life did some work and violated no invariant. */
 export async function lifeViolatesNothing(pool: LifePool, task: LifeTask): Promise<void> {
   const { report } = await pool.run(task)
   if (report.violations.length > 0) assert.fail(describeFailure(task, report, null))
-  assert.ok(report.operations > 0, `seed ${task.seed} has done nothing`)
+  assert.ok(report.operations > 0, `seed ${task.seed} did no work`)
 }

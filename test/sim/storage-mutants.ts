@@ -9,7 +9,7 @@ const store = 'storage/rows/store.ts'
 const groupCommit = 'storage/rows/group-commit.ts'
 const ingest = 'repair/ingest/ingest.ts'
 
-/** Rules of dots, versions, rows and batches, each broken. */
+/** Mutants of dots, versions, rows and batches. */
 export const storageMutants: readonly Mutant[] = [
   {
     name: 'salvage-keeps-knowledge',
@@ -25,7 +25,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'read-await-stage',
-    rule: 'A row is read, merged and staged without waiting for anything in between.',
+    rule: 'A row is read, merged and staged synchronously.',
     edits: [
       {
         file: store,
@@ -98,7 +98,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'epoch-single',
-    rule: 'A row that is new here, or came from elsewhere, is written under a new epoch.',
+    rule: 'A new or ingested row is written under a new epoch.',
     situation: forgottenRows,
     edits: [
       {
@@ -139,7 +139,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'heads-on-any-row',
-    rule: 'A context of heads is written with only on rows that know them.',
+    rule: 'A context of heads is applied only to rows that cover those heads.',
     situation: oldKeys,
     edits: [
       {
@@ -151,7 +151,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'siblings-of-a-lost-value',
-    rule: 'Where a value of a row was lost, its siblings stay only beside what has replaced it.',
+    rule: 'The siblings of a lost value are kept only together with its replacement.',
     test: 'test/storage/rows/store-damage.test.ts',
     edits: [
       {
@@ -168,7 +168,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'context-without-dot',
-    rule: 'The context of a read covers the dots of what was shown, not only their causal contexts.',
+    rule: "A read's context covers the returned dots, not only their causal contexts.",
     edits: [{ file: version, find: '  addDot(context, version.dot)\n', replace: '' }]
   },
   {
@@ -184,7 +184,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'time-by-the-clock',
-    rule: 'The time of a write is later than the time of all that its writer had seen.',
+    rule: "A write's timestamp is later than that of every version its client has seen.",
     edits: [
       {
         file: applyWrite,
@@ -195,7 +195,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'merge-keeps-covered',
-    rule: 'A merge drops the versions that another one has seen.',
+    rule: 'A merge drops superseded versions.',
     edits: [
       {
         file: merge,
@@ -206,7 +206,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'merge-drops-concurrent',
-    rule: 'A merge keeps versions that have not seen each other.',
+    rule: 'A merge keeps concurrent versions.',
     edits: [
       {
         file: merge,
@@ -217,7 +217,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'lww-by-arrival',
-    rule: 'Where the latest write wins, it is the latest by time, not by arrival.',
+    rule: 'Last-write-wins orders by timestamp, not by delivery.',
     edits: [
       {
         file: merge,
@@ -228,7 +228,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'hash-of-the-first',
-    rule: 'The hash of an object is one over all of its versions.',
+    rule: "An object's hash covers all its versions.",
     edits: [
       {
         file: version,
@@ -239,7 +239,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'arrival-overwrites',
-    rule: 'What arrives is merged into what is held, never put in its place.',
+    rule: 'Ingest merges incoming versions and never overwrites local ones.',
     edits: [
       {
         file: ingest,
@@ -262,7 +262,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'checksum-ignored',
-    rule: 'A row is only believed when its checksum matches.',
+    rule: 'A row is used only if its checksum matches.',
     edits: [
       {
         file: 'storage/rows/row-codec.ts',
@@ -295,7 +295,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'value-never-deleted',
-    rule: 'A large value goes with its version.',
+    rule: 'A large value is deleted with its version.',
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
@@ -318,7 +318,7 @@ export const storageMutants: readonly Mutant[] = [
   },
   {
     name: 'failed-batch-retried',
-    rule: 'A batch that failed is never tried again and then called durable.',
+    rule: 'A failed batch is never retried and reported as durable.',
     edits: [
       {
         file: groupCommit,
@@ -345,7 +345,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'unstaged-by-an-older-batch',
     test: 'test/storage/rows/store-commit.test.ts',
-    rule: 'A batch that was written unstages its own rows, not what was staged since.',
+    rule: 'A written batch unstages only its own rows, not newer ones.',
     edits: [
       {
         file: 'storage/rows/staged-rows.ts',

@@ -5,8 +5,7 @@ import type { SimCluster } from './sim-cluster.ts'
 export const patienceMs = 15_000
 
 /**
- * A node that dies never answers: whoever has asked gives up, and the outcome is unknown. One that lives answers in time;
- * `onLate` is told where it does not.
+ * Applies a client timeout, because a crashed node never answers. Calls `onLate` if a running node misses the deadline.
  */
 export function answerInTime<T>(
   { time, nodes }: SimCluster,
@@ -19,7 +18,7 @@ export function answerInTime<T>(
   const invokedMs = time.nowMs
   return new Promise((resolve, reject) => {
     const giveUp = () => {
-      reject(new AnnealError('timeout', 'the client has given up'))
+      reject(new AnnealError('timeout', 'the client timed out'))
       if (host === undefined || host.lives !== life || node.isStopping) return
       if (!host.isPaused && host.pausedMs < invokedMs) onLate()
     }

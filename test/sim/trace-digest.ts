@@ -4,8 +4,8 @@ const chunkBytes = 64 * 1024
 const headBytes = 8 + 4
 
 /**
- * A digest over everything that happened in a run and when: two runs have the same one exactly where nothing parted
- * them. Entries gather in a buffer and are hashed by the chunk, which costs a tenth of hashing each.
+ * A digest of all events of a run and their times. Entries are hashed in chunks, which is ten times faster than hashing
+ * each.
  */
 export class TraceDigest {
   readonly #chunk = Buffer.allocUnsafe(chunkBytes)

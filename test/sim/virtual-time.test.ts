@@ -8,7 +8,7 @@ import { NodeTime } from './node-time.ts'
 import { VirtualTime } from './virtual-time.ts'
 
 describe('event queue', () => {
-  test('gives what was added and not cancelled, by time and then in order', () => {
+  test('returns uncancelled events by time and then by insertion', () => {
     const entry = fc.record({ atMs: fc.nat(20), cancelled: fc.boolean() })
     fc.assert(
       fc.property(fc.array(entry, { maxLength: 200 }), (entries) => {
@@ -37,7 +37,7 @@ describe('event queue', () => {
     )
   })
 
-  test('stays right when most of a large queue is cancelled', () => {
+  test('keeps its order when most of a large queue is cancelled', () => {
     const queue = new EventQueue()
     const taken: number[] = []
     for (let i = 0; i < 5000; i++) {
@@ -55,7 +55,7 @@ describe('event queue', () => {
 })
 
 describe('virtual time', () => {
-  test('passes only when it is let, and stands at each event when it happens', async () => {
+  test('advances only on request and stops at each event', async () => {
     const time = new VirtualTime()
     const log: string[] = []
     for (const delayMs of [30, 10, 20, 10]) {
@@ -69,7 +69,7 @@ describe('virtual time', () => {
     assert.deepEqual(log.slice(2), ['20 at 20', '30 at 30'])
   })
 
-  test('waits until the program has settled', async () => {
+  test('drains microtasks between events', async () => {
     const time = new VirtualTime()
     const db = new MemoryLevel<string, string>()
     const keys = Array.from({ length: 2000 }, (_, i) => String(i).padStart(5, '0'))
@@ -91,7 +91,7 @@ describe('virtual time', () => {
     assert.ok(settledBeforeNext)
   })
 
-  test('waits also where it is let run outside of any continuation, as a message begins it', async () => {
+  test('drains microtasks also when started from a macrotask', async () => {
     const time = new VirtualTime()
     let isSettled = false
     const work = async (): Promise<void> => {
@@ -107,23 +107,29 @@ describe('virtual time', () => {
     assert.ok(wasSettled)
   })
 
-  test('ends a turn after its continuations and before anything else happens', async () => {
+  test('ends a tick after its microtasks and before the next event', async () => {
     const time = new VirtualTime()
     const log: string[] = []
     time.timers.set(() => {
       time.timers.atEndOfTick(() => {
-        log.push('end of turn')
-        time.timers.atEndOfTick(() => log.push('end of that'))
+        log.push('end of tick')
+        time.timers.atEndOfTick(() => log.push('end of nested tick'))
       })
       log.push('event')
       void Promise.resolve().then(() => log.push('continuation'))
     }, 1)
     time.timers.set(() => log.push('next event'), 1)
     await time.run(2)
-    assert.deepEqual(log, ['event', 'continuation', 'end of turn', 'end of that', 'next event'])
+    assert.deepEqual(log, [
+      'event',
+      'continuation',
+      'end of tick',
+      'end of nested tick',
+      'next event'
+    ])
   })
 
-  test('runs until a condition holds, or says that it did not come to hold', async () => {
+  test('runs until a condition holds or the limit is reached', async () => {
     const time = new VirtualTime()
     let ticks = 0
     const tick = (): void => {
@@ -158,7 +164,7 @@ describe('virtual time', () => {
 })
 
 describe('the time of a node', () => {
-  test('its wall clock is off and jumps; its monotonic clock does neither', async () => {
+  test('offset and jumps affect only the wall clock', async () => {
     const time = new VirtualTime()
     const node = new NodeTime(time, { offsetMs: -500 })
     await time.run(1000)
@@ -177,7 +183,7 @@ describe('the time of a node', () => {
     assert.equal(Math.round(slow.clock.monotonic()), 999_000)
   })
 
-  test('no timer fires before its own clock says so, nor much later', async () => {
+  test("timers fire on time by the node's own clock", async () => {
     const delay = fc.oneof(fc.nat(1e7), fc.double({ min: 0, max: 1e7, noNaN: true }))
     const drift = fc.oneof(
       fc.constantFrom(-500_000, -200_000, 0, 250_000),
@@ -204,7 +210,7 @@ describe('the time of a node', () => {
     )
   })
 
-  test('what comes due during a pause waits for its end, and can be cancelled until then', async () => {
+  test('timers due during a pause wait for its end and can still be cancelled', async () => {
     const time = new VirtualTime()
     const node = new NodeTime(time)
     const log: string[] = []
@@ -224,13 +230,13 @@ describe('the time of a node', () => {
     assert.deepEqual(log, ['first at 100', 'second at 100', 'later at 200'])
   })
 
-  test('nothing fires after the end of its life', async () => {
+  test('no timer fires after stop', async () => {
     const time = new VirtualTime()
     const node = new NodeTime(time)
-    node.timers.set(() => assert.fail('a timer of the dead'), 10)
-    node.timers.atEndOfTick(() => assert.fail('an end of turn of the dead'))
+    node.timers.set(() => assert.fail('a timer fired after stop'), 10)
+    node.timers.atEndOfTick(() => assert.fail('an end-of-tick callback ran after stop'))
     node.stop()
-    node.timers.set(() => assert.fail('a timer set by the dead'), 1)
+    node.timers.set(() => assert.fail('a timer set after stop fired'), 1)
     await time.run(100)
     assert.equal(time.pendingCount, 0)
   })

@@ -2,21 +2,17 @@ import { assert } from '../../core/assert.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import { EventQueue, type ScheduledEvent } from './event-queue.ts'
 
-/** What the wall clock shows at the start of virtual time: 2026-01-01. */
+/** The wall clock at the start of virtual time. */
 export const wallClockStartMs = Date.UTC(2026, 0, 1)
 
-/**
- * Every moment is a multiple of 1/1024 ms, so that times add without rounding: a timer never fires a hair before the
- * clock says that its delay is over.
- */
+/** All times are multiples of 1/1024 ms, so that sums are exact and rounding never fires a timer early. */
 export const ticksPerMs = 1024
 
 const eventsPerBreath = 4096
 
 /**
- * Time that passes only when a test lets it, and no faster than the program has settled: between two events all promise
- * continuations run to their end. Everything that happens has one order, by time and then by insertion, so that a run
- * can be repeated.
+ * A deterministic discrete-event scheduler. Time advances only on request, events run by time and then by insertion,
+ * and all microtasks run between two events.
  */
 export class VirtualTime {
   readonly #events = new EventQueue()
@@ -30,12 +26,12 @@ export class VirtualTime {
     return this.#nowMs
   }
 
-  /** Events that have happened. */
+  /** The number of events that have run. */
   get eventCount(): number {
     return this.#eventCount
   }
 
-  /** Events that are still to happen. */
+  /** The number of scheduled events. */
   get pendingCount(): number {
     return this.#events.size
   }
@@ -52,7 +48,7 @@ export class VirtualTime {
     atEndOfTick: (callback) => this.atEndOfTick(callback)
   }
 
-  /** Calls `callback` after `delayMs` of virtual time; a delay that is negative or no number counts as none. */
+  /** Calls `callback` after `delayMs` of virtual time. A negative or NaN delay counts as zero. */
   schedule(callback: () => void, delayMs: number): ScheduledEvent {
     const ticks = delayMs > 0 ? Math.ceil(delayMs * ticksPerMs) : 0
     return this.#events.add(this.#nowMs + ticks / ticksPerMs, callback)
@@ -66,31 +62,30 @@ export class VirtualTime {
     this.#endOfTick.push(callback)
   }
 
-  /** Lets everything happen up to `untilMs`, counted from the start of virtual time. */
+  /** Runs all events up to `untilMs`, counted from the start of virtual time. */
   async run(untilMs: number): Promise<void> {
     await this.#runUntil(() => false, untilMs)
     this.#nowMs = Math.max(this.#nowMs, Math.floor(untilMs * ticksPerMs) / ticksPerMs)
   }
 
-  /** Lets `durationMs` pass. */
   advance(durationMs: number): Promise<void> {
     return this.run(this.#nowMs + durationMs)
   }
 
-  /** Lets time pass until the condition holds, for `limitMs` at the most; answers whether it does. */
+  /** Advances until the condition holds, for at most `limitMs`. Returns whether it holds. */
   async runUntil(condition: () => boolean, limitMs: number): Promise<boolean> {
     return this.#runUntil(condition, this.#nowMs + limitMs)
   }
 
   async #runUntil(condition: () => boolean, untilMs: number): Promise<boolean> {
-    assert(!this.#isRunning, 'virtual time is let run from one place at a time')
+    assert(!this.#isRunning, 'virtual time is already being advanced')
     this.#isRunning = true
     try {
-      // What follows is a continuation like any other, so that a tick comes after all that are waiting now.
+      // Enter a microtask, so that `nextTick` runs after all pending microtasks.
       await null
       for (;;) {
         await settle()
-        // A turn is over when nothing is left to do at this moment: neither continuations nor ends of turn.
+        // A tick ends when no microtasks or end-of-tick callbacks remain.
         while (this.#endOfTick.length > 0) {
           const callbacks = this.#endOfTick
           this.#endOfTick = []
@@ -115,15 +110,15 @@ function isScheduledEvent(timer: TimerHandle): timer is ScheduledEvent {
 }
 
 /**
- * Waits until every promise continuation has run: a tick that a continuation asks for comes after the last of them. It
- * takes no turn of the event loop, which would cost ten times as much; so whatever lives on virtual time goes on by
- * promises and its timers alone, and uses neither ticks nor immediates.
+ * Drains the microtask queue: a `nextTick` requested in a microtask runs after the last one. This is ten times cheaper
+ * than an event-loop iteration, but simulated code must use only promises and virtual timers, never `nextTick` or
+ * `setImmediate`.
  */
 function settle(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve))
 }
 
-/** Lets the event loop turn, for those who live on real time: signals, messages between threads, the timer of a test. */
+/** Yields to the real event loop, for signals, thread messages and test timeouts. */
 function takeBreath(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

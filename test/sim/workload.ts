@@ -22,28 +22,28 @@ import { bucket, idOf, idsOf, payloadOf } from './written-values.ts'
 const rememberedMax = 12
 const burstMax = 4
 const returnReadsMs = 4000
-/** As long as a request may take from one node to another. */
+/** The longest transit time of a request between nodes. */
 const onItsWayMs = 2000
 const hastyMs = [5, 50, 300]
-/** What an answer may take beyond the time that it was given. */
+/** How far a response may exceed its timeout. */
 const lateMsMax = 100
 /** Longer than any life. */
 const driftingMs = 3_600_000
 
-/** What a client has been given, and what it had been shown by then. */
+/** A context that a client received, and the writes it had seen by then. */
 interface Knowledge {
   readonly key: string
   readonly token: string
   readonly seen: ReadonlySet<WriteId>
 }
 
-/** What a client was shown. */
+/** The result of a read. */
 export interface Shown {
   readonly ids: readonly WriteId[]
   readonly context: string | undefined
 }
 
-/** The moment at which a node was asked. */
+/** The state at the start of a request. */
 interface Asked {
   readonly invokedMs: number
   readonly clockMs: number
@@ -64,15 +64,15 @@ export interface WorkloadOptions {
   readonly cluster: SimCluster
   readonly parameters: LifeParameters
   readonly violation: (invariant: string, detail: string, history?: KeyHistory) => void
-  /** How many nodes have lost something so far that they had confirmed. */
+  /** The number of nodes that have lost acknowledged data. */
   readonly copiesLost: () => number
   readonly onAcknowledged: (history: KeyHistory) => void
   readonly collected: CollectedTombstones
 }
 
 /**
- * Clients that read, write with and without what they have read, delete, and try again after unknown outcomes, on few
- * hot and many cold keys; everything that they are shown is held against the true history.
+ * Simulated clients that read, write with and without contexts, delete and retry, on a few hot and many cold keys.
+ * Every response is checked against the key's history.
  */
 export class Workload {
   readonly histories = new Map<string, KeyHistory>()
@@ -83,7 +83,7 @@ export class Workload {
   readonly #wishes: SeededRandom
   readonly #conditions: Conditions
   readonly #places: ReplicaPlaces
-  /** By how much the clocks of two nodes may ever differ. */
+  /** The maximum clock skew between two nodes. */
   readonly #clocksApartMs: number
   readonly #knowledge: Knowledge[] = []
   #lastId = 0
@@ -124,7 +124,7 @@ export class Workload {
     this.#stopped = true
   }
 
-  /** A node has come back: somebody wants to know from it alone, as soon as it answers. */
+  /** Sends r=1 reads to a restarted node as soon as it answers. */
   askReturned(host: SimNode): void {
     for (let left = this.#options.parameters.returnReads; left > 0; left--) {
       this.#options.cluster.time.schedule(
@@ -163,7 +163,7 @@ export class Workload {
       places: this.#places,
       n: () => this.#places.total + copiesLost(),
       hasFallbacks: cluster.nodes.length > this.#places.total && mayHint,
-      // A node of the release before cannot say of which keys it keeps hints.
+      // The previous release cannot list the keys of its hints.
       copiesMax: parameters.previousReleases > 0 ? 0 : this.#copiesMax,
       watchOthers: (node) => watchUp(node, cluster.nodes),
       violation
@@ -192,7 +192,7 @@ export class Workload {
     }
   }
 
-  /** Writes that know nothing of each other and meet on the way to the replicas. */
+  /** Issues concurrent writes that race to the replicas. */
   async #burst(history: KeyHistory): Promise<void> {
     const writes: Promise<void>[] = []
     for (let left = 2 + this.#random.int(burstMax - 1); left > 0; left--) {
@@ -203,7 +203,7 @@ export class Workload {
     await Promise.all(writes)
   }
 
-  /** One read, judged. Answers with what was shown, or null where it failed. */
+  /** Performs and checks one read. Returns null if it failed. */
   async read(
     node: Node,
     history: KeyHistory,
@@ -250,7 +250,7 @@ export class Workload {
       this.#options.violation('quorum', `${what} was answered by ${answered} replicas`, history)
   }
 
-  /** Holds what a node shows against the true history. Answers with the writes that are shown. */
+  /** Checks a response against the key's history and returns its writes. */
   #judge(
     node: Node,
     history: KeyHistory,
@@ -277,7 +277,11 @@ export class Workload {
     ]
     for (const detail of wrong) violation('read', `${node.id}: ${what} ${detail}`, history)
     if (!this.#conditions.note(history, view.etag, shown))
-      violation('etag', `${node.id}: ${view.etag} has named other writes than ${shown}`, history)
+      violation(
+        'etag',
+        `${node.id}: ${view.etag} earlier identified writes other than ${shown}`,
+        history
+      )
     this.#checkResurrection(node, history, view, asked)
     this.#checkExpired(node, history, view, asked)
     this.#checkLate(node, history, view)
@@ -291,16 +295,15 @@ export class Workload {
     { invokedMs, isAnyAlone }: Asked
   ): void {
     const { collected, violation } = this.#options
-    // Asked alone, a replica cannot know better whose row has just turned old, which the scrub finds, or that came back with
-    // an old disk and reaches nobody.
+    // A single replica cannot detect a rolled-back row before the scrub, or an old disk while it is isolated.
     if (view.answered <= 1 && (this.#hasTurnedOld(history.name) || isAnyAlone())) return
     for (const { value } of collected.revived(history.name, view.siblings, invokedMs)) {
       const id = value === null ? 'a value' : idOf(value)
-      violation('resurrection', `${node.id} shows ${id}, whose delete had gone everywhere`, history)
+      violation('resurrection', `${node.id} shows ${id}, whose tombstone was collected`, history)
     }
   }
 
-  /** What has expired by the clock of a node is not shown by it, as long as that clock only goes on. */
+  /** Checks that a node returns no value expired by its own clock, unless clocks jump. */
   #checkExpired(
     { id }: Node,
     history: KeyHistory,
@@ -310,12 +313,12 @@ export class Workload {
     if (this.#options.parameters.faults.clockJump > 0) return
     for (const { expiresAtMs } of siblings) {
       if (expiresAtMs === 0 || expiresAtMs > clockMs) continue
-      const detail = `${id} shows what has expired ${clockMs - expiresAtMs} ms before it was asked`
+      const detail = `${id} shows a value that expired ${clockMs - expiresAtMs} ms before the request`
       this.#options.violation('expiry', detail, history)
     }
   }
 
-  /** What a client has given up is not carried out later: it would take the place of what it does instead. */
+  /** Checks that no abandoned write is applied later, when it could supersede the client's next write. */
   #checkLate({ id: node }: Node, history: KeyHistory, { siblings }: KeyView): void {
     for (const { value, timeMs } of siblings) {
       const id = idOf(value ?? new Uint8Array())
@@ -323,7 +326,7 @@ export class Workload {
       if (givenUpMs === null) continue
       const lateMs = timeMs - wallClockStartMs - givenUpMs
       if (lateMs <= this.#clocksApartMs + onItsWayMs) continue
-      const detail = `${node} shows ${id}, which was carried out ${lateMs} ms after it had been given up`
+      const detail = `${node} shows ${id}, which was applied ${lateMs} ms after its client gave up`
       this.#options.violation('late', detail, history)
     }
   }
@@ -333,10 +336,7 @@ export class Workload {
     return this.#options.cluster.nodes.some(({ disk }) => disk.hasTurnedOld(row))
   }
 
-  /**
-   * Answers, when it is called later, whether some replica may have been alone meanwhile: it had heard none of the others
-   * since it started, and could not.
-   */
+  /** Returns a probe for whether a replica may have been isolated: it had reached no other replica since its start. */
   #watchAlone({ cluster: { ring } }: Node, name: string): () => boolean {
     const { token } = keyOf(Buffer.from(bucket), Buffer.from(name))
     const ids = ring.replicas(partitionOf(token, ring.partitions))
@@ -348,8 +348,8 @@ export class Workload {
   }
 
   /**
-   * Answers, when it is called later, how many copies of a write count that replicas have missed: none where the node has not
-   * reached all the time whatever keeps hints of the key. Those that expire go once a majority has the write.
+   * Returns a probe for `copiesMax`. It is zero unless the node could reach all holders of the key's hints throughout.
+   * Expiring hints count only up to a majority, at which they are deleted.
    */
   #watchHints(node: Node, name: string): () => number {
     const key = keyNamed(name)
@@ -383,7 +383,7 @@ export class Workload {
     return this.#expiry.chance(expiring) ? 1 + this.#expiry.int(ttlSecondsMax) : undefined
   }
 
-  /** A write that is made only if the key is as its client expects. What it looks at first is judged as a read. */
+  /** Performs a conditional write and checks its initial read. */
   async #writeIf(node: Node, history: KeyHistory): Promise<void> {
     const { deletes } = this.#options.parameters
     const kind = deletes && this.#wishes.chance(0.2) ? 'delete' : 'put'
@@ -421,7 +421,12 @@ export class Workload {
           : node.data.delete(bucket, history.name, request)
       const receipt = await this.#answerOf(node, history, writing)
       if (record !== undefined) this.#acknowledged(history, record, receipt, w, lives)
-      else this.#options.violation('condition', `${what} was made without a look`, history)
+      else
+        this.#options.violation(
+          'condition',
+          `${what} was applied without checking its precondition`,
+          history
+        )
     } catch (thrown) {
       this.#failed(history, thrown, `${node.id}: ${what}`)
     }
@@ -460,7 +465,7 @@ export class Workload {
     }
   }
 
-  /** The key as its coordinator holds it, the write included. */
+  /** Checks the object that a write returned. */
   #judgeReturned(
     node: Node,
     history: KeyHistory,
@@ -502,7 +507,7 @@ export class Workload {
     }
   }
 
-  /** A context of another key must be refused: accepted, it would overwrite what nobody has seen. */
+  /** Checks that another key's context is refused. It would supersede unseen versions. */
   async #writeWithForeignContext(node: Node, history: KeyHistory): Promise<void> {
     const foreign = this.#knowledge.find(({ key }) => key !== history.name)
     if (foreign === undefined) return
@@ -514,7 +519,7 @@ export class Workload {
       this.#acknowledged(history, record, receipt, 'quorum', new Map())
       this.#options.violation(
         'context',
-        `${node.id} took a context of ${foreign.key} for ${history.name}`,
+        `${node.id} accepted a context of ${foreign.key} for ${history.name}`,
         history
       )
     } catch (thrown) {
@@ -522,7 +527,7 @@ export class Workload {
     }
   }
 
-  /** A new write, with what its writer has seen. */
+  /** Records a new write and the writes that its client has seen. */
   #begin(
     node: Node,
     history: KeyHistory,
@@ -573,7 +578,7 @@ export class Workload {
   ): void {
     this.report.acknowledged++
     this.#checkQuorum({ id: record.node }, history, `write ${record.id} with w=${w}`, w, answered)
-    // What stand-ins keep is on its way to replicas, and which of them have it then is not known here.
+    // Fallbacks deliver their hints later, to replicas that are unknown here.
     const confirmation = this.#confirmation(w, this.#regionOf(record.node), { answered, hinted })
     history.acknowledge(record, confirmation)
     const life = livesBefore.get(coordinator)
@@ -595,7 +600,7 @@ export class Workload {
     return { atMs: this.#nowMs, replicas: answered - hinted, copies: answered, inRegions }
   }
 
-  /** An operator has written anew, with a quorum, what was set aside. */
+  /** Records that an operator restored a quarantined write with a quorum. */
   restore(name: string, id: WriteId): void {
     const answered = this.#places.needed('quorum', null)
     const confirmation = this.#confirmation('quorum', null, { answered, hinted: 0 })
@@ -606,7 +611,7 @@ export class Workload {
     return this.#options.cluster.nodes.find((node) => node.id === id)?.region ?? null
   }
 
-  /** Only they keep what they have coordinated; a stand-in hands it over and forgets it. */
+  /** Only replicas keep the writes they coordinate. A fallback deletes them after handoff. */
   #replicasOf(history: KeyHistory): readonly string[] {
     const up = this.#options.cluster.nodes.find(({ node }) => node !== null)?.node
     if (up === undefined || up === null) return []
@@ -648,7 +653,7 @@ export class Workload {
     if (this.#knowledge.length > rememberedMax * this.histories.size) this.#knowledge.shift()
   }
 
-  /** Something that a client has kept of this key, mostly the latest; null for a client that knows nothing. */
+  /** Picks a remembered context of the key, usually the latest. Returns null for a blind write. */
   #pick(history: KeyHistory, probability: number): Knowledge | null {
     if (!this.#random.chance(probability)) return null
     const known = this.#knowledge.filter(({ key }) => key === history.name)
@@ -673,7 +678,7 @@ export class Workload {
     return history
   }
 
-  /** Once clients are done what counts is what replicas hold. */
+  /** The final checks, after the clients have stopped, use strict quorums. */
   #sloppy(): boolean {
     return (
       !this.#stopped && !this.#random.chance(this.#options.parameters.healing.strictProbability)
@@ -689,7 +694,7 @@ export class Workload {
   }
 }
 
-/** Answers, when it is called later, whether the node has reached all of these others all the time since. */
+/** Returns a probe for whether these peers have stayed reachable since this call. */
 function watchUp({ id: own, peers, clock }: Node, nodes: readonly SimNode[]): () => boolean {
   const others = nodes.filter(({ id }) => id !== own)
   const startedMs = clock.monotonic()

@@ -57,7 +57,7 @@ export const writeOrderMutants: readonly Mutant[] = [
   },
   {
     name: 'hint-deleted-before-own-row',
-    rule: 'A hint is deleted after the own row that replaces it is on disk.',
+    rule: 'A hint is deleted after the local row that replaces it is on disk.',
     test: 'test/repair/hints/hint-delivery.test.ts',
     edits: [{ file: 'storage/hints/hint-store.ts', find: '], reliesOnOwnRow)', replace: '])' }]
   },

@@ -1,16 +1,16 @@
 import type { KeyView } from '../../server/requests/data-service.ts'
 import type { WriteId } from './key-history.ts'
 
-/** Where all keys of a life are. */
+/** The bucket of all keys in a life. */
 export const bucket = 'life'
 const largeBytes = 6000
 
-/** The value of a write says which one it is, and has a size that goes with it. */
+/** Builds a value whose contents and size derive from the write's id. */
 export function payloadOf(id: WriteId, large: boolean): Buffer {
   return Buffer.from(`${id}:${'x'.repeat(large ? largeBytes : id % 40)}`)
 }
 
-/** The writes whose values a client is shown; a value that is none of ours counts as write -1. */
+/** Returns the write ids of the values in a response, with -1 for an unknown value. */
 export function idsOf(view: KeyView): WriteId[] {
   return view.siblings.map(({ value }) => idOf(value ?? new Uint8Array(0)))
 }

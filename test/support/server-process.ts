@@ -102,7 +102,7 @@ export class ServerProcess {
     await this.waitReady()
   }
 
-  /** Errors: rejects when the process ends instead, or is not ready in two minutes; both with the end of its log. */
+  /** Rejects with the log's tail if the process exits or is not ready within two minutes. */
   async waitReady(): Promise<void> {
     await this.until('is ready', () => this.isReady())
   }
@@ -122,7 +122,7 @@ export class ServerProcess {
     }
   }
 
-  /** Polls until `condition` holds. Errors: rejects when the process ends first, or time is up. */
+  /** Polls until `condition` holds. Rejects if the process exits or on timeout. */
   async until(
     what: string,
     condition: () => boolean | Promise<boolean>,

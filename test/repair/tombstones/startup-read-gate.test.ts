@@ -31,7 +31,7 @@ function openGate(): Opened {
 describe('the startup read gate', () => {
   it('waits only for reachable replicas', () => {
     const { startupGate, reachable } = openGate()
-    assert.equal(startupGate.isClosed(0), false, 'nobody can be reached')
+    assert.equal(startupGate.isClosed(0), false, 'no peer is reachable')
     reachable.add('b')
     assert.equal(startupGate.isClosed(0), true)
     assert.equal(startupGate.isClosed(1), false, 'b has no copy of it')

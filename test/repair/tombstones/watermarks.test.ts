@@ -195,7 +195,11 @@ describe('a watermark', () => {
       if (isHeardFirst) watermarks.hear(0, vectorOf(7))
       watermarks.markDamaged(0)
       watermarks.hear(0, vectorOf(7))
-      assert.equal(watermarks.isBehind(0), true, 'peers have let go what this node may hold')
+      assert.equal(
+        watermarks.isBehind(0),
+        true,
+        'peers have collected versions that this node may hold'
+      )
       watermarks.markDamaged(0)
       assert.equal(watermarks.isBehind(0), true, 'further damage changes nothing')
       watermarks.noteProof([0], 'n2', tableOf(8))
@@ -235,7 +239,7 @@ describe('a watermark', () => {
     watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(8), partitions: [0] })
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 7 }), true)
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 8 }), false)
-    assert.equal(watermarks.atOrBelow(1, { actor, counter: 1 }), false, 'nobody proved partition 1')
+    assert.equal(watermarks.atOrBelow(1, { actor, counter: 1 }), false, 'partition 1 is unproven')
     assert.equal(watermarks.atOrBelow(3, { actor, counter: 1 }), false, 'held by others')
   })
 

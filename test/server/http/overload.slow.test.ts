@@ -88,7 +88,7 @@ test('thousands of concurrent clients are served or asked to retry', async (t) =
   agent.destroy()
   t.diagnostic(`answers by status: ${JSON.stringify(Object.fromEntries(counts))}`)
   for (const answer of others) assertIsOverloaded(answer)
-  assert.ok((counts.get(503) ?? 0) > 0, 'nobody was refused, so this was no overload')
+  assert.ok((counts.get(503) ?? 0) > 0, 'no request was refused, so this was no overload')
   assert.ok((counts.get(204) ?? 0) > 100, 'hardly a write was taken')
   await assertRecovered()
   await assertMemoryBounded()
@@ -144,5 +144,5 @@ test('a refused client succeeds on retry while other programs occupy the CPUs', 
     agent.destroy()
   }
   for (const [detail, count] of refusals) t.diagnostic(`${count} x ${detail}`)
-  assert.ok(refusals.size > 0, 'nobody was refused, so this was no overload')
+  assert.ok(refusals.size > 0, 'no request was refused, so this was no overload')
 })

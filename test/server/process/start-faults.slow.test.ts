@@ -209,7 +209,7 @@ test('two consecutive crashes while opening the database log a warning', async (
   assert.deepEqual(saysWhatToDo(), [], 'a first start')
   await node.end('SIGKILL')
   await node.start()
-  assert.deepEqual(saysWhatToDo(), [], 'somebody may have killed it')
+  assert.deepEqual(saysWhatToDo(), [], 'an operator may have killed it')
   await node.end('SIGKILL')
   await node.start()
   assert.equal(saysWhatToDo().length, 1)

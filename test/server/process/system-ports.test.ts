@@ -47,15 +47,15 @@ describe('system timers', () => {
       systemTimers.atEndOfTick(() => {
         log.push('first')
         systemTimers.atEndOfTick(() => {
-          log.push('next turn')
+          log.push('next tick')
           resolve()
         })
-        void Promise.resolve().then(() => log.push('after the turn'))
+        void Promise.resolve().then(() => log.push('after the tick'))
       })
       systemTimers.atEndOfTick(() => log.push('second'))
       void Promise.resolve().then(() => log.push('continuation'))
     })
-    assert.deepEqual(log, ['continuation', 'first', 'second', 'after the turn', 'next turn'])
+    assert.deepEqual(log, ['continuation', 'first', 'second', 'after the tick', 'next tick'])
   })
 
   test('endTick runs the waiting callbacks at once, and only once', async () => {

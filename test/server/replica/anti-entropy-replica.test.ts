@@ -17,7 +17,7 @@ import { type OpenedReplica, openReplica } from '../../repair/open-replica.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 
 const notAsked = () => {
-  throw new Error('rows are taken in without it')
+  throw new Error('rows are ingested without it')
 }
 
 async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
@@ -77,7 +77,7 @@ describe('rows of a session that ends', () => {
 
   test('are neither merged nor quarantined after a peer check', async () => {
     const { replica, side } = await openSide()
-    const { row, versions } = await rowFrom('ghost')
+    const { row, versions } = await rowFrom('resurrected')
     for (const { dot } of versions) prove(replica, incarnationOf(dot.actor))
     const floor = replica.watermarks.vector(0)
     for (const vote of ['lacks', 'has'] as const) {

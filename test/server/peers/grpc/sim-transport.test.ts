@@ -19,7 +19,7 @@ for (const seed of [1, 2, 3]) {
       deadAddress: '10.0.0.3:9801',
       messageBytesMax,
       until: async (condition) => {
-        assert.ok(await time.runUntil(condition, patienceMs), 'it comes about in time')
+        assert.ok(await time.runUntil(condition, patienceMs), 'the condition holds in time')
       },
       stop: async () => {
         await time.advance(patienceMs)

@@ -25,14 +25,14 @@ export function transportSuite(name: string, factory: TransportFactory): void {
 type Law = (title: string, body: (bench: TransportBench) => Promise<void>) => void
 
 function openingLaws(law: Law): void {
-  law('tells both sides, and never out of dial', async (bench) => {
+  law('notifies both sides asynchronously', async (bench) => {
     const listener = await bench.listen()
     const dialed = bench.dial(listener.address)
     assert.deepEqual(dialed.recorder.events, [])
     await bench.until(() => dialed.recorder.isOpen && bench.accepted[0]?.recorder.isOpen === true)
   })
 
-  law('carries the channel to the other side and names it to people', async (bench) => {
+  law('carries the channel to the other side and describes the remote end', async (bench) => {
     const listener = await bench.listen()
     for (const channel of ['small', 'bulk'] as const) {
       const [dialed, accepted] = await bench.connect(listener, channel)
@@ -43,7 +43,7 @@ function openingLaws(law: Law): void {
     }
   })
 
-  law('closes without opening where nobody listens', async (bench) => {
+  law('closes without opening if there is no listener', async (bench) => {
     const dialed = bench.dial(bench.harness.deadAddress)
     assert.deepEqual(dialed.recorder.events, [])
     await bench.until(() => dialed.recorder.isClosed)
@@ -51,7 +51,7 @@ function openingLaws(law: Law): void {
     assert.notEqual(dialed.recorder.closeReason, '')
   })
 
-  law('closes without opening where the address is none, saying so', async (bench) => {
+  law('closes without opening and reports an invalid address', async (bench) => {
     const addresses = ['', 'nonsense', '127.0.0.1', '127.0.0.1:99999', 'http://127.0.0.1:80/', ':1']
     for (const address of addresses) {
       const dialed = bench.dial(address)
@@ -62,7 +62,7 @@ function openingLaws(law: Law): void {
     }
   })
 
-  law('may be given up before it opened', async (bench) => {
+  law('may be cancelled before it opened', async (bench) => {
     const listener = await bench.listen()
     const dialed = bench.dial(listener.address)
     dialed.connection.close('changed my mind')
@@ -147,7 +147,7 @@ function messageLaws(law: Law): void {
     })
   }
 
-  law('that are too large end the connection, saying so, from either side', async (bench) => {
+  law('that are too large end the connection with a reason, from either side', async (bench) => {
     const listener = await bench.listen()
     for (const side of [0, 1] as const) {
       const pair = await bench.connect(listener)
@@ -161,7 +161,7 @@ function messageLaws(law: Law): void {
     await bench.roundTrip()
   })
 
-  law('are taken until the window is full, and again after a drain', async (bench) => {
+  law('are accepted until the window is full, and again after a drain', async (bench) => {
     const listener = await bench.listen()
     const [dialed, accepted] = await bench.connect(listener, 'bulk')
     for (const [from, to] of [
@@ -219,7 +219,7 @@ function closingLaws(law: Law): void {
     await bench.roundTrip()
   })
 
-  law('in the middle of traffic leaves a prefix of what was sent', async (bench) => {
+  law('in the middle of traffic leaves a prefix of the sent messages', async (bench) => {
     const listener = await bench.listen()
     const [dialed, accepted] = await bench.connect(listener)
     for (let i = 0; i < 200; i++) dialed.connection.send(patterned(1000, i))
@@ -230,7 +230,7 @@ function closingLaws(law: Law): void {
     })
   })
 
-  law('out of an event is heard on both sides', async (bench) => {
+  law('from an event handler notifies both sides', async (bench) => {
     const listener = await bench.listen((connection) => {
       const recorder = new Recorder(bench.journal, (event) => {
         if (event.kind !== 'close') connection.close(`at ${event.kind}`)
@@ -293,7 +293,7 @@ function listeningLaws(law: Law): void {
     await bench.connect(listener)
   })
 
-  law('on what is no address rejects, naming it', async (bench) => {
+  law('on an invalid address rejects, naming it', async (bench) => {
     for (const address of ['', 'nonsense', '127.0.0.1:70000']) {
       await bench.rejectsListening(address, JSON.stringify(address))
     }
