@@ -14,7 +14,7 @@ import {
 } from '../cli/fake-node.ts'
 import { failureOf } from './client-failure.ts'
 
-const nobody = `http://${deadAddress}`
+const unreachable = `http://${deadAddress}`
 
 type LookupAll = (error: Error | null, addresses: readonly dns.LookupAddress[]) => void
 
@@ -162,7 +162,7 @@ test('an error carries the fields of the problem', async (t) => {
 test('the client fails over from an unavailable node and stays with the next', async (t) => {
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
   const unready = await startFakeNode(t, (_, response) => sendProblem(response, 503, 'not_ready'))
-  for (const bad of [nobody, unready.url]) {
+  for (const bad of [unreachable, unready.url]) {
     const client = new AnnealClient({ nodes: [bad, good.url] })
     assert.equal((await client.get('b', 'k')).kind, 'value')
     await client.put('b', 'k', 'v')
@@ -192,18 +192,18 @@ test('HEAD fails over after an error without a body', async (t) => {
 
 test('every node is tried before a call fails', async (t) => {
   const good = await startFakeNode(t, (_, response) => sendValue(response, 'v', 'c'))
-  const client = new AnnealClient({ nodes: [nobody, nobody, good.url] })
+  const client = new AnnealClient({ nodes: [unreachable, unreachable, good.url] })
   await client.put('b', 'k', 'v')
   assert.equal((await client.get('b', 'k')).kind, 'value')
-  const alone = new AnnealClient({ nodes: [nobody, nobody, nobody] })
+  const alone = new AnnealClient({ nodes: [unreachable, unreachable, unreachable] })
   assert.equal((await failureOf(alone.get('b', 'k'))).code, 'unreachable')
 })
 
 test('if all nodes fail, a refusal is reported in preference to a connection error', async (t) => {
   const unready = await startFakeNode(t, (_, response) => sendProblem(response, 503, 'not_ready'))
   for (const nodes of [
-    [unready.url, nobody],
-    [nobody, unready.url]
+    [unready.url, unreachable],
+    [unreachable, unready.url]
   ]) {
     const client = new AnnealClient({ nodes })
     for (const call of [() => client.get('b', 'k'), () => client.put('b', 'k', 'v')]) {
@@ -254,7 +254,7 @@ test('a write that may have arrived is not repeated, a read is', async (t) => {
   assert.deepEqual([error.code, error.sent], ['unreachable', true])
   assert.equal(good.requests.length, 0)
   assert.equal((await new AnnealClient({ nodes }).get('b', 'k')).kind, 'value')
-  const unsent = await failureOf(new AnnealClient({ nodes: [nobody] }).put('b', 'k', 'v'))
+  const unsent = await failureOf(new AnnealClient({ nodes: [unreachable] }).put('b', 'k', 'v'))
   assert.equal(unsent.sent, false)
 })
 
@@ -267,7 +267,7 @@ test('a write fails over if connecting fails on both addresses of a node', async
   t.mock.method(dns, 'lookup', (_host: string, _options: unknown, done: LookupAll) =>
     process.nextTick(done, null, addresses)
   )
-  const restarting = nobody.replace('127.0.0.1', 'n1.example')
+  const restarting = unreachable.replace('127.0.0.1', 'n1.example')
   await new AnnealClient({ nodes: [restarting, good.url] }).put('b', 'k', 'v')
   assert.equal(good.requests.length, 1)
 })

@@ -6,7 +6,7 @@ import { parseAddress } from '../../config/address.ts'
 import { loadConfig } from '../../config/load-config.ts'
 import type { Config } from '../../config/schema.ts'
 import { imageEnvironment } from './image-file.ts'
-import { readOnlyYaml, type YamlPlace } from './yaml-document.ts'
+import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
 
 const compose = readOnlyYaml('docker-compose.yml')
 const services = compose.at('services')
@@ -105,7 +105,7 @@ test('the health check tests readiness and needs only Node.js', () => {
 })
 
 test('auxiliary services start on demand, from pinned images', () => {
-  for (const service of otherNames.map((name): YamlPlace => services.at(name))) {
+  for (const service of otherNames.map((name): YamlNode => services.at(name))) {
     assert.deepEqual(service.at('profiles').texts, ['monitoring'])
     assert.match(service.at('image').text, /:v?\d+\.\d+\.\d+$/)
   }

@@ -6,7 +6,7 @@ import { parseAddress } from '../../config/address.ts'
 import { loadConfig } from '../../config/load-config.ts'
 import type { Config } from '../../config/schema.ts'
 import { imageEnvironment } from './image-file.ts'
-import { readOnlyYaml, readYaml, type YamlPlace } from './yaml-document.ts'
+import { readOnlyYaml, readYaml, type YamlNode } from './yaml-document.ts'
 
 const root = join(import.meta.dirname, '../..')
 const folder = 'deploy/kubernetes/base'
@@ -14,7 +14,7 @@ const kustomization = readOnlyYaml(`${folder}/kustomization.yaml`)
 const resources = kustomization.at('resources').texts
 const objects = resources.flatMap((file) => readYaml(`${folder}/${file}`))
 
-function find(kind: string, name: string): YamlPlace {
+function find(kind: string, name: string): YamlNode {
   const found = objects.filter(
     (object) => object.at('kind').value === kind && object.at('metadata', 'name').value === name
   )
@@ -50,7 +50,7 @@ function configOf(podName: string, zone: string): Config {
   return loadConfig({ flags: {}, env, readFile: () => 'secret' })
 }
 
-function isSelected(selector: YamlPlace, labels: Readonly<Record<string, string>>): boolean {
+function isSelected(selector: YamlNode, labels: Readonly<Record<string, string>>): boolean {
   return Object.entries(selector.record).every(([name, value]) => labels[name] === value)
 }
 
@@ -92,7 +92,7 @@ test('pods advertise their seed names, which the headless service resolves', () 
 })
 
 test('all selectors match the pods', () => {
-  const below = (place: YamlPlace) => place.at('matchLabels')
+  const below = (place: YamlNode) => place.at('matchLabels')
   const policy = find('NetworkPolicy', 'anneal').at('spec')
   const affinity = pod.at('affinity', 'podAntiAffinity')
   const selectors = [

@@ -10,7 +10,7 @@ const healedMs = 60_000
 const others = nodeIds.filter((id) => id !== 'n3')
 
 /** Declares the suite for one Compose command. The tests depend on their order. */
-export function tryOut(command: readonly string[], version: string): void {
+export function composeSuite(command: readonly string[], version: string): void {
   describe(`${command.join(' ')} ${version}`, () => {
     const cluster = new ComposeCluster(command, `anneal-test-${randomBytes(4).toString('hex')}`)
     const data = new KnownData(cluster)

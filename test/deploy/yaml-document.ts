@@ -6,7 +6,7 @@ import { parseAllDocuments } from 'yaml'
 const root = join(import.meta.dirname, '../..')
 
 /** A node of a YAML document. Reading a missing value fails the test with its path. */
-export class YamlPlace {
+export class YamlNode {
   readonly value: unknown
   readonly path: string
 
@@ -16,12 +16,12 @@ export class YamlPlace {
   }
 
   /** Returns a descendant, whose value is undefined if it is missing. */
-  at(...steps: readonly (string | number)[]): YamlPlace {
+  at(...steps: readonly (string | number)[]): YamlNode {
     let value = this.value
     for (const step of steps) {
       value = typeof value === 'object' && value !== null ? Reflect.get(value, step) : undefined
     }
-    return new YamlPlace(value, [this.path, ...steps].join(' / '))
+    return new YamlNode(value, [this.path, ...steps].join(' / '))
   }
 
   get text(): string {
@@ -34,7 +34,7 @@ export class YamlPlace {
     return this.value
   }
 
-  get list(): readonly YamlPlace[] {
+  get list(): readonly YamlNode[] {
     assert.ok(Array.isArray(this.value), `${this.path} is a list`)
     return this.value.map((_, index) => this.at(index))
   }
@@ -54,17 +54,17 @@ export class YamlPlace {
 }
 
 /** All documents of a file of this repository, with merge keys resolved. */
-export function readYaml(path: string): readonly YamlPlace[] {
+export function readYaml(path: string): readonly YamlNode[] {
   const documents = parseAllDocuments(readFileSync(join(root, path), 'utf8'), { merge: true })
   assert.ok(Array.isArray(documents), `${path} has documents`)
   return documents.map((document) => {
     assert.deepEqual(document.errors, [], path)
-    return new YamlPlace(document.toJS(), path)
+    return new YamlNode(document.toJS(), path)
   })
 }
 
 /** The only document of a file. */
-export function readOnlyYaml(path: string): YamlPlace {
+export function readOnlyYaml(path: string): YamlNode {
   const [document, ...more] = readYaml(path)
   assert.ok(document !== undefined && more.length === 0, `${path} is one document`)
   return document

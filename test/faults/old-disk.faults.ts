@@ -70,7 +70,7 @@ async function travelBack(
   await deleted.delete(nodes)
   await replaced.write(nodes, 0.05)
   if (collected) await forgottenEverywhere(arena, deleted)
-  else await buriedEverywhere(arena, deleted)
+  else await deletedEverywhere(arena, deleted)
   arena.resume()
   await arena.pass(500, 1500)
   await arena.quiet()
@@ -113,7 +113,7 @@ async function forgottenEverywhere(arena: Arena, deleted: BulkKeys): Promise<voi
 }
 
 /** Without repair a replica may have missed a tombstone. */
-async function buriedEverywhere(arena: Arena, deleted: BulkKeys): Promise<void> {
+async function deletedEverywhere(arena: Arena, deleted: BulkKeys): Promise<void> {
   const { nodes } = arena.cluster
   const missing = async () => {
     const all = await Promise.all(nodes.map((node) => deleted.areAll(node, isTombstone)))

@@ -209,9 +209,9 @@ export class Oracle {
   ): Promise<KvAnswer> {
     const place = history.name.startsWith(lwwPrefix) ? lwwBucket : bucket
     const path = `/kv/${place}/${encodeURIComponent(history.name)}?timeout=${this.#timeoutMs}&${query}`
-    const impatience = new AbortController()
+    const watchdog = new AbortController()
     const givenUp = sleep(this.#timeoutMs + clientMarginMs, undefined, {
-      signal: impatience.signal
+      signal: watchdog.signal
     }).then(
       (): KvAnswer => ({ ...noAnswer, failure: 'the client has given up' }),
       () => noAnswer
@@ -222,7 +222,7 @@ export class Oracle {
         givenUp
       ])
     } finally {
-      impatience.abort()
+      watchdog.abort()
     }
   }
 

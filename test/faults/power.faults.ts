@@ -88,9 +88,9 @@ async function cutPower(
 
 async function noticed(arena: Arena, victim: LaunchedProcess): Promise<void> {
   victim.signal('SIGCONT')
-  const impatience = setTimeout(() => victim.signal('SIGKILL'), noticeSeconds * 1000)
+  const watchdog = setTimeout(() => victim.signal('SIGKILL'), noticeSeconds * 1000)
   const ending = await victim.ended
-  clearTimeout(impatience)
+  clearTimeout(watchdog)
   arena.expect(
     ending === 1,
     `with a disk that fails ${victim.id} ended with ${ending}, not with 1\n${victim.lastLines()}`

@@ -12,13 +12,13 @@ import type { SimNode } from './sim-node.ts'
  * some replica has not seen. `isSuperseded` identifies versions that a collected tombstone superseded. Valid only while
  * no disk has lost acknowledged data.
  */
-export function falseClaims(
+export function falseWatermarks(
   nodes: readonly SimNode[],
   key: ObjectKey,
   {
     mode,
-    isBuried
-  }: { readonly mode: ConflictMode; readonly isBuried: (version: Version) => boolean }
+    isSuperseded
+  }: { readonly mode: ConflictMode; readonly isSuperseded: (version: Version) => boolean }
 ): string[] {
   const ring = nodes.find(({ node }) => node !== null)?.node?.cluster.ring
   if (ring === undefined) return []
@@ -39,8 +39,8 @@ export function falseClaims(
     for (const { id, versions } of [...held, ...hinted]) {
       for (const version of versions) {
         if (!isAtOrBelow(watermark, version.dot)) continue
-        const lacking = held.filter((other) => !hasMet(other.versions, version, mode))
-        if (lacking.length === 0 || isBuried(version)) continue
+        const lacking = held.filter((other) => !hasSeen(other.versions, version, mode))
+        if (lacking.length === 0 || isSuperseded(version)) continue
         const names = lacking.map((other) => other.id).join(', ')
         wrong.push(
           `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
@@ -66,7 +66,7 @@ export function lostWithHint(
   const partition = partitionOf(key.token, ring.partitions)
   const replicas = ring.replicas(partition)
   const isSafe = (version: Version): boolean => {
-    const holders = nodes.filter(({ disk }) => hasMet(versionsOnDisk(disk, key.id), version, mode))
+    const holders = nodes.filter(({ disk }) => hasSeen(versionsOnDisk(disk, key.id), version, mode))
     if (holders.some(({ id }) => id === target)) return true
     const count = holders.filter(({ id }) => replicas.includes(id)).length
     return hintsExpire && 2 * count > replicas.length
@@ -99,7 +99,7 @@ function hintsFor(
 }
 
 /** Whether a replica holds the version or a successor, or may have collected it. */
-export function hasMet(versions: Versions, version: Version, mode: ConflictMode): boolean {
+export function hasSeen(versions: Versions, version: Version, mode: ConflictMode): boolean {
   if (mode === 'lww' && versions.some((other) => other.timeMs >= version.timeMs)) return true
   const isKnown = versions.some(
     ({ dot, causalContext }) =>

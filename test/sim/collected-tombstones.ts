@@ -40,22 +40,22 @@ export class CollectedTombstones {
   }
 
   /** Returns the versions superseded by a tombstone that was collected by `byMs`. */
-  revived(name: string, shown: Versions, byMs: number): Versions {
-    return shown.filter((version) => this.hasBuried(name, version, byMs))
+  resurrected(name: string, shown: Versions, byMs: number): Versions {
+    return shown.filter((version) => this.hasSuperseded(name, version, byMs))
   }
 
   /**
    * Whether a tombstone collected by `byMs` superseded the version. The collecting replica has seen both and holds
    * neither.
    */
-  hasBuried(name: string, { dot }: Version, byMs = Number.POSITIVE_INFINITY): boolean {
+  hasSuperseded(name: string, { dot }: Version, byMs = Number.POSITIVE_INFINITY): boolean {
     const known = this.#byKey.get(name) ?? []
     return known.some(({ atMs, causalContext }) => atMs < byMs && covers(causalContext, dot))
   }
 
   /** Like `hasSuperseded`, but under last-write-wins also counts versions that lost to a collected one. */
-  mayHaveBuried(name: string, version: Version): boolean {
-    if (this.hasBuried(name, version)) return true
+  mayHaveSuperseded(name: string, version: Version): boolean {
+    if (this.hasSuperseded(name, version)) return true
     const known = this.#byKey.get(name) ?? []
     return this.#mode === 'lww' && known.some(({ timeMs }) => timeMs >= version.timeMs)
   }

@@ -40,7 +40,7 @@ export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] 
   const writes = versionsOnDisk(disk, key.id)
     .filter(({ tombstone }) => !tombstone)
     .flatMap((version) => {
-      const value = version.value ?? apartOnDisk(disk, key, version)
+      const value = version.value ?? largeValueOnDisk(disk, key, version)
       return value === null ? [] : [idOf(value)]
     })
   writesOfRow.set(bytes, writes)
@@ -124,7 +124,7 @@ export function versionsInUse(disk: SimDisk, rowId: string): readonly Version[] 
   })
 }
 
-function apartOnDisk(disk: SimDisk, key: ObjectKey, { dot }: Version): Uint8Array | null {
+function largeValueOnDisk(disk: SimDisk, key: ObjectKey, { dot }: Version): Uint8Array | null {
   const row = valueRowKey(key, dot)
   return opened(row, disk.peek(row.toString('latin1')))
 }

@@ -27,7 +27,7 @@ export function dotsWithTwoPayloads(nodes: readonly Owned[]): string[] {
 }
 
 /** Finds large-value rows that no version refers to. */
-export function valuesOfNothing(nodes: readonly Owned[]): string[] {
+export function orphanedValues(nodes: readonly Owned[]): string[] {
   return nodes.flatMap(({ id, disk }) => {
     const owned = new Set<string>()
     for (const rowId of disk.rowsOf('o')) {

@@ -15,7 +15,7 @@ const requestMs = 10_000
 /** Every pair of replicas holds a session within this many intervals. */
 const roundIntervals = 1.5
 /** A responder ends its session within this time, even if the last message was lost. */
-const answeringEndsMs = 11_000
+const responderTimeoutMs = 11_000
 
 export interface HealingCheckOptions {
   readonly cluster: SimCluster
@@ -60,9 +60,9 @@ export class HealingCheck {
     // After data loss, some tombstones may never be proven.
     const left = hasForgotten ? null : await this.#within(limitMs, () => this.#dueTombstone())
     if (left !== null) return [{ invariant: 'collection', detail: left }]
-    const stuck = await this.#within(limitMs, this.#endOfExchanges())
+    const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]
-    await cluster.time.advance(answeringEndsMs)
+    await cluster.time.advance(responderTimeoutMs)
     const sent = await this.#listen(untilMs)
     if (sent !== null) return [{ invariant: 'silence', detail: sent }]
     return this.#treeErrors()
@@ -84,7 +84,7 @@ export class HealingCheck {
    * Returns a probe that reports if a currently running session is still running. Sessions count their rows when they
    * end, so the quiescence check must wait for them.
    */
-  #endOfExchanges(): () => string | null {
+  #watchRunningSessions(): () => string | null {
     const inProgress = () =>
       this.#options.cluster.nodes.flatMap(({ id, node }) => {
         const { inFlight } = node?.repair.service.outgoing ?? { inFlight: [] }
@@ -209,7 +209,9 @@ function rowsDiffer(replicas: readonly SimNode[], partition: number): string | n
     if (damaged !== undefined) return `${damaged.id} holds a damaged row`
     const contents = held.map(({ replica }) => {
       const versions = versionsInUse(replica.disk, key)
-      return contentOf(versions.filter((version) => !mayGo(replicas, partition, version)))
+      return contentOf(
+        versions.filter((version) => !isCollectableInAllPairs(replicas, partition, version))
+      )
     })
     if (new Set(contents).size === 1) continue
     const texts = held.map(
@@ -224,7 +226,11 @@ function rowsDiffer(replicas: readonly SimNode[], partition: number): string | n
  * Whether sessions treat a dead version as absent: in every pair, one replica knows it is collectable, and neither
  * clock nor grace period forbids that.
  */
-function mayGo(replicas: readonly SimNode[], partition: number, version: Version): boolean {
+function isCollectableInAllPairs(
+  replicas: readonly SimNode[],
+  partition: number,
+  version: Version
+): boolean {
   const diedMs = diesAtMs(version)
   const graceMs = Math.max(...replicas.map(({ node }) => graceOf(node)))
   if (diedMs === null || replicas.some((replica) => ageOf(replica, diedMs) < graceMs)) return false

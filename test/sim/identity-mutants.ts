@@ -55,7 +55,7 @@ export const identityMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'copy-speaks-for-its-original',
+    name: 'copy-impersonates-original',
     rule: 'A copy of a data directory at another address belongs to another cluster.',
     situation: copiedDirectories,
     edits: [

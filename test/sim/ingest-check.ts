@@ -2,9 +2,9 @@ import type { Node } from '../../server/node/node.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { ConflictMode, Versions } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
-import { hasMet } from './claim-check.ts'
+import { hasSeen } from './claim-check.ts'
 
-export interface ArrivalCheckOptions {
+export interface IngestCheckOptions {
   readonly mode: ConflictMode
   /** The number of silently corrupted rows so far. */
   readonly tampered: () => number
@@ -15,7 +15,7 @@ export interface ArrivalCheckOptions {
  * Checks that ingest is atomic: after accepting an object, the node holds each of its versions or a successor. Does not
  * affect behaviour or timing.
  */
-export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
+export function watchIngest(node: Node, options: IngestCheckOptions): void {
   const { ingest } = node.replica
   const receive = ingest.receive.bind(ingest)
   ingest.receive = (key, arriving, sender, bytes) => {
@@ -27,7 +27,7 @@ export function watchArrivals(node: Node, options: ArrivalCheckOptions): void {
         if (kind !== 'taken' || options.tampered() !== before) return
         const now = heldBy(node, key)
         const lacking = arriving.filter((version) =>
-          [atOnce, now].every((held) => held !== null && !hasMet(held, version, options.mode))
+          [atOnce, now].every((held) => held !== null && !hasSeen(held, version, options.mode))
         )
         const [first] = lacking
         if (first === undefined) return

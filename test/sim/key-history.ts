@@ -97,7 +97,7 @@ export class KeyHistory {
    * Extends a confirmation to the coordinator's earlier acknowledged writes, because a coordinator replicates its whole
    * row.
    */
-  carryAlong(record: WriteRecord, confirmation: Confirmation): void {
+  confirmEarlierWrites(record: WriteRecord, confirmation: Confirmation): void {
     for (const earlier of this.#writes.values()) {
       const [first] = earlier.confirmations
       if (earlier.coordinator === null || earlier.coordinator !== record.coordinator) continue
@@ -145,10 +145,10 @@ export class KeyHistory {
    */
   judge(read: ReadObservation, n: number): string[] {
     return [
-      ...this.#inventions(read),
+      ...this.#phantomWrites(read),
       ...this.#overwrittenBeside(read),
       ...this.#missing(read, n),
-      ...this.#revived(read, n)
+      ...this.#resurrected(read, n)
     ]
   }
 
@@ -156,7 +156,7 @@ export class KeyHistory {
   judgeListing(isNamed: boolean, read: Omit<ReadObservation, 'shown'>, n: number): string[] {
     const observed = { ...read, shown: [] }
     if (!isNamed) return this.#missing(observed, n)
-    const met = this.#mustHaveMet(observed, n)
+    const met = this.#mustHaveSeen(observed, n)
     const mayBeShown = ({ id, kind }: WriteRecord) =>
       kind === 'put' && !met.some(({ seen }) => seen.has(id))
     return [...this.#writes.values()].some(mayBeShown) ? [] : ['is listed but has no value']
@@ -212,7 +212,7 @@ export class KeyHistory {
     for (const write of this.#writes.values()) {
       const needed = mostReplicas(write) - copiesLost
       if (needed <= 0) continue
-      const copies = disks.filter((held) => this.#hasMet(held, write))
+      const copies = disks.filter((held) => this.#hasSeen(held, write))
       if (copies.length >= needed) continue
       const disksHold = disks.map((held) => `[${held.join(' ')}]`).join(' ')
       wrong.push(
@@ -223,8 +223,8 @@ export class KeyHistory {
   }
 
   /** Whether `held` has the write or a successor and no predecessor, or the write lost under last-write-wins. */
-  #hasMet(held: readonly WriteId[], write: WriteRecord): boolean {
-    if (held.some((id) => write.seen.has(id))) return this.#mayHaveGivenWay(write, held)
+  #hasSeen(held: readonly WriteId[], write: WriteRecord): boolean {
+    if (held.some((id) => write.seen.has(id))) return this.#mayHaveLostToLatest(write, held)
     return (
       write.kind === 'delete' || this.#closureOf(held).has(write.id) || this.#mayBeGone(write, held)
     )
@@ -238,7 +238,7 @@ export class KeyHistory {
     return closure
   }
 
-  #inventions({ shown }: ReadObservation): string[] {
+  #phantomWrites({ shown }: ReadObservation): string[] {
     const wrong = shown
       .filter((id) => this.#writes.get(id)?.kind !== 'put')
       .map((id) => `shows ${id}, which was never written to this key`)
@@ -257,7 +257,7 @@ export class KeyHistory {
   /** Finds acknowledged writes that the read had to return and that cannot have been superseded. */
   #missing(read: ReadObservation, n: number): string[] {
     const known = this.closure(read.shown)
-    return this.#mustHaveMet(read, n)
+    return this.#mustHaveSeen(read, n)
       .filter(
         (write) =>
           write.kind === 'put' && !known.has(write.id) && !this.#mayBeGone(write, read.shown)
@@ -269,11 +269,11 @@ export class KeyHistory {
   }
 
   /** Finds returned writes that an acknowledged write had superseded. */
-  #revived(read: ReadObservation, n: number): string[] {
+  #resurrected(read: ReadObservation, n: number): string[] {
     const wrong: string[] = []
-    for (const write of this.#mustHaveMet(read, n)) {
+    for (const write of this.#mustHaveSeen(read, n)) {
       for (const id of read.shown) {
-        if (write.seen.has(id) && !this.#mayHaveGivenWay(write, read.shown))
+        if (write.seen.has(id) && !this.#mayHaveLostToLatest(write, read.shown))
           wrong.push(`shows ${id}, which ${write.kind} ${write.id} had overwritten`)
       }
     }
@@ -284,7 +284,7 @@ export class KeyHistory {
    * Under last-write-wins, replicas drop a losing write with its causal context. The bucket may have switched to
    * siblings since.
    */
-  #mayHaveGivenWay(write: WriteRecord, shown: readonly WriteId[]): boolean {
+  #mayHaveLostToLatest(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (this.#mode !== 'lww' || shown.length === 1) return false
     const known = this.closure(shown)
     return !known.has(write.id) && [...known].some((id) => !write.seen.has(id))
@@ -292,7 +292,7 @@ export class KeyHistory {
 
   // Quorum intersection: a read of r replicas sees every write that more than n - r acknowledged before it began. The
   // same holds per region.
-  #mustHaveMet(read: ReadObservation, n: number): WriteRecord[] {
+  #mustHaveSeen(read: ReadObservation, n: number): WriteRecord[] {
     const { unheard = [], copiesMax = 0 } = read
     return [...this.#writes.values()].filter(({ confirmations }) =>
       confirmations.some(
@@ -307,7 +307,7 @@ export class KeyHistory {
   /** Reads omit dead versions, so a dead successor explains the absence of a write. */
   #mayBeGone(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (this.#mayBeExpired(write)) return true
-    if (this.#mode === 'lww') return this.#mayBeSurpassed(write, shown)
+    if (this.#mode === 'lww') return this.#mayHaveLaterWinner(write, shown)
     for (const other of this.#writes.values()) {
       if (this.#mayBeDead(other) && (other.takesAll || other.seen.has(write.id))) return true
     }
@@ -323,7 +323,7 @@ export class KeyHistory {
   }
 
   /** Under last-write-wins, clocks pick the winner. The read must return a value unless the winner may be dead. */
-  #mayBeSurpassed(write: WriteRecord, shown: readonly WriteId[]): boolean {
+  #mayHaveLaterWinner(write: WriteRecord, shown: readonly WriteId[]): boolean {
     if (shown.some((id) => !write.seen.has(id))) return true
     for (const other of this.#writes.values()) if (this.#mayBeDead(other)) return true
     return false

@@ -1,5 +1,5 @@
 import type { ConflictMode } from '../../storage/versions/version.ts'
-import { ReplicaPlaces } from './replica-places.ts'
+import { ReplicaPlacement } from './replica-places.ts'
 import { SeededRandom } from './seeded-random.ts'
 
 /** Faults that lose synced data. They strike only one node, the victim. */
@@ -276,7 +276,7 @@ export function loosestMode({ mode, modeChangesPerMinute }: LifeParameters): Con
 export function settingsOf(parameters: LifeParameters): string[] {
   const { healing, heartbeatMs, durability, rowCacheBytes } = parameters
   return [
-    new ReplicaPlaces(parameters.replicas).setting,
+    new ReplicaPlacement(parameters.replicas).setting,
     `repair.maxBytesPerSecondAcrossRegions=${parameters.bytesAcrossRegionsMax}`,
     `cluster.heartbeatMs=${heartbeatMs}`,
     `durability=${durability}`,

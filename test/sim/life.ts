@@ -3,14 +3,14 @@ import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { BucketChanges } from './bucket-changes.ts'
-import { falseClaims, lostWithHint } from './claim-check.ts'
+import { falseWatermarks, lostWithHint } from './claim-check.ts'
 import { CollectedTombstones } from './collected-tombstones.ts'
 import { DirectoryCopies } from './directory-copies.ts'
 import { keyNamed, writesOnDisk } from './disk-inspection.ts'
-import { dotsWithTwoPayloads, valuesOfNothing } from './disk-judgement.ts'
+import { dotsWithTwoPayloads, orphanedValues } from './disk-judgement.ts'
 import { FaultInjector } from './fault-injector.ts'
 import { HealingCheck, treeErrors } from './healing-check.ts'
-import { watchArrivals } from './ingest-check.ts'
+import { watchIngest } from './ingest-check.ts'
 import type { KeyHistory, WriteId } from './key-history.ts'
 import {
   describeParameters,
@@ -23,7 +23,7 @@ import {
 import { Operators } from './operators.ts'
 import { OtherCluster } from './other-cluster.ts'
 import { emptyQuarantine, quarantineKey } from './quarantine-check.ts'
-import { ReplicaPlaces } from './replica-places.ts'
+import { ReplicaPlacement } from './replica-places.ts'
 import { SimCluster } from './sim-cluster.ts'
 import type { SimNode } from './sim-node.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './stale-peer.ts'
@@ -57,7 +57,7 @@ const operationLimitMs = 60_000
 const boundsEveryMs = 5000
 const claimsEveryMs = 1000
 /** How long watermarks are polled after the last fault. The final check catches later errors. */
-const claimsAfterMs = 60_000
+const watermarkChecksMs = 60_000
 const triesMax = 3
 const repairMs = 10_000
 const violationsMax = 5
@@ -97,7 +97,7 @@ class Life {
   constructor(parameters: LifeParameters) {
     this.#parameters = parameters
     const { latencyMaxMs, diskMaxMs } = parameters
-    const places = new ReplicaPlaces(parameters.replicas)
+    const places = new ReplicaPlacement(parameters.replicas)
     const nodes = Math.max(parameters.nodes, places.total)
     const options = {
       seed: parameters.seed,
@@ -149,7 +149,7 @@ class Life {
           })
     this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
     this.#cluster.onNodeUp = (node) => {
-      this.#watchArrivals(node)
+      this.#watchIngest(node)
       this.#checkAllCopies()
       this.#checkTrees(node)
       this.#operators.checkReturned(node)
@@ -178,7 +178,7 @@ class Life {
     this.#operators.start()
     this.#buckets.start()
     this.#watchBounds()
-    this.#watchClaims()
+    this.#watchWatermarks()
     await time.run(this.#parameters.durationMs)
     this.#workload.stop()
     this.#buckets.stop()
@@ -233,7 +233,7 @@ class Life {
     }
     await this.#heal()
     await this.#buckets.check(this.#copiesLost)
-    this.#checkClaims()
+    this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))
     if (!refused) this.#violate('epoch', 'a node accepted a request despite a ring epoch mismatch')
@@ -243,7 +243,7 @@ class Life {
     this.#checkAllCopies()
     for (const history of this.#workload.histories.values()) {
       if (this.#violations.length >= violationsMax) return
-      await this.#reckon(history)
+      await this.#checkFinalState(history)
     }
     for (const node of this.#nodes) await this.#listAll(node)
     const disks = this.#cluster.nodes
@@ -251,7 +251,7 @@ class Life {
     // A power cut that reorders batches may lose the deletion of a large value: see decision 0024.
     const ordered = disks.filter(({ disk }) => !disk.hasReordered)
     if (this.#faults.tampered === 0)
-      for (const detail of valuesOfNothing(ordered)) this.#violate('leak', detail)
+      for (const detail of orphanedValues(ordered)) this.#violate('leak', detail)
     this.#checkBounds(0)
   }
 
@@ -271,7 +271,7 @@ class Life {
     const cluster = this.#cluster
     await this.#operators.checkNothingToRepair()
     // Wait for the watermark checks to end: a forced quarantine would violate them.
-    await cluster.time.run(durationMs + claimsAfterMs)
+    await cluster.time.run(durationMs + watermarkChecksMs)
     await quarantineKey(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
     const { restored, wrong } = await emptyQuarantine(cluster)
     for (const detail of wrong) this.#violate('operators', detail)
@@ -291,9 +291,9 @@ class Life {
     }
   }
 
-  #watchArrivals({ node }: SimNode): void {
+  #watchIngest({ node }: SimNode): void {
     if (node === null) return
-    watchArrivals(node, {
+    watchIngest(node, {
       mode: loosestMode(this.#parameters),
       tampered: () => this.#faults.tampered,
       violation: (key, detail) => {
@@ -317,7 +317,7 @@ class Life {
   }
 
   /** Reads the key from all replicas, resolves it with one write, and expects that write on every node. */
-  async #reckon(history: KeyHistory): Promise<void> {
+  async #checkFinalState(history: KeyHistory): Promise<void> {
     for (let tries = 1; tries <= triesMax; tries++) {
       const reader = this.#cluster.random.pick(this.#nodes)
       const settled = await this.#settleKey(reader, history)
@@ -413,30 +413,31 @@ class Life {
     }, boundsEveryMs)
   }
 
-  #watchClaims(): void {
+  #watchWatermarks(): void {
     this.#cluster.time.schedule(() => {
-      this.#checkClaims()
-      this.#checkNobodyIsBehind()
-      if (this.#cluster.time.nowMs < this.#parameters.durationMs + claimsAfterMs)
-        this.#watchClaims()
+      this.#checkWatermarks()
+      this.#checkNoNodeIsBehind()
+      if (this.#cluster.time.nowMs < this.#parameters.durationMs + watermarkChecksMs)
+        this.#watchWatermarks()
     }, claimsEveryMs)
   }
 
   /** Checks that versions below a watermark are on all replicas, unless a disk has lost data. */
-  #checkClaims(): void {
+  #checkWatermarks(): void {
     if (this.#faults.lostSynced) return
     for (const history of this.#workload.histories.values()) {
       const key = keyNamed(history.name)
-      const isBuried = (version: Version) => this.#collected.mayHaveBuried(history.name, version)
+      const isSuperseded = (version: Version) =>
+        this.#collected.mayHaveSuperseded(history.name, version)
       const mode = loosestMode(this.#parameters)
-      for (const detail of falseClaims(this.#cluster.nodes, key, { mode, isBuried })) {
+      for (const detail of falseWatermarks(this.#cluster.nodes, key, { mode, isSuperseded })) {
         this.#violate('claims', detail, history)
       }
     }
   }
 
   /** Checks that no intact node considers itself behind its peers' proofs, even after interrupted sessions. */
-  #checkNobodyIsBehind(): void {
+  #checkNoNodeIsBehind(): void {
     if (this.#faults.lostSynced || this.#faults.tampered > 0) return
     for (const { id, replica, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {

@@ -4,7 +4,7 @@ import type { Node } from '../../server/node/node.ts'
 import { type Cursor, decodeCursor, encodeCursor } from '../../server/requests/list/cursor.ts'
 import type { KeyPage } from '../../server/requests/list/key-scan.ts'
 import type { KeyHistory } from './key-history.ts'
-import type { ReplicaPlaces } from './replica-places.ts'
+import type { ReplicaPlacement } from './replica-places.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { bucket } from './written-values.ts'
 
@@ -16,7 +16,7 @@ export interface ListerOptions {
   readonly anyNode: () => Node | null
   /** Awaits a response with a client timeout. A late response from a running node is a violation. */
   readonly answerOf: <T>(node: Node, answer: Promise<T>, withinMs: number) => Promise<T>
-  readonly places: ReplicaPlaces
+  readonly places: ReplicaPlacement
   /** The replication factor plus the number of nodes that lost data. */
   readonly n: () => number
   /** Whether other nodes may answer for replicas that are down. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, describe, test } from 'node:test'
 import { LifePool } from './runner-pool.ts'
 import { failedSeeds, lifeOf } from './seeds.ts'
-import { lifeViolatesNothing, livesViolateNothing } from './sound-lives.ts'
+import { assertLifePasses, assertLivesPass } from './sound-lives.ts'
 
 const freshLives = 4
 /** The nightly run covers their full length. */
@@ -16,7 +16,7 @@ describe('lives of whole clusters', () => {
   test(`${freshLives} that nobody has lived before`, async (t) => {
     const from = Date.now()
     t.diagnostic(`seeds ${from} to ${from + freshLives - 1}`)
-    await livesViolateNothing(pool, from, freshLives, {})
+    await assertLivesPass(pool, from, freshLives, {})
   })
 
   test('the same seed gives the same life, to the last message', async () => {
@@ -50,6 +50,6 @@ describe('the first minute of each regression seed', { concurrency: pool.workers
     const { seed, override } = lifeOf(failed)
     const durationMs = Math.min(keptMsMax, override.durationMs ?? keptMsMax)
     const task = { seed, override: { ...override, durationMs } }
-    test(`seed ${seed}: ${failed.found}`, () => lifeViolatesNothing(pool, task))
+    test(`seed ${seed}: ${failed.found}`, () => assertLifePasses(pool, task))
   }
 })

@@ -1,6 +1,6 @@
 import { after, test } from 'node:test'
 import { LifePool } from './runner-pool.ts'
-import { livesViolateNothing } from './sound-lives.ts'
+import { assertLivesPass } from './sound-lives.ts'
 
 const lives = 6
 /** Shortened for a smoke test. `npm run sim` runs full lives. */
@@ -10,4 +10,4 @@ const pool = new LifePool()
 after(() => pool.close())
 
 test(`nothing goes wrong in the first minutes of ${lives} clusters`, () =>
-  livesViolateNothing(pool, 1, lives, shorter))
+  assertLivesPass(pool, 1, lives, shorter))

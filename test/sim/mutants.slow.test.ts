@@ -4,11 +4,15 @@ import { huntMutant } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
 /** Different checks kill these within a few lives. `npm run sim:mutants` runs all mutants. */
-const noticedSoon = ['acknowledged-before-written', 'past-over-unseen', 'cancelled-session-goes-on']
+const killedQuickly = [
+  'acknowledged-before-written',
+  'context-covers-unseen',
+  'cancelled-session-continues'
+]
 const livesMax = 40
 
 describe('lives or the designated test kill the mutant', () => {
-  for (const name of noticedSoon) {
+  for (const name of killedQuickly) {
     test(name, async () => {
       const mutant = mutants.find((candidate) => candidate.name === name)
       assert.ok(mutant)

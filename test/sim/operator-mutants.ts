@@ -14,7 +14,7 @@ export const operatorMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'cancelled-repair-goes-on',
+    name: 'cancelled-repair-continues',
     rule: 'A cancelled repair writes no more rows.',
     edits: [
       {
@@ -48,7 +48,7 @@ export const operatorMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'failed-exchange-counts-as-done',
+    name: 'failed-session-counts-as-done',
     rule: 'Sessions are counted by outcome.',
     test: 'test/server/node/metrics/failure-metrics.test.ts',
     edits: [

@@ -9,7 +9,7 @@ import type { FaultEvent } from './fault-injector.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import type { SimNode } from './sim-node.ts'
-import { answerInTime, patienceMs } from './timeouts.ts'
+import { answerInTime, waitLimitMs } from './timeouts.ts'
 import { bucket } from './written-values.ts'
 
 export interface OperatorsOptions {
@@ -139,7 +139,7 @@ export class Operators {
     const shipped = () => shippedBy(runs.status(id).counters)
     this.#after(1, () => {
       const before = shipped()
-      this.#after(patienceMs, () => {
+      this.#after(waitLimitMs, () => {
         if (shipped() === before) return
         this.#options.violation(
           'operators',
@@ -164,7 +164,7 @@ export class Operators {
     const { cluster, violation } = this.#options
     this.#note(`${node.id} is asked ${what}`)
     const onLate = () =>
-      violation('deadline', `${node.id}, asked ${what}, has not answered within ${patienceMs} ms`)
+      violation('deadline', `${node.id}, asked ${what}, has not answered within ${waitLimitMs} ms`)
     try {
       await answerInTime(cluster, node, work(), { onLate })
       return true

@@ -54,7 +54,7 @@ export class OtherCluster {
   async judge(): Promise<readonly string[]> {
     const cluster = this.#cluster
     if (!(await cluster.untilReady(readyLimitMs))) return ['the other cluster is not ready again']
-    const wrong = [this.#options.cluster, cluster].flatMap((one) => this.#strangersIn(one))
+    const wrong = [this.#options.cluster, cluster].flatMap((one) => this.#foreignMembersIn(one))
     for (const key of this.#options.keys) {
       const read = cluster.nodeAt(0).data.get(bucket, key, { r: 'all' })
       const { siblings } = await cluster.settle(read)
@@ -65,7 +65,7 @@ export class OtherCluster {
     return wrong
   }
 
-  #strangersIn(cluster: SimCluster): string[] {
+  #foreignMembersIn(cluster: SimCluster): string[] {
     const own = cluster.nodes.map(({ address }) => address)
     return cluster.nodes.flatMap(({ id, node }) => {
       const members = [...(node?.cluster.metadata.members.values() ?? [])]

@@ -34,7 +34,7 @@ export function withoutClusterIds(image: DiskImage): DiskImage {
 function hearing(events: ConnectionEvents): ConnectionEvents {
   return {
     onOpen: () => events.onOpen(),
-    onMessage: (message) => events.onMessage(withoutNews(message)),
+    onMessage: (message) => events.onMessage(withoutNewFields(message)),
     onDrain: () => events.onDrain(),
     onClose: (reason) => events.onClose(reason)
   }
@@ -44,11 +44,11 @@ function sending(connection: Connection): Connection {
   return {
     channel: connection.channel,
     remote: connection.remote,
-    send: (message) => connection.send(withoutNews(message)),
+    send: (message) => connection.send(withoutNewFields(message)),
     close: (reason) => connection.close(reason)
   }
 }
 
-function withoutNews(message: Uint8Array): Uint8Array {
+function withoutNewFields(message: Uint8Array): Uint8Array {
   return toBinary(linkMessage, fromBinary(linkMessage, message, { readUnknownFields: false }))
 }

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 import {
-  busyComparisons,
+  busySessions,
   forgottenProofs,
   hintsThatChange,
   hintsThatExpire,
@@ -10,7 +10,7 @@ import {
   slowHintsOfDeleted
 } from './situations.ts'
 
-const arrival = 'repair/ingest/ingest-rule.ts'
+const ingestRule = 'repair/ingest/ingest-rule.ts'
 const collection = 'repair/tombstones/collection.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'
@@ -55,7 +55,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'report-ignores-hints-elsewhere',
+    name: 'report-ignores-remote-hints',
     rule: "A report stays below the dots in other members' hints.",
     test: 'test/repair/hints/hinted-handoff.slow.test.ts',
     edits: [
@@ -152,7 +152,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'past-not-proven',
+    name: 'context-not-proven',
     rule: 'A tombstone is collected only after its causal context is proven too.',
     situation: slowHintsOfDeleted,
     edits: [
@@ -166,7 +166,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'proven-though-unequal',
     rule: 'A proof requires two equal replicas.',
-    situation: busyComparisons,
+    situation: busySessions,
     edits: [
       {
         file: 'repair/anti-entropy/initiator/partition-progress.ts',
@@ -197,9 +197,9 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'hot-leaf-taken-for-equal',
+    name: 'hot-leaf-counts-as-equal',
     rule: 'A difference too recent to repair prevents the proof of its partition.',
-    situation: busyComparisons,
+    situation: busySessions,
     edits: [
       {
         file: 'repair/anti-entropy/initiator/leaf-repair.ts',
@@ -209,41 +209,41 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'watermark-ignored-on-arrival',
+    name: 'watermark-ignored-on-ingest',
     rule: 'A missing version below the watermark is ingested only after a peer check.',
     situation: oldDisks,
     edits: [
       {
-        file: arrival,
+        file: ingestRule,
         find: 'if (watermark.size === 0 || !arriving.some',
         replace: 'if (watermark.size >= 0 || !arriving.some'
       }
     ]
   },
   {
-    name: 'own-absence-concludes',
+    name: 'peer-check-skipped',
     rule: "A version's absence on one replica does not replace the peer check.",
     situation: forgottenProofs,
     edits: [
       {
-        file: arrival,
+        file: ingestRule,
         find: "? 'take' : conclusions.get(formatDot(dot))",
         replace: "? 'take' : (conclusions.get(formatDot(dot)) ?? 'quarantine')"
       }
     ]
   },
   {
-    name: 'part-of-a-row-taken',
+    name: 'partial-ingest',
     rule: 'An object is ingested whole or not at all.',
     situation: forgottenProofs,
     edits: [
       {
-        file: arrival,
+        file: ingestRule,
         find: "  if (refused) return { kind: 'refuse', suspects }\n",
         replace: "  if (refused && versions.length === 0) return { kind: 'refuse', suspects }\n"
       },
       {
-        file: arrival,
+        file: ingestRule,
         find: "  if (suspects.length > 0) return { kind: 'askPeers', suspects }\n",
         replace:
           "  if (suspects.length > 0 && versions.length === 0) return { kind: 'askPeers', suspects }\n"
@@ -263,7 +263,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'behind-and-reading',
+    name: 'old-disk-serves-reads',
     rule: "A node whose disk is behind its peers' proofs serves no reads.",
     situation: oldDisks,
     edits: [
@@ -286,7 +286,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'reads-before-hearing',
+    name: 'startup-read-gate-open',
     rule: 'A restarted node serves no reads until it has the watermarks of its reachable peers.',
     situation: oldDisks,
     edits: [
@@ -331,7 +331,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'crashed-node-is-sure',
+    name: 'crashed-node-votes',
     rule: 'A node that may have lost its copy in a crash does not vote against its peers.',
     test: 'test/repair/ingest/ingest.test.ts',
     edits: [
@@ -343,7 +343,7 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'cancelled-session-goes-on',
+    name: 'cancelled-session-continues',
     rule: 'A cancelled session ends and writes no more rows.',
     test: 'test/repair/anti-entropy/faults.test.ts',
     edits: [

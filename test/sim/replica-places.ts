@@ -2,7 +2,7 @@ import { majority } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
-export class ReplicaPlaces {
+export class ReplicaPlacement {
   readonly #counts: readonly number[]
   readonly total: number
 

@@ -37,7 +37,7 @@ interface Thread {
 const lifeCpuMsMaxDefault = 60_000
 const pollMsDefault = 30_000
 /** Bounds the wait for a deadlocked thread, which uses no CPU time. */
-const looksMax = 60
+const pollsMax = 60
 const heapMebibytesMax = 1024
 /** With a small young generation, garbage collection takes 8 % of the time. */
 const youngMebibytes = 192
@@ -109,7 +109,7 @@ export class LifePool {
       })
       const { user, system } = await worker.cpuUsage(before)
       if (thread.job !== job) return
-      if ((user + system) / 1000 > this.#lifeCpuMsMax || look === looksMax) break
+      if ((user + system) / 1000 > this.#lifeCpuMsMax || look === pollsMax) break
     }
     if (thread.job !== job) return
     this.#threads.delete(thread)

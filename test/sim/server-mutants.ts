@@ -43,7 +43,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'proof-that-old-nodes-cannot-make',
+    name: 'handshake-signs-new-fields',
     rule: 'A handshake with the previous release authenticates only the fields that release knows.',
     situation: mixedReleases,
     edits: [
@@ -91,7 +91,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'carried-out-late',
+    name: 'forwarded-write-applied-late',
     rule: 'A forwarded write is not started after its sender has timed out.',
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
@@ -182,7 +182,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'repeated-request-carried-out',
+    name: 'duplicate-request-executed',
     rule: 'A duplicate request is executed once.',
     edits: [
       {
@@ -193,7 +193,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'begun-after-a-stall',
+    name: 'write-started-after-pause',
     rule: 'After a process pause, a node starts no write that may have timed out.',
     test: 'test/server/requests/write/writing.test.ts',
     edits: [
@@ -205,7 +205,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'passed-on-again',
+    name: 'forwarded-twice',
     rule: 'A forwarded write with an unknown outcome is not forwarded again.',
     edits: [
       {
@@ -251,7 +251,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'hint-confirmed-in-silence',
+    name: 'hint-acknowledged-unannounced',
     rule: 'A hint counts for a write only after all nodes know the hint holders of its target.',
     test: returnedReplicasTest,
     edits: [
@@ -263,7 +263,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'old-word-taken',
+    name: 'stale-hint-announcement-used',
     rule: "A peer's announcement of its hints expires.",
     test: returnedReplicasTest,
     edits: [
@@ -283,7 +283,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'failure-taken-for-nothing',
+    name: 'failure-counts-as-not-found',
     rule: 'A failed replica read does not count as not found.',
     edits: [
       {
@@ -295,7 +295,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'failure-taken-for-acknowledged',
+    name: 'failure-counts-as-acknowledged',
     rule: 'A replica that did not answer a write has not acknowledged it.',
     edits: [
       {
@@ -379,7 +379,7 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'page-passes-over-a-key',
+    name: 'page-skips-a-key',
     rule: 'A page that has no room for a key ends before it.',
     edits: [
       {

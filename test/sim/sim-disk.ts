@@ -35,7 +35,7 @@ export class SimDisk {
   readonly #random: SeededRandom
   readonly #writeMs: SimDiskOptions['writeMs']
   readonly #history = new Map<string, Buffer>()
-  readonly #turnedOld = new Set<string>()
+  readonly #rolledBack = new Set<string>()
   #image: DiskImage
   #hintRows: number
   #unsynced: Unsynced[] = []
@@ -206,8 +206,8 @@ export class SimDisk {
   }
 
   /** Whether the row was ever rolled back. */
-  hasTurnedOld(row: Buffer): boolean {
-    return this.#turnedOld.has(row.toString('latin1'))
+  wasRolledBack(row: Buffer): boolean {
+    return this.#rolledBack.has(row.toString('latin1'))
   }
 
   /** Silently corrupts one data row. Returns false if there is none. */
@@ -220,7 +220,7 @@ export class SimDisk {
     const value =
       how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : this.#history.get(id)
     if (value === undefined) return false
-    if (how === 'old') this.#turnedOld.add(id)
+    if (how === 'old') this.#rolledBack.add(id)
     if (value === null) {
       this.#image.delete(id)
       await this.#level?.del(key)

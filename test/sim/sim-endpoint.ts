@@ -1,5 +1,5 @@
 import type { Channel, Connection, ConnectionEvents } from '../../core/ports.ts'
-import type { Parcel, SimWire } from './sim-wire.ts'
+import type { Packet, SimWire } from './sim-wire.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
 /** One node process on the network. It receives no events after a crash. */
@@ -7,7 +7,7 @@ export interface SimHost {
   readonly name: string
   isAlive: boolean
   /** Events deferred during a pause. */
-  readonly untold: (() => void)[]
+  readonly deferred: (() => void)[]
 }
 
 /** The part of the network that an endpoint uses. */
@@ -124,10 +124,10 @@ export class SimEndpoint implements Connection {
     this.#drain()
   }
 
-  receive(parcel: Parcel): void {
-    if (parcel.kind === 'message') this.#peer?.hasArrived(parcel.bytes.length)
+  receive(packet: Packet): void {
+    if (packet.kind === 'message') this.#peer?.hasArrived(packet.bytes.length)
     if (this.#state === 'closed' || !this.host.isAlive) return
-    switch (parcel.kind) {
+    switch (packet.kind) {
       case 'accepted':
         this.opened()
         break
@@ -135,13 +135,13 @@ export class SimEndpoint implements Connection {
         this.finish('the connection was refused')
         break
       case 'message':
-        this.#receiveMessage(parcel.bytes)
+        this.#receiveMessage(packet.bytes)
         break
       case 'room':
         this.#drain()
         break
       case 'close':
-        this.finish(parcel.reason)
+        this.finish(packet.reason)
         break
     }
   }
@@ -171,7 +171,7 @@ export class SimEndpoint implements Connection {
   /** Delivers an event now, or after the host's pause. */
   #tell(what: () => void): void {
     if (!this.host.isAlive) return
-    if (this.#network.isPaused(this.host.name)) this.host.untold.push(() => this.#tell(what))
+    if (this.#network.isPaused(this.host.name)) this.host.deferred.push(() => this.#tell(what))
     else what()
   }
 
@@ -179,10 +179,10 @@ export class SimEndpoint implements Connection {
   hasArrived(bytes: number): void {
     const hadRoom = this.#hasRoom()
     this.#inFlightBytes -= bytes + messageOverheadBytes
-    if (this.#isFull && !hadRoom && this.#hasRoom()) this.#peer?.tellOfRoom()
+    if (this.#isFull && !hadRoom && this.#hasRoom()) this.#peer?.sendWindowUpdate()
   }
 
-  tellOfRoom(): void {
+  sendWindowUpdate(): void {
     this.#outgoing.send({ kind: 'room' })
   }
 

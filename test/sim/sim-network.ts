@@ -11,7 +11,7 @@ import type {
 import type { SeededRandom } from './seeded-random.ts'
 import { type EndpointNetwork, SimEndpoint, type SimHost } from './sim-endpoint.ts'
 import { type LatencyRange, SimTopology } from './sim-topology.ts'
-import { type Parcel, SimWire } from './sim-wire.ts'
+import { type Packet, SimWire } from './sim-wire.ts'
 import { TraceDigest } from './trace-digest.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
@@ -96,7 +96,7 @@ export class SimNetwork implements EndpointNetwork {
 
   /** Returns the transport of one node process. Call it again after a crash. */
   transportFor(nodeName: string): Transport {
-    const host = this.#hosts.get(nodeName) ?? { name: nodeName, isAlive: true, untold: [] }
+    const host = this.#hosts.get(nodeName) ?? { name: nodeName, isAlive: true, deferred: [] }
     this.#hosts.set(nodeName, host)
     return {
       listen: (address, acceptor) => this.#listen(host, address, acceptor),
@@ -165,7 +165,7 @@ export class SimNetwork implements EndpointNetwork {
   resume(nodeName: string): void {
     if (!this.#topology.isPaused(nodeName)) return
     this.#topology.resume(nodeName)
-    for (const tell of this.#hosts.get(nodeName)?.untold.splice(0) ?? []) tell()
+    for (const tell of this.#hosts.get(nodeName)?.deferred.splice(0) ?? []) tell()
     for (const link of this.#linksOf(nodeName)) for (const wire of link.wires) wire.resume()
   }
 
@@ -179,7 +179,7 @@ export class SimNetwork implements EndpointNetwork {
   }
 
   /** Simulates a process crash: peers see their connections close after a delay. */
-  crash(nodeName: string, untoldMs = 0): void {
+  crash(nodeName: string, detectionDelayMs = 0): void {
     const host = this.#hosts.get(nodeName)
     if (host === undefined) return
     for (const [address, listener] of this.#listeners) {
@@ -188,7 +188,7 @@ export class SimNetwork implements EndpointNetwork {
     for (const { dialer, acceptor } of [...this.#links]) {
       for (const endpoint of [dialer, acceptor]) {
         if (endpoint?.host === host) {
-          endpoint.reset(untoldMs + this.#random.between(0, resetDelayMsMax))
+          endpoint.reset(detectionDelayMs + this.#random.between(0, resetDelayMsMax))
         }
       }
     }
@@ -262,13 +262,13 @@ export class SimNetwork implements EndpointNetwork {
     const address = this.#resolve(dialed)
     const acceptorNode = this.#owners.get(address) ?? address
     const name = `${host.name}>${acceptorNode}#${++this.#linkCount}`
-    const forward = new SimWire(this.time, this.#topology.path(host.name, acceptorNode), (parcel) =>
-      this.#arriveAtAcceptor(link, backward, address, parcel)
+    const forward = new SimWire(this.time, this.#topology.path(host.name, acceptorNode), (packet) =>
+      this.#arriveAtAcceptor(link, backward, address, packet)
     )
     const backward = new SimWire(
       this.time,
       this.#topology.path(acceptorNode, host.name),
-      (parcel) => dialer.receive(parcel)
+      (packet) => dialer.receive(packet)
     )
     const dialer = new SimEndpoint(this, forward, { name, host, channel, remote: address })
     const wires = [forward, backward]
@@ -300,9 +300,9 @@ export class SimNetwork implements EndpointNetwork {
     }, this.#connectTimeoutMs)
   }
 
-  #arriveAtAcceptor(link: Link, backward: SimWire, address: string, parcel: Parcel): void {
-    if (parcel.kind !== 'connect') {
-      link.acceptor?.receive(parcel)
+  #arriveAtAcceptor(link: Link, backward: SimWire, address: string, packet: Packet): void {
+    if (packet.kind !== 'connect') {
+      link.acceptor?.receive(packet)
       return
     }
     const listener = this.#listeners.get(address)

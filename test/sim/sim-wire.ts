@@ -1,7 +1,7 @@
 import type { VirtualTime } from './virtual-time.ts'
 
 /** A unit of transmission on a connection. */
-export type Parcel =
+export type Packet =
   | { readonly kind: 'connect' }
   | { readonly kind: 'accepted' }
   | { readonly kind: 'refused' }
@@ -15,8 +15,8 @@ export interface Path {
   latencyMs(): number
 }
 
-interface Travelling {
-  readonly parcel: Parcel
+interface InFlight {
+  readonly packet: Packet
   readonly atMs: number
 }
 
@@ -27,11 +27,11 @@ interface Travelling {
 export class SimWire {
   readonly #time: VirtualTime
   readonly #path: Path
-  readonly #deliver: (parcel: Parcel) => void
-  #queue: Travelling[] = []
+  readonly #deliver: (packet: Packet) => void
+  #queue: InFlight[] = []
   #isMoving = false
 
-  constructor(time: VirtualTime, path: Path, deliver: (parcel: Parcel) => void) {
+  constructor(time: VirtualTime, path: Path, deliver: (packet: Packet) => void) {
     this.#time = time
     this.#path = path
     this.#deliver = deliver
@@ -41,9 +41,9 @@ export class SimWire {
     return this.#queue.length
   }
 
-  send(parcel: Parcel, extraDelayMs = 0): void {
+  send(packet: Packet, extraDelayMs = 0): void {
     const atMs = this.#time.nowMs + this.#path.latencyMs() + extraDelayMs
-    this.#queue.push({ parcel, atMs })
+    this.#queue.push({ packet, atMs })
     this.#move()
   }
 
@@ -69,7 +69,7 @@ export class SimWire {
     if (this.#path.isCut()) return
     const first = this.#queue.shift()
     if (first === undefined) return
-    this.#deliver(first.parcel)
+    this.#deliver(first.packet)
     this.#move()
   }
 }

@@ -182,7 +182,7 @@ export const oldRows: Situation = (drawn) => {
 }
 
 /** Many partially replicated writes under constant anti-entropy. */
-export const busyComparisons: Situation = ({ faults, healing }) => ({
+export const busySessions: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   nodes: 3,
   hotKeys: 2,
@@ -281,7 +281,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   oldRows,
   oldDisks,
   salvagedDisks,
-  busyComparisons,
+  busySessions,
   mixedReleases,
   bucketsThatChange,
   regionsThatFail,

@@ -4,7 +4,7 @@ import type { LifePool } from './runner-pool.ts'
 import { describeFailure } from './runner-report.ts'
 
 /** Runs the lives of these seeds and asserts that they pass. */
-export async function livesViolateNothing(
+export async function assertLivesPass(
   pool: LifePool,
   from: number,
   count: number,
@@ -12,13 +12,13 @@ export async function livesViolateNothing(
 ): Promise<void> {
   let next = from
   const liveOn = async () => {
-    while (next < from + count) await lifeViolatesNothing(pool, { seed: next++, override })
+    while (next < from + count) await assertLifePasses(pool, { seed: next++, override })
   }
   await Promise.all(Array.from({ length: pool.workers }, liveOn))
 }
 
 /** Asserts that the life did some work and violated no invariant. */
-export async function lifeViolatesNothing(pool: LifePool, task: LifeTask): Promise<void> {
+export async function assertLifePasses(pool: LifePool, task: LifeTask): Promise<void> {
   const { report } = await pool.run(task)
   if (report.violations.length > 0) assert.fail(describeFailure(task, report, null))
   assert.ok(report.operations > 0, `seed ${task.seed} did no work`)

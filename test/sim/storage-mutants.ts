@@ -12,7 +12,7 @@ const ingest = 'repair/ingest/ingest.ts'
 /** Mutants of dots, versions, rows and batches. */
 export const storageMutants: readonly Mutant[] = [
   {
-    name: 'salvage-keeps-knowledge',
+    name: 'salvage-keeps-proofs',
     rule: 'A salvage drops checkpoints and proofs.',
     situation: salvagedDisks,
     edits: [
@@ -115,7 +115,7 @@ export const storageMutants: readonly Mutant[] = [
     edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
   },
   {
-    name: 'past-over-unseen',
+    name: 'context-covers-unseen',
     rule: 'A new version covers superseded versions, but no unseen sibling.',
     edits: [
       {
@@ -126,7 +126,7 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'receipt-of-the-past',
+    name: 'receipt-covers-unseen',
     rule: 'The context of a client excludes versions that unseen siblings superseded.',
     test: 'test/storage/versions/apply-write.test.ts',
     edits: [
@@ -216,7 +216,7 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'lww-by-arrival',
+    name: 'lww-by-delivery-order',
     rule: 'Last-write-wins orders by timestamp, not by delivery.',
     edits: [
       {
@@ -238,7 +238,7 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'arrival-overwrites',
+    name: 'ingest-overwrites',
     rule: 'Ingest merges incoming versions and never overwrites local ones.',
     edits: [
       {

@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Node } from '../../server/node/node.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
-export const patienceMs = 15_000
+export const waitLimitMs = 15_000
 
 /**
  * Applies a client timeout, because a crashed node never answers. Calls `onLate` if a running node misses the deadline.
@@ -11,7 +11,7 @@ export function answerInTime<T>(
   { time, nodes }: SimCluster,
   node: Node,
   answer: Promise<T>,
-  { onLate, withinMs = patienceMs }: { readonly onLate: () => void; readonly withinMs?: number }
+  { onLate, withinMs = waitLimitMs }: { readonly onLate: () => void; readonly withinMs?: number }
 ): Promise<T> {
   const host = nodes.find(({ id }) => id === node.id)
   const life = host?.lives

@@ -96,7 +96,7 @@ export class VirtualTime {
         const nextMs = this.#events.nextMs
         if (nextMs > untilMs || nextMs === Number.POSITIVE_INFINITY) return false
         this.#nowMs = nextMs
-        if (++this.#eventCount % eventsPerBreath === 0) await takeBreath()
+        if (++this.#eventCount % eventsPerBreath === 0) await yieldToEventLoop()
         this.#events.take()?.()
       }
     } finally {
@@ -119,6 +119,6 @@ function settle(): Promise<void> {
 }
 
 /** Yields to the real event loop, for signals, thread messages and test timeouts. */
-function takeBreath(): Promise<void> {
+function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

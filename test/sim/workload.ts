@@ -11,11 +11,11 @@ import { keepsHintsOf, keyNamed } from './disk-inspection.ts'
 import { type Confirmation, KeyHistory, type WriteId, type WriteRecord } from './key-history.ts'
 import { type LifeParameters, loosestMode } from './life-parameters.ts'
 import { Lister } from './lister.ts'
-import { ReplicaPlaces } from './replica-places.ts'
+import { ReplicaPlacement } from './replica-places.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import type { SimNode } from './sim-node.ts'
-import { answerInTime, patienceMs } from './timeouts.ts'
+import { answerInTime, waitLimitMs } from './timeouts.ts'
 import { wallClockStartMs } from './virtual-time.ts'
 import { bucket, idOf, idsOf, payloadOf } from './written-values.ts'
 
@@ -23,7 +23,7 @@ const rememberedMax = 12
 const burstMax = 4
 const returnReadsMs = 4000
 /** The longest transit time of a request between nodes. */
-const onItsWayMs = 2000
+const transitMsMax = 2000
 const hastyMs = [5, 50, 300]
 /** How far a response may exceed its timeout. */
 const lateMsMax = 100
@@ -82,7 +82,7 @@ export class Workload {
   readonly #expiry: SeededRandom
   readonly #wishes: SeededRandom
   readonly #conditions: Conditions
-  readonly #places: ReplicaPlaces
+  readonly #places: ReplicaPlacement
   /** The maximum clock skew between two nodes. */
   readonly #clocksApartMs: number
   readonly #knowledge: Knowledge[] = []
@@ -96,7 +96,7 @@ export class Workload {
     this.#expiry = options.cluster.random.fork('expiry')
     this.#wishes = options.cluster.random.fork('wishes')
     this.#conditions = new Conditions(this.#wishes)
-    this.#places = new ReplicaPlaces(options.parameters.replicas)
+    this.#places = new ReplicaPlacement(options.parameters.replicas)
     const { hotKeys, coldKeys, clockOffsetMaxMs, driftPpmMax, faults } = options.parameters
     const driftMs = (2 * driftPpmMax * driftingMs) / 1e6
     this.#clocksApartMs =
@@ -216,7 +216,7 @@ export class Workload {
     const request = { r, context: before?.token, sloppy: this.#sloppy(), timeoutMs }
     try {
       const answer = node.data.get(bucket, history.name, request)
-      const withinMs = timeoutMs === undefined ? patienceMs : timeoutMs + lateMsMax
+      const withinMs = timeoutMs === undefined ? waitLimitMs : timeoutMs + lateMsMax
       const view = await this.#answerOf(node, history, answer, withinMs)
       this.#checkQuorum(node, history, `a read with r=${r}`, r, view.answered)
       const shown = this.#judge(node, history, view, asked, `read r=${r}`, before?.seen)
@@ -296,8 +296,8 @@ export class Workload {
   ): void {
     const { collected, violation } = this.#options
     // A single replica cannot detect a rolled-back row before the scrub, or an old disk while it is isolated.
-    if (view.answered <= 1 && (this.#hasTurnedOld(history.name) || isAnyAlone())) return
-    for (const { value } of collected.revived(history.name, view.siblings, invokedMs)) {
+    if (view.answered <= 1 && (this.#wasRolledBack(history.name) || isAnyAlone())) return
+    for (const { value } of collected.resurrected(history.name, view.siblings, invokedMs)) {
       const id = value === null ? 'a value' : idOf(value)
       violation('resurrection', `${node.id} shows ${id}, whose tombstone was collected`, history)
     }
@@ -325,15 +325,15 @@ export class Workload {
       const givenUpMs = history.givenUpMs(id)
       if (givenUpMs === null) continue
       const lateMs = timeMs - wallClockStartMs - givenUpMs
-      if (lateMs <= this.#clocksApartMs + onItsWayMs) continue
+      if (lateMs <= this.#clocksApartMs + transitMsMax) continue
       const detail = `${node} shows ${id}, which was applied ${lateMs} ms after its client gave up`
       this.#options.violation('late', detail, history)
     }
   }
 
-  #hasTurnedOld(name: string): boolean {
+  #wasRolledBack(name: string): boolean {
     const { row } = keyOf(Buffer.from(bucket), Buffer.from(name))
-    return this.#options.cluster.nodes.some(({ disk }) => disk.hasTurnedOld(row))
+    return this.#options.cluster.nodes.some(({ disk }) => disk.wasRolledBack(row))
   }
 
   /** Returns a probe for whether a replica may have been isolated: it had reached no other replica since its start. */
@@ -585,7 +585,7 @@ export class Workload {
     const isReplica = this.#replicasOf(history).includes(coordinator)
     if (isReplica && life !== undefined && life === this.#lives().get(coordinator)) {
       record.coordinator = `${coordinator}/${life}`
-      if (this.#options.copiesLost() === 0) history.carryAlong(record, confirmation)
+      if (this.#options.copiesLost() === 0) history.confirmEarlierWrites(record, confirmation)
     }
     this.#options.onAcknowledged(history)
     this.#remember(history, context, new Set([...record.seen, record.id]))
@@ -628,7 +628,7 @@ export class Workload {
     node: Node,
     history: KeyHistory | undefined,
     answer: Promise<T>,
-    withinMs = patienceMs
+    withinMs = waitLimitMs
   ): Promise<T> {
     const onLate = () => {
       const detail = `${node.id} has not answered within ${withinMs} ms`

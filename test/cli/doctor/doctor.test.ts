@@ -212,8 +212,8 @@ test('unreachable peers: a member that does not answer is a failure of the clust
   const doubted = (await examine(t, [sound, { ...sound, doubts: ['n1'] }]))('reachability')
   assert.equal(doubted.outcome, 'fail')
   assert.match(doubted.finding, /n1 is down as seen by n2/)
-  const nobody = checksOf(await run(['doctor', '--json', '--node', deadAddress]))
-  const unreached = nobody.get('reachability')
+  const unreachable = checksOf(await run(['doctor', '--json', '--node', deadAddress]))
+  const unreached = unreachable.get('reachability')
   assert.deepEqual([unreached?.outcome, unreached?.isAboutCluster], ['fail', false])
 })
 

@@ -73,9 +73,9 @@ describe('an incoming version', () => {
 
   test('needs a peer check in a damaged partition only if it is live', () => {
     const doubting = { ...siblings, inDoubt: true }
-    const buried = version(3, { tombstone: true, value: null, size: 0 })
-    const taken = decideIngest([], [buried], doubting)
-    assert.deepEqual(taken, { kind: 'take', versions: [buried], quarantined: [] })
+    const deleted = version(3, { tombstone: true, value: null, size: 0 })
+    const taken = decideIngest([], [deleted], doubting)
+    assert.deepEqual(taken, { kind: 'take', versions: [deleted], quarantined: [] })
     assert.equal(decideIngest([], [version(3)], doubting).kind, 'askPeers')
   })
 

@@ -48,7 +48,7 @@ function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
 describe('a proven version that the replica lacks', () => {
   const prepared = async () => {
     const replica = await openReplica(await memoryDatabase())
-    const versions = await writtenElsewhere('ghost')
+    const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     const floor = replica.watermarks.vector(0)
     return { replica, versions, floor }
@@ -61,7 +61,7 @@ describe('a proven version that the replica lacks', () => {
     assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
     assert.equal(replica.store.read(key), null)
     const [entry] = await replica.quarantine.list(10)
-    assert.equal(String(replica.quarantine.get(entry?.id ?? '')?.version.value), 'ghost')
+    assert.equal(String(replica.quarantine.get(entry?.id ?? '')?.version.value), 'resurrected')
     assert.equal(entry?.from, 'n2')
     assert.equal(replica.ingest.counters.resurrections, 1)
   })
@@ -80,7 +80,7 @@ describe('a proven version that the replica lacks', () => {
     const { replica, versions, floor } = await prepared()
     replica.answers.set('n3', { vote: 'has', floor })
     assert.deepEqual(await replica.ingest.receive(key, versions, 'n2'), { kind: 'taken' })
-    assert.deepEqual(valuesOf(replica.store, key), ['ghost'])
+    assert.deepEqual(valuesOf(replica.store, key), ['resurrected'])
     assert.equal(replica.ingest.counters.regained, 1)
   })
 
@@ -101,7 +101,7 @@ describe('a proven version that the replica lacks', () => {
 
   test('is refused and stays with the sender if the quarantine is full', async () => {
     const replica = await openReplica(await memoryDatabase(), 10)
-    const versions = await writtenElsewhere('ghost')
+    const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
     const outcome = await replica.ingest.receive(key, versions, 'n2')
@@ -111,7 +111,7 @@ describe('a proven version that the replica lacks', () => {
 
   test('counts as quarantined if the full quarantine has it already', async () => {
     const replica = await openReplica(await memoryDatabase(), 400)
-    const versions = await writtenElsewhere('ghost')
+    const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     replica.answers.set('n3', { vote: 'lacks', floor: replica.watermarks.vector(0) })
     // The sender may have crashed before it got the first answer.
@@ -123,14 +123,14 @@ describe('a proven version that the replica lacks', () => {
 
   test('leaves the row of the sender, and the rest stays', async () => {
     const replica = await openReplica(await memoryDatabase())
-    const versions = await writtenElsewhere('ghost', 'sibling')
+    const versions = await writtenElsewhere('resurrected', 'sibling')
     await replica.ingest.receive(key, versions, null)
-    const resurrections = versions.filter(({ value }) => String(value) === 'ghost')
+    const resurrections = versions.filter(({ value }) => String(value) === 'resurrected')
     const dots = resurrections.map(({ dot }) => dot)
     await replica.ingest.quarantine(key, dots)
     assert.deepEqual(valuesOf(replica.store, key), ['sibling'])
-    const [aside] = await replica.quarantine.list(10, '')
-    assert.equal(aside?.from, 'n1', 'this node is the one that still had it')
+    const [quarantined] = await replica.quarantine.list(10, '')
+    assert.equal(quarantined?.from, 'n1', 'this node is the one that still had it')
   })
 })
 
@@ -146,8 +146,8 @@ describe('the row of an encoded object', () => {
   }
 
   test('equals the encoding of the merged versions', async () => {
-    const arrivals = fc.tuple(causalHistories('siblings'), fc.nat(), fc.nat())
-    const law = fc.asyncProperty(arrivals, async ([history, one, other]) => {
+    const inputs = fc.tuple(causalHistories('siblings'), fc.nat(), fc.nat())
+    const law = fc.asyncProperty(inputs, async ([history, one, other]) => {
       const objects = statesOf(history, [one, other]).filter((object) => object.length > 0)
       const row = await rowOf(objects, true)
       assert.deepEqual(row, await rowOf(objects, false))
@@ -169,7 +169,7 @@ describe('a node that is asked about a version that it lacks', () => {
     checkRows: (watermarks: OpenedReplica['watermarks']) => Promise<boolean>
   ) => {
     const replica = await openReplica(await memoryDatabase(), undefined, checkRows)
-    const versions = await writtenElsewhere('ghost')
+    const versions = await writtenElsewhere('resurrected')
     prove(replica, versions)
     const dots = versions.map(({ dot }) => dot)
     return (await replica.ingest.votes(key, dots)).votes
@@ -224,7 +224,7 @@ describe('a restarted node', () => {
   test('keeps its proofs and its quarantine', async () => {
     const database = await memoryDatabase()
     const before = await openReplica(database)
-    const versions = await writtenElsewhere('ghost')
+    const versions = await writtenElsewhere('resurrected')
     const table = prove(before, versions)
     before.answers.set('n3', { vote: 'lacks', floor: before.watermarks.vector(0) })
     await before.ingest.receive(key, versions, 'n2')
@@ -289,12 +289,16 @@ describe('collection', () => {
     await replica.ingest.receive(key, versions, null)
     prove(replica, versions)
     replica.clock.nowMs += 1000
-    put(replica.store, keyOf('another'), writeOf('minted'))
+    put(replica.store, keyOf('another'), writeOf('written'))
     await replica.settle()
     const { incarnation } = replica.store.dotGenerator
     await collection.collectSome(Infinity)
     assert.equal(replica.store.read(key), null)
-    assert.notEqual(replica.store.dotGenerator.incarnation, incarnation, 'it may have minted there')
+    assert.notEqual(
+      replica.store.dotGenerator.incarnation,
+      incarnation,
+      'it may have written there'
+    )
   })
 
   test('counts a row once even if the next one meets backpressure', async ({ mock }) => {

@@ -13,7 +13,7 @@ const timers = { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
 interface Node {
   readonly watermarks: Watermarks
   readonly startupGate: StartupReadGate
-  readonly exchange: ReportGossip
+  readonly gossip: ReportGossip
   readonly asked: ReportRequest[]
 }
 
@@ -32,7 +32,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     isReachable: () => true,
     timers
   })
-  const exchange = new ReportGossip({
+  const gossip = new ReportGossip({
     watermarks,
     startupGate,
     partitions,
@@ -46,13 +46,13 @@ function openNode(selfId: string, peer: () => Node): Node {
     isUp: () => true,
     request: async (_peer, body) => {
       asked.push(body)
-      return peer().exchange.answer(body, selfId)
+      return peer().gossip.answer(body, selfId)
     },
     timers,
     random: { fraction: () => 0, bytes: (length) => Buffer.alloc(length) },
     pollMs: 1000
   })
-  return { watermarks, startupGate, exchange, asked }
+  return { watermarks, startupGate, gossip, asked }
 }
 
 test('one round of gossip fetches all watermarks of a peer, however many differ', async () => {
@@ -63,7 +63,7 @@ test('one round of gossip fetches all watermarks of a peer, however many differ'
     const report = { member: 'n2', upTo: partition + 1, lower: new Map() }
     peer.watermarks.noteProof([partition], 'n1', new Map([['incarnat', report]]))
   }
-  assert.equal(await back.exchange.gossipWith('n2'), true)
+  assert.equal(await back.gossip.gossipWith('n2'), true)
   assert.equal(back.startupGate.hasHeard('n2'), true)
   assert.deepEqual(
     numbers.filter((partition) => !back.watermarks.isBehind(partition)),

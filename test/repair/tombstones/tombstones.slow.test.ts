@@ -15,7 +15,7 @@ const settings = (graceMs = 1000) => [
 ]
 const put = { contentType: 'text/plain', meta: [] }
 const keys = ['a', 'b', 'c', 'd', 'e']
-const patienceMs = 120_000
+const waitLimitMs = 120_000
 
 async function startCluster(seed: number, graceMs?: number): Promise<SimCluster> {
   const cluster = new SimCluster({ seed, nodes: 3, settings: settings(graceMs) })
@@ -81,7 +81,7 @@ describe('tombstones in a simulated cluster', () => {
     assert.equal(await cluster.untilReady(60_000), true)
     const isDone = await cluster.time.runUntil(
       () => cluster.nodes.slice(0, 2).every((node) => collectedBy(node) === keys.length),
-      patienceMs
+      waitLimitMs
     )
     assert.equal(isDone, true, 'all tombstones go')
     assert.deepEqual(await statesOf(cluster), ['none'])
@@ -96,13 +96,13 @@ describe('tombstones in a simulated cluster', () => {
       node?.repair.collection.counts.waitingForGrace === keys.length
     const isProven = () => cluster.nodes.every(({ node }) => node !== null && !isHeldUp(node))
     const isReady = () => isProven() && cluster.nodes.every(hasAll)
-    assert.equal(await cluster.time.runUntil(isReady, patienceMs), true)
+    assert.equal(await cluster.time.runUntil(isReady, waitLimitMs), true)
     const [first, , third] = cluster.nodes
     assert.ok(first && third)
     await cluster.settle(third.stop())
     third.replaceDisk(new Map())
     void third.start()
-    assert.equal(await cluster.time.runUntil(() => hasAll(third), patienceMs), true)
+    assert.equal(await cluster.time.runUntil(() => hasAll(third), waitLimitMs), true)
     assert.deepEqual(rootsOf(third), rootsOf(first))
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
@@ -115,7 +115,7 @@ describe('tombstones in a simulated cluster', () => {
     const before = third?.disk.copy()
     assert.ok(third && before)
     await deleteAll(cluster)
-    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), waitLimitMs), true)
     await cluster.time.advance(201_000 - cluster.time.nowMs)
     await cluster.settle(third.stop())
     third.replaceDisk(before)
@@ -133,7 +133,7 @@ describe('tombstones in a simulated cluster', () => {
     const before = third?.disk.copy()
     assert.ok(third && before)
     await deleteAll(cluster)
-    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), waitLimitMs), true)
     await cluster.settle(third.stop())
     third.replaceDisk(before)
     void third.start()
@@ -163,7 +163,7 @@ describe('tombstones in a simulated cluster', () => {
     const before = third?.disk.copy()
     assert.ok(third && before)
     await deleteAll(cluster)
-    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), waitLimitMs), true)
     await cluster.settle(third.stop())
     third.replaceDisk(before)
     void third.start()
@@ -218,7 +218,7 @@ describe('tombstones in a simulated cluster', () => {
     const isGone = () =>
       cluster.nodes.reduce((sum, each) => sum + collectedBy(each), 0) === 3 &&
       cluster.nodes.every((each) => each.node?.isReady)
-    assert.equal(await cluster.time.runUntil(isGone, patienceMs), true)
+    assert.equal(await cluster.time.runUntil(isGone, waitLimitMs), true)
     for (const index of cluster.nodes.keys()) assert.equal((await read(index)).state, 'none')
 
     // An unreachable replica may hold the version that the reader saw.
@@ -243,19 +243,19 @@ describe('tombstones in a simulated cluster', () => {
       etags.set(key, etag)
     }
     await deleteAll(cluster)
-    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), patienceMs), true)
+    assert.equal(await cluster.time.runUntil(() => allCollected(cluster), waitLimitMs), true)
     await cluster.settle(third.stop())
     third.replaceDisk(before)
     void third.start()
     assert.equal(await cluster.untilReady(60_000), true)
     await cluster.time.advance(60_000)
     assert.deepEqual(await statesOf(cluster), ['none'])
-    const aside = await cluster.settle(cluster.nodeAt(2).quarantine.list(100))
-    assert.deepEqual(aside.map(({ key }) => key).sort(), keys)
-    for (const { key, etag } of aside) assert.equal(etag, etags.get(key), 'as it was read')
+    const quarantined = await cluster.settle(cluster.nodeAt(2).quarantine.list(100))
+    assert.deepEqual(quarantined.map(({ key }) => key).sort(), keys)
+    for (const { key, etag } of quarantined) assert.equal(etag, etags.get(key), 'as it was read')
     assert.equal(cluster.nodeAt(2).replica.watermarks.partitionsBehind, 0)
 
-    const [one] = aside
+    const [one] = quarantined
     assert.ok(one)
     const { quarantine } = cluster.nodeAt(2)
     // Two concurrent requests restore it once.

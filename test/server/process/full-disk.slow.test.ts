@@ -66,11 +66,13 @@ describe('a disk that another program has filled completely', () => {
     const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
     await assert.rejects(cluster.settle(changeBucket(node, 'b', lww)), { code: 'disk_full' })
     assert.equal(node.cluster.propertiesOf('b').conflict, 'siblings')
-    const [aside] = await cluster.settle(node.quarantine.list(1))
-    assert.ok(aside)
-    await assert.rejects(cluster.settle(node.quarantine.restore(aside.id)), { code: 'disk_full' })
+    const [quarantined] = await cluster.settle(node.quarantine.list(1))
+    assert.ok(quarantined)
+    await assert.rejects(cluster.settle(node.quarantine.restore(quarantined.id)), {
+      code: 'disk_full'
+    })
     await cluster.empty()
-    await cluster.settle(node.quarantine.restore(aside.id))
+    await cluster.settle(node.quarantine.restore(quarantined.id))
     await cluster.settle(cluster.full.stop())
     void cluster.full.start()
     assert.ok(await cluster.untilReady(60_000))

@@ -47,9 +47,9 @@ async function refusal(
 ): Promise<{ ending: Ending; said: readonly string[] }> {
   const node = new ServerProcess({ ...settings('refused'), ...other })
   node.spawn()
-  const impatience = setTimeout(() => node.signal('SIGKILL'), 10_000)
+  const watchdog = setTimeout(() => node.signal('SIGKILL'), 10_000)
   const ending = await node.ended
-  clearTimeout(impatience)
+  clearTimeout(watchdog)
   const lines = node.log.filter(({ level }) => level === undefined).map(({ msg }) => msg)
   return { ending, said: lines }
 }

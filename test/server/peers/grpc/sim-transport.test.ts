@@ -6,7 +6,7 @@ import type { TransportHarness } from './transport-bench.ts'
 import { transportSuite } from './transport-suite.ts'
 
 const messageBytesMax = 8 * 1024 * 1024
-const patienceMs = 60_000
+const waitLimitMs = 60_000
 
 for (const seed of [1, 2, 3]) {
   transportSuite(`simulated transport, seed ${seed}`, async (): Promise<TransportHarness> => {
@@ -19,10 +19,10 @@ for (const seed of [1, 2, 3]) {
       deadAddress: '10.0.0.3:9801',
       messageBytesMax,
       until: async (condition) => {
-        assert.ok(await time.runUntil(condition, patienceMs), 'the condition holds in time')
+        assert.ok(await time.runUntil(condition, waitLimitMs), 'the condition holds in time')
       },
       stop: async () => {
-        await time.advance(patienceMs)
+        await time.advance(waitLimitMs)
         assert.equal(time.pendingCount, 0, 'nothing is left to happen')
       }
     }
