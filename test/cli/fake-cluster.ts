@@ -68,13 +68,7 @@ export async function startCluster(
       if (request.url === '/admin/hints') return sendJson(response, 200, member.hints ?? [])
       if (request.url === '/livez') return sendJson(response, 200, {})
       if (request.url === '/admin/ring') {
-        const held = [
-          { id: 0, replicas: ['n1', 'n2'], pending: [] },
-          { id: 1, replicas: ['n2', 'n1'], pending: ['n3'] },
-          { id: 2, replicas: ['n1', 'n2'], pending: [] }
-        ]
-        const partitions = member.homeless === true ? [{ id: 0, replicas: [], pending: [] }] : held
-        return sendJson(response, 200, { epoch: 'e1', partitions })
+        return sendJson(response, 200, ringOf(member))
       }
       return sendJson(response, 200, {
         node: {
@@ -92,4 +86,14 @@ export async function startCluster(
     urls.push(node.url)
   }
   return { urls }
+}
+
+function ringOf(member: FakeMember) {
+  const held = [
+    { id: 0, replicas: ['n1', 'n2'], pending: [] },
+    { id: 1, replicas: ['n2', 'n1'], pending: ['n3'] },
+    { id: 2, replicas: ['n1', 'n2'], pending: [] }
+  ]
+  const partitions = member.homeless === true ? [{ id: 0, replicas: [], pending: [] }] : held
+  return { epoch: 'e1', partitions }
 }

@@ -13,88 +13,12 @@ const others = nodeIds.filter((id) => id !== 'n3')
 export function composeSuite(command: readonly string[], version: string): void {
   describe(`${command.join(' ')} ${version}`, () => {
     const cluster = new ComposeCluster(command, `anneal-test-${randomBytes(4).toString('hex')}`)
-    const data = new KnownData(cluster)
 
     before(() => cluster.run('build', '--quiet', 'n1'))
     after(() => cluster.remove())
 
-    test('the image is small and runs as a numeric user', async () => {
-      const format = '{{.Size}} {{.Config.User}}'
-      const [size, user] = (await runCommand(['docker', 'image', 'inspect', '-f', format, image]))
-        .trim()
-        .split(' ')
-      assert.ok(Number(size) < imageBytesMax, `${size} bytes`)
-      assert.equal(user, '1000:1000')
-    })
-
-    test('a missing secret file prevents the start, and the error names it', async () => {
-      cluster.secretFile = '/nowhere/cluster-secret'
-      const { code, stdout, stderr } = await cluster.try('up', '--detach')
-      assert.notEqual(code, 0)
-      assert.match(`${stdout}${stderr}`, /\/nowhere\/cluster-secret/)
-      await cluster.try('down', '--volumes')
-    })
-
-    test('five nodes with default settings are healthy within a minute', async (t) => {
-      cluster.secretFile = null
-      await cluster.run('up', '--detach')
-      t.diagnostic(`${await cluster.untilHealthy(nodeIds, healthyMs)} s`)
-    })
-
-    test('a container has no privileges and a read-only file system', async () => {
-      const script = `
-        const { readFileSync, writeFileSync } = require('node:fs')
-        const status = readFileSync('/proc/self/status', 'utf8')
-        const field = (name) => status.match(new RegExp(name + ':\\\\s+(\\\\S+)'))[1]
-        let refusal = 'none'
-        try { writeFileSync('/app/file', '') } catch ({ code }) { refusal = code }
-        console.log(process.getuid(), field('CapBnd'), field('NoNewPrivs'), refusal)`
-      const [user, capabilities, noNewPrivileges, refusal] = (await cluster.evaluate('n1', script))
-        .trim()
-        .split(' ')
-      assert.equal(user, '1000')
-      assert.equal(Number.parseInt(capabilities ?? '', 16), 0)
-      assert.equal(noNewPrivileges, '1')
-      assert.equal(refusal, 'EROFS')
-    })
-
-    test('a value put on one node can be read from all', async () => {
-      for (let key = 0; key < 10; key++) await data.put('n1', `key-${key}`)
-      for (const id of nodeIds) await data.expect(id)
-    })
-
-    test('a killed node that lost its volume recovers its data', async () => {
-      await runCommand(['docker', 'kill', await cluster.container('n3')])
-      await cluster.run('rm', '--force', 'n3')
-      await runCommand(['docker', 'volume', 'rm', cluster.volume('n3')])
-      await data.put('n1', 'while n3 was dead')
-      await cluster.run('up', '--detach', 'n3')
-      await cluster.untilHealthy(nodeIds, healthyMs)
-      await data.expectHealed()
-    })
-
-    test('a disconnected node is marked down and rejoins', async () => {
-      const container = await cluster.container('n3')
-      await runCommand(['docker', 'network', 'disconnect', cluster.network, container])
-      await cluster.until('n1', '/admin/status', sees('n3', false), healedMs)
-      await data.put('n1', 'while n3 was cut off')
-      // Peers need the alias to resolve the node's name.
-      const connect = ['docker', 'network', 'connect', '--alias', 'n3']
-      await runCommand([...connect, cluster.network, container])
-      for (const id of others) {
-        await cluster.until(id, '/admin/status', sees('n3', true), healedMs)
-      }
-      await data.expectHealed()
-      for (const id of nodeIds) await data.expect(id)
-    })
-
-    test('the data survives a graceful restart of the cluster', async () => {
-      await cluster.run('stop')
-      for (const id of nodeIds) assert.equal(await cluster.inspect(id, '{{.State.ExitCode}}'), '0')
-      await cluster.run('start')
-      await cluster.untilHealthy(nodeIds, healthyMs)
-      for (const id of nodeIds) await data.expect(id)
-    })
+    startupTests(cluster)
+    recoveryTests(cluster)
 
     test('removal leaves no container, volume or network', async () => {
       await cluster.remove()
@@ -105,6 +29,90 @@ export function composeSuite(command: readonly string[], version: string): void 
         assert.equal(await runCommand(list), '', kind)
       }
     })
+  })
+}
+
+function startupTests(cluster: ComposeCluster): void {
+  test('the image is small and runs as a numeric user', async () => {
+    const format = '{{.Size}} {{.Config.User}}'
+    const [size, user] = (await runCommand(['docker', 'image', 'inspect', '-f', format, image]))
+      .trim()
+      .split(' ')
+    assert.ok(Number(size) < imageBytesMax, `${size} bytes`)
+    assert.equal(user, '1000:1000')
+  })
+
+  test('a missing secret file prevents the start, and the error names it', async () => {
+    cluster.secretFile = '/nowhere/cluster-secret'
+    const { code, stdout, stderr } = await cluster.try('up', '--detach')
+    assert.notEqual(code, 0)
+    assert.match(`${stdout}${stderr}`, /\/nowhere\/cluster-secret/)
+    await cluster.try('down', '--volumes')
+  })
+
+  test('five nodes with default settings are healthy within a minute', async (t) => {
+    cluster.secretFile = null
+    await cluster.run('up', '--detach')
+    t.diagnostic(`${await cluster.untilHealthy(nodeIds, healthyMs)} s`)
+  })
+
+  test('a container has no privileges and a read-only file system', async () => {
+    const script = `
+        const { readFileSync, writeFileSync } = require('node:fs')
+        const status = readFileSync('/proc/self/status', 'utf8')
+        const field = (name) => status.match(new RegExp(name + ':\\\\s+(\\\\S+)'))[1]
+        let refusal = 'none'
+        try { writeFileSync('/app/file', '') } catch ({ code }) { refusal = code }
+        console.log(process.getuid(), field('CapBnd'), field('NoNewPrivs'), refusal)`
+    const [user, capabilities, noNewPrivileges, refusal] = (await cluster.evaluate('n1', script))
+      .trim()
+      .split(' ')
+    assert.equal(user, '1000')
+    assert.equal(Number.parseInt(capabilities ?? '', 16), 0)
+    assert.equal(noNewPrivileges, '1')
+    assert.equal(refusal, 'EROFS')
+  })
+}
+
+function recoveryTests(cluster: ComposeCluster): void {
+  const data = new KnownData(cluster)
+
+  test('a value put on one node can be read from all', async () => {
+    for (let key = 0; key < 10; key++) await data.put('n1', `key-${key}`)
+    for (const id of nodeIds) await data.expect(id)
+  })
+
+  test('a killed node that lost its volume recovers its data', async () => {
+    await runCommand(['docker', 'kill', await cluster.container('n3')])
+    await cluster.run('rm', '--force', 'n3')
+    await runCommand(['docker', 'volume', 'rm', cluster.volume('n3')])
+    await data.put('n1', 'while n3 was dead')
+    await cluster.run('up', '--detach', 'n3')
+    await cluster.untilHealthy(nodeIds, healthyMs)
+    await data.expectHealed()
+  })
+
+  test('a disconnected node is marked down and rejoins', async () => {
+    const container = await cluster.container('n3')
+    await runCommand(['docker', 'network', 'disconnect', cluster.network, container])
+    await cluster.until('n1', '/admin/status', sees('n3', false), healedMs)
+    await data.put('n1', 'while n3 was cut off')
+    // Peers need the alias to resolve the node's name.
+    const connect = ['docker', 'network', 'connect', '--alias', 'n3']
+    await runCommand([...connect, cluster.network, container])
+    for (const id of others) {
+      await cluster.until(id, '/admin/status', sees('n3', true), healedMs)
+    }
+    await data.expectHealed()
+    for (const id of nodeIds) await data.expect(id)
+  })
+
+  test('the data survives a graceful restart of the cluster', async () => {
+    await cluster.run('stop')
+    for (const id of nodeIds) assert.equal(await cluster.inspect(id, '{{.State.ExitCode}}'), '0')
+    await cluster.run('start')
+    await cluster.untilHealthy(nodeIds, healthyMs)
+    for (const id of nodeIds) await data.expect(id)
   })
 }
 

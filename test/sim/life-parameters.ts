@@ -125,8 +125,6 @@ export interface LifeParameters {
 
 export function drawParameters(seed: number): LifeParameters {
   const random = new SeededRandom(seed).fork('parameters')
-  const sometimes = (probability: number, rate: number) =>
-    random.chance(probability) ? random.between(rate / 4, rate) : 0
   const lossyFault = random.chance(0.5) ? 'none' : random.pick(lossyFaults)
   const nodesAtMost = random.pick([3, 3, 3, 4, 4, 5, 5, 6, 7])
   const releases = new SeededRandom(seed).fork('releases')
@@ -160,8 +158,8 @@ export function drawParameters(seed: number): LifeParameters {
     clockOffsetMaxMs: random.pick([0, 100, 60_000]),
     driftPpmMax: random.pick([0, 200]),
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
-    loseProbability: sometimes(0.3, 0.02),
-    repeatProbability: sometimes(0.4, 0.1),
+    loseProbability: sometimes(random, 0.3, 0.02),
+    repeatProbability: sometimes(random, 0.4, 0.1),
     incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
     pausesPerMinute: drawPauses(new SeededRandom(seed).fork('pauses')),
     regionCutsPerMinute: new SeededRandom(seed).fork('region cuts').pick([0, 1, 3]),
@@ -179,18 +177,27 @@ export function drawParameters(seed: number): LifeParameters {
     meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,
     lossyFault,
-    faults: {
-      crash: sometimes(0.7, 4),
-      restart: sometimes(0.4, 2),
-      cut: sometimes(0.5, 3),
-      split: sometimes(0.3, 1),
-      clog: sometimes(0.3, 2),
-      clockJump: sometimes(0.3, 1),
-      diskError: sometimes(0.2, 1),
-      diskFull: sometimes(0.2, 1),
-      lossy: lossyFault === 'none' ? 0 : random.between(0.5, 4)
-    },
+    faults: drawFaults(random, lossyFault),
     healing: drawHealing(new SeededRandom(seed).fork('healing'), nodesAtMost)
+  }
+}
+
+/** Draws a rate of up to `rate` with the given probability, and zero otherwise. */
+function sometimes(random: SeededRandom, probability: number, rate: number): number {
+  return random.chance(probability) ? random.between(rate / 4, rate) : 0
+}
+
+function drawFaults(random: SeededRandom, lossyFault: LossyFault): FaultRates {
+  return {
+    crash: sometimes(random, 0.7, 4),
+    restart: sometimes(random, 0.4, 2),
+    cut: sometimes(random, 0.5, 3),
+    split: sometimes(random, 0.3, 1),
+    clog: sometimes(random, 0.3, 2),
+    clockJump: sometimes(random, 0.3, 1),
+    diskError: sometimes(random, 0.2, 1),
+    diskFull: sometimes(random, 0.2, 1),
+    lossy: lossyFault === 'none' ? 0 : random.between(0.5, 4)
   }
 }
 

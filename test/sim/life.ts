@@ -148,6 +148,10 @@ class Life {
             note: (text) => this.#faults.note(text)
           })
     this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
+    this.#watchNodes()
+  }
+
+  #watchNodes(): void {
     this.#cluster.onNodeUp = (node) => {
       this.#watchIngest(node)
       this.#checkAllCopies()

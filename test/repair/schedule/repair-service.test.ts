@@ -22,8 +22,30 @@ interface Begun extends SessionRequest {
   end(outcome: SessionOutcome): void
 }
 
+/** Decides how a session ends. Null leaves it running. */
+type Script = (begun: Begun) => SessionOutcome | null
+
+function startSession(request: SessionRequest, time: VirtualTime, begun: Begun[], script?: Script) {
+  let end: (outcome: SessionOutcome) => void = () => {}
+  const done = new Promise<SessionOutcome>((resolve) => {
+    end = resolve
+  })
+  const one: Begun = { ...request, atMs: time.nowMs, cancelled: '', end }
+  begun.push(one)
+  const answer = (script ?? ((asked) => doneOutcome(asked.partitions)))(one)
+  if (answer !== null) time.timers.set(() => end(answer), 100)
+  return {
+    ended: done,
+    counters: noCounters,
+    cancel: (reason: string) => {
+      one.cancelled = reason
+      end(failedOutcome(reason, 'cancelled'))
+    }
+  }
+}
+
 /** Node n1 of three. The test decides how its sessions end. */
-function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | null } = {}) {
+function setUp(options: { readonly answer?: Script } = {}) {
   const time = new VirtualTime()
   const begun: Begun[] = []
   const down = new Set<string>()
@@ -68,24 +90,7 @@ function setUp(options: { readonly answer?: (begun: Begun) => SessionOutcome | n
       }
     },
     refreshReports: async () => {},
-    startSession: (request) => {
-      let end: (outcome: SessionOutcome) => void = () => {}
-      const done = new Promise<SessionOutcome>((resolve) => {
-        end = resolve
-      })
-      const one: Begun = { ...request, atMs: time.nowMs, cancelled: '', end }
-      begun.push(one)
-      const answer = (options.answer ?? ((asked) => doneOutcome(asked.partitions)))(one)
-      if (answer !== null) time.timers.set(() => end(answer), 100)
-      return {
-        ended: done,
-        counters: noCounters,
-        cancel: (reason) => {
-          one.cancelled = reason
-          end(failedOutcome(reason, 'cancelled'))
-        }
-      }
-    },
+    startSession: (request) => startSession(request, time, begun, options.answer),
     keysIn: () => 0,
     createResponder: () => ({
       inProgress: [],

@@ -107,6 +107,40 @@ interface Operation {
   >
 }
 
+const apiCalls = [
+  'delete /admin/quarantine/{id}',
+  'delete /admin/repair/{id}',
+  'delete /buckets/{bucket}',
+  'delete /kv/{bucket}/{key}',
+  'get /admin/events',
+  'get /admin/hints',
+  'get /admin/keys/{bucket}/{key}',
+  'get /admin/quarantine',
+  'get /admin/repair',
+  'get /admin/repair/{id}',
+  'get /admin/ring',
+  'get /admin/status',
+  'get /admin/trees',
+  'get /buckets',
+  'get /buckets/{bucket}',
+  'get /kv/batch',
+  'get /kv/{bucket}',
+  'get /kv/{bucket}/{key}',
+  'get /livez',
+  'get /metrics',
+  'get /readyz',
+  'head /kv/{bucket}/{key}',
+  'post /admin/hints/flush',
+  'post /admin/keys/{bucket}/{key}/repair',
+  'post /admin/quarantine/{id}/restore',
+  'post /admin/repair',
+  'post /admin/repair/pause',
+  'post /admin/repair/resume',
+  'post /kv/batch',
+  'put /buckets/{bucket}',
+  'put /kv/{bucket}/{key}'
+]
+
 test('the description of the API has every call with its parameters and its answers', async () => {
   const answer = await send(n1, 'GET', '/openapi.json')
   assert.match(answer.headers['content-type'] ?? '', /^application\/json/)
@@ -116,39 +150,7 @@ test('the description of the API has every call with its parameters and its answ
   const calls = Object.entries(paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method} ${path}`)
   )
-  assert.deepEqual(calls.sort(), [
-    'delete /admin/quarantine/{id}',
-    'delete /admin/repair/{id}',
-    'delete /buckets/{bucket}',
-    'delete /kv/{bucket}/{key}',
-    'get /admin/events',
-    'get /admin/hints',
-    'get /admin/keys/{bucket}/{key}',
-    'get /admin/quarantine',
-    'get /admin/repair',
-    'get /admin/repair/{id}',
-    'get /admin/ring',
-    'get /admin/status',
-    'get /admin/trees',
-    'get /buckets',
-    'get /buckets/{bucket}',
-    'get /kv/batch',
-    'get /kv/{bucket}',
-    'get /kv/{bucket}/{key}',
-    'get /livez',
-    'get /metrics',
-    'get /readyz',
-    'head /kv/{bucket}/{key}',
-    'post /admin/hints/flush',
-    'post /admin/keys/{bucket}/{key}/repair',
-    'post /admin/quarantine/{id}/restore',
-    'post /admin/repair',
-    'post /admin/repair/pause',
-    'post /admin/repair/resume',
-    'post /kv/batch',
-    'put /buckets/{bucket}',
-    'put /kv/{bucket}/{key}'
-  ])
+  assert.deepEqual(calls.sort(), apiCalls)
   for (const [path, operations] of Object.entries(paths)) {
     for (const [method, { summary, tags, parameters = [], responses }] of Object.entries(
       operations

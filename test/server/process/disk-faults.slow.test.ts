@@ -64,9 +64,8 @@ function afterLast(pattern: RegExp): number {
   return node.log.findLastIndex(({ msg }) => pattern.test(msg)) + 1
 }
 
-test('a disk that fills up refuses values early, serves reads, and takes values again once keys are deleted, or space is freed', {
-  skip
-}, async (t) => {
+/** Fills the disk with values and tracks the acknowledged ones. */
+function diskFiller() {
   const stored = new Map<string, Buffer>()
   let number = 0
   /** Writes until a write is refused. */
@@ -93,7 +92,13 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
       assert.ok(read.status === 200 && read.body.equals(value), `${path}: ${describe(read)}`)
     }
   }
+  return { stored, assertFull, assertAllThere }
+}
 
+test('a disk that fills up refuses values early, serves reads, and takes values again once keys are deleted, or space is freed', {
+  skip
+}, async (t) => {
+  const { stored, assertFull, assertAllThere } = diskFiller()
   await assertFull()
   const atFirst = stored.size
   t.diagnostic(

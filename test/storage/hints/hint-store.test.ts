@@ -156,6 +156,16 @@ test('every scan reports unreadable hint files', async () => {
   assert.deepEqual(unreadable, [corrupt])
 })
 
+function assertHolds(hints: HintStore, owed: ReadonlyMap<string, Versions>, message: string): void {
+  for (const target of targets) {
+    for (const key of keys) {
+      const held = hints.get(target, key)?.versions ?? []
+      const wanted = owed.get(idOf(target, key)) ?? []
+      for (const version of wanted) assert.ok(isKnownTo(held, version), message)
+    }
+  }
+}
+
 describe('hints', () => {
   it('are deleted only when their exact object was acknowledged, across crashes', async () => {
     const law = fc.asyncProperty(causalHistories('siblings'), steps, async (history, list) => {
@@ -204,13 +214,7 @@ describe('hints', () => {
           at = await open(database)
           database.holding = true
         }
-        for (const target of targets) {
-          for (const key of keys) {
-            const held = at.hints.get(target, key)?.versions ?? []
-            const wanted = owed.get(idOf(target, key)) ?? []
-            for (const version of wanted) assert.ok(isKnownTo(held, version), step.kind)
-          }
-        }
+        assertHolds(at.hints, owed, step.kind)
         assert.ok(at.hints.isReady)
       }
       const incarnations = new Set(history.states.flat().map(({ dot }) => incarnationOf(dot.actor)))

@@ -17,8 +17,11 @@ export function transportSuite(name: string, factory: TransportFactory): void {
     })
   }
   describe(`${name}: opening`, () => openingLaws(law))
+  describe(`${name}: connecting`, () => connectingLaws(law))
   describe(`${name}: messages`, () => messageLaws(law))
+  describe(`${name}: messages at the limits`, () => limitLaws(law))
   describe(`${name}: closing`, () => closingLaws(law))
+  describe(`${name}: closing abruptly`, () => abruptClosingLaws(law))
   describe(`${name}: listening`, () => listeningLaws(law))
 }
 
@@ -61,7 +64,9 @@ function openingLaws(law: Law): void {
       assert.match(dialed.recorder.closeReason ?? '', /is not an address/)
     }
   })
+}
 
+function connectingLaws(law: Law): void {
   law('may be cancelled before it opened', async (bench) => {
     const listener = await bench.listen()
     const dialed = bench.dial(listener.address)
@@ -146,7 +151,9 @@ function messageLaws(law: Law): void {
       assert.ok(message.equals(dialed.recorder.messages[0] ?? Buffer.of(1)))
     })
   }
+}
 
+function limitLaws(law: Law): void {
   law('that are too large end the connection with a reason, from either side', async (bench) => {
     const listener = await bench.listen()
     for (const side of [0, 1] as const) {
@@ -218,7 +225,9 @@ function closingLaws(law: Law): void {
     )
     await bench.roundTrip()
   })
+}
 
+function abruptClosingLaws(law: Law): void {
   law('in the middle of traffic leaves a prefix of the sent messages', async (bench) => {
     const listener = await bench.listen()
     const [dialed, accepted] = await bench.connect(listener)
