@@ -354,5 +354,5 @@ export class FaultInjector {
 }
 
 function names(nodes: readonly SimNode[]): string {
-  return nodes.length === 0 ? 'nobody' : nodes.map(({ id }) => id).join(' ')
+  return nodes.length === 0 ? 'no node' : nodes.map(({ id }) => id).join(' ')
 }

@@ -92,7 +92,7 @@ export class HealingCheck {
       })
     const begun = new Set(inProgress())
     return () => {
-      const left = inProgress().find((exchange) => begun.has(exchange))
+      const left = inProgress().find((session) => begun.has(session))
       return left === undefined ? null : `the session of ${left} is still running`
     }
   }

@@ -43,7 +43,7 @@ export interface ReadObservation {
   /** The writes that the read returned. */
   readonly shown: readonly WriteId[]
   readonly replicas: number
-  /** Per region, the replicas that did not answer plus those that lost data. Absent if regions are not checked. */
+  /** Per region, the replicas that did not answer plus the nodes that lost data. Absent if regions are not checked. */
   readonly unheard?: readonly number[]
   /** Hints count as replicas of a write up to this total. Absent if hints may be unreachable. */
   readonly copiesMax?: number

@@ -55,7 +55,7 @@ export interface LifeReport {
 const readyLimitMs = 120_000
 const operationLimitMs = 60_000
 const boundsEveryMs = 5000
-const claimsEveryMs = 1000
+const watermarkPollMs = 1000
 /** How long watermarks are polled after the last fault. The final check catches later errors. */
 const watermarkChecksMs = 60_000
 const triesMax = 3
@@ -285,8 +285,8 @@ class Life {
   /** Checks that only superseded versions are quarantined, unless a disk has lost data. */
   async #checkQuarantine(): Promise<void> {
     for (const { id, replica } of this.#nodes) {
-      const aside = await this.#cluster.settle(replica.quarantine.list(100))
-      for (const { id: entry, key } of aside) {
+      const quarantined = await this.#cluster.settle(replica.quarantine.list(100))
+      for (const { id: entry, key } of quarantined) {
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
         const value = replica.quarantine.get(entry)?.version.value ?? null
         if (value === null || history?.mayBeOverwritten(idOf(value))) continue
@@ -423,7 +423,7 @@ class Life {
       this.#checkNoNodeIsBehind()
       if (this.#cluster.time.nowMs < this.#parameters.durationMs + watermarkChecksMs)
         this.#watchWatermarks()
-    }, claimsEveryMs)
+    }, watermarkPollMs)
   }
 
   /** Checks that versions below a watermark are on all replicas, unless a disk has lost data. */

@@ -13,7 +13,7 @@ const pool = new LifePool()
 after(() => pool.close())
 
 describe('lives of whole clusters', () => {
-  test(`${freshLives} that nobody has lived before`, async (t) => {
+  test(`${freshLives} fresh seeds`, async (t) => {
     const from = Date.now()
     t.diagnostic(`seeds ${from} to ${from + freshLives - 1}`)
     await assertLivesPass(pool, from, freshLives, {})

@@ -26,14 +26,14 @@ export async function huntMutant(
   const tree = createMutatedTree(mutant)
   const pool = new LifePool({ ...poolOptions, root: tree.root })
   let next = 1
-  const noticed: LifeReport[] = []
+  const failures: LifeReport[] = []
   const liveOn = async () => {
     // Lower seeds run to completion, so that the result does not depend on the number of threads.
-    while (next <= livesMax && noticed.length === 0) {
+    while (next <= livesMax && failures.length === 0) {
       const seed = next++
       const override = mutant.situation?.(drawParameters(seed)) ?? {}
       const { report } = await pool.run({ seed, override })
-      if (report.violations.length > 0) noticed.push(report)
+      if (report.violations.length > 0) failures.push(report)
     }
   }
   try {
@@ -42,7 +42,7 @@ export async function huntMutant(
     await pool.close()
     tree.remove()
   }
-  const [report = null] = noticed.sort((a, b) => a.seed - b.seed)
+  const [report = null] = failures.sort((a, b) => a.seed - b.seed)
   return { lives: report?.seed ?? null, report, test: null, seconds: secondsSince(startedMs) }
 }
 
@@ -51,8 +51,8 @@ async function huntByTest(mutant: Mutant, test: string, startedMs: number): Prom
   try {
     const { passed, failed } = await runTest(tree.root, test)
     if (passed === 0) throw new Error(`no test of ${test} passes with mutant "${mutant.name}"`)
-    const noticed = failed > 0 ? test : null
-    return { lives: null, report: null, test: noticed, seconds: secondsSince(startedMs) }
+    const killedBy = failed > 0 ? test : null
+    return { lives: null, report: null, test: killedBy, seconds: secondsSince(startedMs) }
   } finally {
     tree.remove()
   }

@@ -36,18 +36,18 @@ async function main(): Promise<number> {
   const workers = values.workers === undefined ? {} : { workers: Number(values.workers) }
   const results: object[] = []
   let survivors = 0
-  if (!values.json) console.log(row(['mutant', 'broken rule', 'lives', 'seconds', 'noticed as']))
+  if (!values.json) console.log(row(['mutant', 'broken rule', 'lives', 'seconds', 'killed by']))
   for (const mutant of mutants) {
     if (names !== undefined && !names.includes(mutant.name)) continue
     const { lives, report, test, seconds } = await huntMutant(mutant, { livesMax, ...workers })
     const [violation] = report?.violations ?? []
     if (lives === null && test === null) survivors++
     const { name, rule } = mutant
-    const noticed = violation?.invariant ?? test
-    results.push({ name, rule, lives, noticed, detail: violation?.detail, seconds })
+    const killedBy = violation?.invariant ?? test
+    results.push({ name, rule, lives, killedBy, detail: violation?.detail, seconds })
     const lived = mutant.test === undefined ? String(lives ?? `> ${livesMax}`) : '-'
     const cells = [name, rule, lived, seconds.toFixed(1)]
-    if (!values.json) console.log(row([...cells, noticed ?? 'NOT NOTICED']))
+    if (!values.json) console.log(row([...cells, killedBy ?? 'SURVIVED']))
   }
   if (values.json) console.log(JSON.stringify(results, null, 2))
   else console.log(`${results.length} mutants, ${survivors} survived ${livesMax} lives`)
@@ -55,10 +55,10 @@ async function main(): Promise<number> {
 }
 
 /** Formats a table row and wraps a long rule. */
-function row([name = '', rule = '', lives = '', seconds = '', noticed = '']: string[]): string {
+function row([name = '', rule = '', lives = '', seconds = '', killedBy = '']: string[]): string {
   const lines = wrap(rule)
   const [first = ''] = lines
-  const end = [lives.padStart(6), seconds.padStart(8), ` ${noticed}`].join(' ')
+  const end = [lives.padStart(6), seconds.padStart(8), ` ${killedBy}`].join(' ')
   return [
     `${name.padEnd(nameCells)} ${first.padEnd(ruleCells)} ${end}`,
     ...lines.slice(1).map((line) => `${' '.repeat(nameCells)} ${line}`)

@@ -8,7 +8,7 @@ export const wallClockStartMs = Date.UTC(2026, 0, 1)
 /** All times are multiples of 1/1024 ms, so that sums are exact and rounding never fires a timer early. */
 export const ticksPerMs = 1024
 
-const eventsPerBreath = 4096
+const eventsPerYield = 4096
 
 /**
  * A deterministic discrete-event scheduler. Time advances only on request, events run by time and then by insertion,
@@ -96,7 +96,7 @@ export class VirtualTime {
         const nextMs = this.#events.nextMs
         if (nextMs > untilMs || nextMs === Number.POSITIVE_INFINITY) return false
         this.#nowMs = nextMs
-        if (++this.#eventCount % eventsPerBreath === 0) await yieldToEventLoop()
+        if (++this.#eventCount % eventsPerYield === 0) await yieldToEventLoop()
         this.#events.take()?.()
       }
     } finally {

@@ -24,7 +24,7 @@ const burstMax = 4
 const returnReadsMs = 4000
 /** The longest transit time of a request between nodes. */
 const transitMsMax = 2000
-const hastyMs = [5, 50, 300]
+const shortTimeoutsMs = [5, 50, 300]
 /** How far a response may exceed its timeout. */
 const lateMsMax = 100
 /** Longer than any life. */
@@ -80,7 +80,7 @@ export class Workload {
   readonly #options: WorkloadOptions
   readonly #random: SeededRandom
   readonly #expiry: SeededRandom
-  readonly #wishes: SeededRandom
+  readonly #optionRandom: SeededRandom
   readonly #conditions: Conditions
   readonly #places: ReplicaPlacement
   /** The maximum clock skew between two nodes. */
@@ -94,8 +94,8 @@ export class Workload {
     this.#options = options
     this.#random = options.cluster.random.fork('workload')
     this.#expiry = options.cluster.random.fork('expiry')
-    this.#wishes = options.cluster.random.fork('wishes')
-    this.#conditions = new Conditions(this.#wishes)
+    this.#optionRandom = options.cluster.random.fork('wishes')
+    this.#conditions = new Conditions(this.#optionRandom)
     this.#places = new ReplicaPlacement(options.parameters.replicas)
     const { hotKeys, coldKeys, clockOffsetMaxMs, driftPpmMax, faults } = options.parameters
     const driftMs = (2 * driftPpmMax * driftingMs) / 1e6
@@ -229,8 +229,8 @@ export class Workload {
   }
 
   #timeoutMs(): number | undefined {
-    const isHasty = !this.#stopped && this.#wishes.chance(this.#options.parameters.hasty)
-    return isHasty ? this.#wishes.pick(hastyMs) : undefined
+    const isShort = !this.#stopped && this.#optionRandom.chance(this.#options.parameters.hasty)
+    return isShort ? this.#optionRandom.pick(shortTimeoutsMs) : undefined
   }
 
   #ask(node: Node, { name }: KeyHistory, r: QuorumSpec): Asked {
@@ -369,7 +369,7 @@ export class Workload {
   }
 
   async #write(node: Node, history: KeyHistory): Promise<void> {
-    if (this.#wishes.chance(this.#options.parameters.conditional)) {
+    if (this.#optionRandom.chance(this.#options.parameters.conditional)) {
       return this.#writeIf(node, history)
     }
     const known = this.#pick(history, 0.7)
@@ -386,7 +386,7 @@ export class Workload {
   /** Performs a conditional write and checks its initial read. */
   async #writeIf(node: Node, history: KeyHistory): Promise<void> {
     const { deletes } = this.#options.parameters
-    const kind = deletes && this.#wishes.chance(0.2) ? 'delete' : 'put'
+    const kind = deletes && this.#optionRandom.chance(0.2) ? 'delete' : 'put'
     const condition = this.#conditions.draw(history)
     const known = this.#pick(history, 0.2)
     const id = ++this.#lastId
@@ -447,7 +447,8 @@ export class Workload {
     const lives = this.#lives()
     try {
       const sloppy = this.#sloppy()
-      const returnObject = !this.#stopped && this.#wishes.chance(this.#options.parameters.returning)
+      const returnObject =
+        !this.#stopped && this.#optionRandom.chance(this.#options.parameters.returning)
       const rest = { contentType: 'text/plain', meta: [], context, w, sloppy, ttlSeconds }
       const put = { ...rest, value, returnObject }
       const asked = this.#ask(node, history, 'one')
