@@ -23,7 +23,7 @@ function runOf(changes: Partial<RepairRunReport> = {}): RepairRunReport {
   }
 }
 
-test('a scenario has medians of what was measured, and ratios of each run', () => {
+test('a scenario has medians of its measurements, and ratios of each run', () => {
   const report = summarizeScenario(scenario, [
     runOf(),
     runOf({ seconds: 0.25, rowsShipped: 1500 }),

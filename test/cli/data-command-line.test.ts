@@ -22,7 +22,7 @@ function anneal(url: string, ...args: readonly string[]): Promise<Outcome> {
 }
 
 function json({ stdout, stderr }: Outcome): Readonly<Record<string, unknown>> {
-  assert.equal(stderr, '', 'with --json nothing but an error goes to stderr')
+  assert.equal(stderr, '', 'with --json only errors go to stderr')
   return JSON.parse(stdout)
 }
 
@@ -80,7 +80,7 @@ test('status, ring, key and doctor show the cluster as text and as JSON', async 
   for (const run of [status, ring, key, doctor]) {
     const text = run.stdout
     assert.equal(run.exitCode, 0, text + run.stderr)
-    assert.ok(!text.includes('\u001b'), 'no colours where stdout is no terminal')
+    assert.ok(!text.includes('\u001b'), 'no colours unless stdout is a terminal')
   }
   for (const { id } of cluster.nodes) {
     assert.match(status.stdout, RegExp(`^${id} +ready`, 'm'))

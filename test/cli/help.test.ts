@@ -61,13 +61,13 @@ for (const one of tree) {
     assert.ok(stdout.startsWith(`Usage: ${name}`))
     assert.notEqual(one.command.description(), '')
     for (const { flags: names, description } of one.command.options) {
-      assert.notEqual(description.trim(), '', `${name} ${names} says what it does`)
+      assert.notEqual(description.trim(), '', `${name} ${names} has a description`)
       const line = stdout.split('\n').find((text) => text.includes(`  ${names}`))
       const start = description.split(' ').slice(0, 2).join(' ')
       assert.ok(line?.includes(start) === true, `${names} is described: ${stdout}`)
     }
     for (const argument of one.command.registeredArguments) {
-      assert.notEqual(argument.description, '', `${name} <${argument.name()}> says what it is`)
+      assert.notEqual(argument.description, '', `${name} <${argument.name()}> has a description`)
     }
     const [, section = ''] = /\nExamples?:\n((?: {2}\$ .*\n?)+)/.exec(stdout) ?? []
     const examples = [...section.matchAll(/\$ (.*)/g)].map(([, example = '']) => example)

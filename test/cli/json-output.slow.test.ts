@@ -37,7 +37,7 @@ async function assertAsDocumented(command: string, ...args: readonly string[]): 
   const run = await runAnneal([...words, ...args, '--json', '--node', node])
   const document: unknown = JSON.parse(run.stdout.toString())
   const places = [...documented.keys()].filter((at) => at.slice(0, at.lastIndexOf(' ')) === command)
-  assert.ok(places.length > 0, `the reference says nothing of ${command}`)
+  assert.ok(places.length > 0, `the reference omits ${command}`)
   for (const at of places) {
     const place = at.slice(command.length + 1)
     for (const part of partsAt(document, place === '' ? [] : place.split('.'))) {
@@ -82,5 +82,5 @@ test('every command prints with --json the fields that the reference names', asy
   const unseen = [...documented].flatMap(([at, sets]) =>
     sets.map((_, i) => `${at} ${i}`).filter((line) => !seen.has(line))
   )
-  assert.deepEqual(unseen, [], 'lines of the reference that nothing was seen of')
+  assert.deepEqual(unseen, [], 'lines of the reference that no output matched')
 })

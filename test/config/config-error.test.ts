@@ -56,7 +56,7 @@ test('an unknown variable is refused; the one for clients is not', () => {
   assert.match(problem.message, /did you mean ANNEAL_HTTP,/)
 })
 
-test('an ill-typed value is shown with what is allowed', () => {
+test('an ill-typed value is shown with the allowed values', () => {
   const problem = only(problems({ env: { ANNEAL_REPAIR__INTERVAL_MS: '5s' } }))
   assert.equal(problem.setting, 'repair.intervalMs')
   assert.equal(problem.source, 'variable ANNEAL_REPAIR__INTERVAL_MS')

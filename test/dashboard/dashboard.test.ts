@@ -134,7 +134,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.click('#open-pause')
     await page.click('#confirm-go')
     await untilText(page, '#open-pause', /Resume/)
-    assert.equal(await isPaused(), false, 'that it is disabled comes first')
+    assert.equal(await isPaused(), false, 'the disabled state takes precedence')
     await page.click('#open-pause')
     await page.click('#confirm-go')
     await untilText(page, '#open-pause', /Pause/)

@@ -76,7 +76,7 @@ test('a slow listener skips updates and then receives the latest of each event',
     world.events.set('a', value).set('b', value)
     tick()
   }
-  assert.deepEqual(slow.take(), [], 'nothing is added to what it has not taken')
+  assert.deepEqual(slow.take(), [], 'a slow subscriber gets no further events')
   slow.writableLength = 0
   tick()
   assert.deepEqual(slow.take(), ['a 4', 'b 4'])
@@ -120,7 +120,7 @@ test('the feed reads nothing while it has no listeners', (context) => {
   const next = new FakeClient()
   feed.add(next)
   assert.equal(world.awakenings, 2)
-  assert.deepEqual(next.take(), ['a 1'], 'who comes later is told everything too')
+  assert.deepEqual(next.take(), ['a 1'], 'a late subscriber gets the full state')
 })
 
 test('a stopping node ends all streams and refuses new ones', (context) => {

@@ -110,7 +110,7 @@ async function metInTheMiddle(
       }
     }
   }
-  throw new Error(`no session was met in the middle within ${metSeconds} s`)
+  throw new Error(`no running session was observed within ${metSeconds} s`)
 }
 
 function shippedIn({ rowsSent, rowsReceived }: SessionSeen): number {

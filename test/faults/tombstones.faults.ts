@@ -82,7 +82,7 @@ async function oneAbsence(
 async function forgotten(arena: Arena, bulk: BulkKeys, when: string): Promise<void> {
   for (const node of arena.cluster.nodes) {
     const isDone = () => bulk.areAll(node, isForgotten)
-    await node.until(`forgot what was deleted ${when}`, isDone, collectedSeconds)
+    await node.until(`collected the tombstones ${when}`, isDone, collectedSeconds)
   }
 }
 

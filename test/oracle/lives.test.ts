@@ -11,7 +11,7 @@ describe('the oracle detects', () => {
       for (let seed = 1; seed <= livesUntilNoticed; seed++) {
         if (isBad(await life(seed, kind))) return
       }
-      assert.fail(`${livesUntilNoticed} lives went by and nothing was noticed`)
+      assert.fail(`the mutant survived ${livesUntilNoticed} lives`)
     })
   }
 })

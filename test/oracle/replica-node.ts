@@ -144,7 +144,7 @@ export class ReplicaNode {
         }))
       }
     }
-    throw new Error('what was found damaged does not count as missing')
+    throw new Error('a damaged row does not count as missing')
   }
 
   /** The encoded row; null if it is empty. */

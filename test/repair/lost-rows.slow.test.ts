@@ -100,7 +100,7 @@ test('an old disk resurrects no value while another node is damaged', async () =
   await cluster.settled()
   for (const node of cluster.nodes) {
     const isWhole = async () => (await rowsOf(node)) === kept
-    await node.until('holds what was not deleted', isWhole, healSeconds)
+    await node.until('holds the undeleted keys', isWhole, healSeconds)
   }
   // The proof follows shortly after the rows.
   const readsAll = async () => {

@@ -28,7 +28,7 @@ async function untilShipping(node: ServerProcess, id: string): Promise<string> {
   let peer = ''
   await node.until('ships rows', async () => {
     const { rowsReceived, state } = await runOf(node, id)
-    assert.equal(state, 'running', 'the repair is slow enough to be met in the middle')
+    assert.equal(state, 'running', 'the repair is slow enough to interrupt')
     const { sessions } = await read<RepairStatus>(node, '/admin/repair')
     peer = sessions[0]?.peer ?? ''
     return rowsReceived > 0 && peer !== ''
@@ -196,7 +196,7 @@ describe('repair under high foreground latency', () => {
         30
       )
       let reason: string | null = null
-      await third.until('has said why', async () => {
+      await third.until('has given a reason', async () => {
         const run = await runOf(third, id)
         assert.equal(run.state, 'running')
         reason = run.reason

@@ -163,7 +163,7 @@ describe('repair in a simulated cluster', () => {
     void cluster.nodes[1]?.start()
     assert.equal(await cluster.untilReady(60_000), true)
     await cluster.time.advance(20_000)
-    assert.equal(isEqual(cluster), false, 'nothing is repaired by itself')
+    assert.equal(isEqual(cluster), false, 'no background repair runs')
     const { runs } = cluster.nodeAt(0).repair.service
     const dry = runs.start({ mode: 'incremental', dryRun: true, partitions: null })
     await cluster.time.runUntil(() => runs.status(dry.id).state !== 'running', 60_000)

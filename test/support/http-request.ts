@@ -119,7 +119,7 @@ export async function listAll(
     const page = jsonOf<{ keys: string[]; cursor: string | null }>(answer)
     keys.push(...page.keys)
     cursor = page.cursor
-    assert.ok(++pages < 1000, 'the walk comes to an end')
+    assert.ok(++pages < 1000, 'the listing ends')
   }
   return [keys, pages]
 }

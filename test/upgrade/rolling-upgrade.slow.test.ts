@@ -145,7 +145,7 @@ for (const release of olderReleases) {
         await load.stop()
       }
       t.diagnostic(`${oracle.findings.acknowledged} writes, ${load.retried} calls made again`)
-      assert.deepEqual(load.failed, [], 'a second node answers what the first has failed')
+      assert.deepEqual(load.failed, [], 'a second node serves the request that the first failed')
 
       const [first] = cluster.nodes as [ServerProcess]
       await first.until('has the same as all others', () => areEqual(cluster), waitSeconds)

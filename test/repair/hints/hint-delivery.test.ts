@@ -154,7 +154,7 @@ describe('hints are delivered', () => {
   it('in bursts, for a third of the time, under client load', async () => {
     const bench = await Bench.open()
     const tookMs = await bench.deliverWhileBusy(1000)
-    assert.equal(bench.overlapping, 0, 'a burst goes out when the one before has landed')
+    assert.equal(bench.overlapping, 0, 'a burst is sent after the previous one is acknowledged')
     assert.ok(bench.inFlightMax <= 32, `${bench.inFlightMax} at a time`)
     const bursts = bench.turns.size
     assert.ok(bursts >= 1000 / 32 && bursts < 60, `${bursts} bursts`)

@@ -34,7 +34,7 @@ test('a hint goes to its target, or to a majority of the replicas, or stays', ()
     if (route.kind === 'wait') {
       assert.equal(route.isForTarget, isReplica)
       assert.equal(route.overdue, isExpired)
-      if (isExpired || !isReplica) assert.ok(!isMajority, 'nothing stays that can go')
+      if (isExpired || !isReplica) assert.ok(!isMajority, 'no deliverable hint stays')
       return
     }
     assert.ok(!isReplica || isExpired, 'an unexpired hint goes only to its target')

@@ -153,7 +153,7 @@ describe('votes', () => {
   test('a replica that may have lost the version does not count', () => {
     assert.equal(conclude(['unsure'], 'has'), 'take')
     assert.equal(conclude(['unsure', 'unsure'], 'has'), 'take')
-    assert.equal(conclude(['unsure'], 'claims'), 'quarantine', 'an old disk brings nothing back')
+    assert.equal(conclude(['unsure'], 'claims'), 'quarantine', 'an old disk resurrects no value')
     assert.equal(conclude(['unsure'], 'damaged'), 'take', 'it may be the last copy')
     assert.equal(conclude([], 'damaged'), 'quarantine', 'the receiver has let it go')
     assert.equal(conclude(['unsure', 'unsure'], null), 'refuse')
@@ -164,7 +164,7 @@ describe('votes', () => {
   test('with two replicas, the floor of the sender decides', () => {
     assert.equal(conclude([], 'has'), 'take')
     assert.equal(conclude([], 'claims'), 'quarantine')
-    assert.equal(conclude([], 'lacks'), 'quarantine', 'an old hint brings nothing back')
+    assert.equal(conclude([], 'lacks'), 'quarantine', 'an old hint resurrects no value')
     assert.equal(conclude([], 'unknown'), 'refuse')
     assert.equal(conclude([], null), 'refuse')
   })

@@ -59,7 +59,7 @@ describe('the ledger', () => {
     assert.deepEqual(
       ledger.priorityAmong([1, 7, 9], 'n2'),
       [1],
-      'what was lost meanwhile was not looked at'
+      'rows lost in the meantime were not compared'
     )
     ledger.record('n2', equal(1), { since: ledger.lastMark, nowMs: 3 })
     assert.deepEqual(ledger.priorityAmong([1, 7, 9], 'n2'), [])

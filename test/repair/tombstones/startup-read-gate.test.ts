@@ -63,6 +63,6 @@ describe('the startup read gate', () => {
     const second = startupGate.opened(1)
     timers.at(-1)?.()
     await second
-    assert.equal(startupGate.isClosed(1), true, 'd has never been heard')
+    assert.equal(startupGate.isClosed(1), true, 'd has never answered')
   })
 })

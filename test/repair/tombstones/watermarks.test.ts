@@ -70,7 +70,7 @@ describe('a partition is in sync', () => {
     const { watermarks, level } = open('n1')
     watermarks.noteProof([0, 1], 'n2', tableOf(7))
     watermarks.hearProof({ pair: makePair('n3', 'n2'), table: tableOf(7), partitions: all })
-    assert.deepEqual(level, [], 'what the two lack they may have lost together')
+    assert.deepEqual(level, [], 'both nodes may have lost the same rows')
     watermarks.markDamaged(1)
     watermarks.noteProof([0, 1, 3], 'n3', tableOf(7))
     assert.deepEqual(level, [0])
@@ -139,7 +139,7 @@ describe('a watermark', () => {
     watermarks.hear(0, vectorOf(7))
     assert.equal(watermarks.isBehind(0), false)
     watermarks.hear(0, vectorOf(8))
-    assert.equal(watermarks.isBehind(0), true, 'it was never equal with n3 up to there')
+    assert.equal(watermarks.isBehind(0), true, 'it was never proven equal to n3 that far')
   })
 
   test('of such a peer does not block reads after a restart either', async () => {
@@ -155,7 +155,7 @@ describe('a watermark', () => {
     restarted.hear(0, vectorOf(7))
     assert.equal(restarted.isBehind(0), false)
     restarted.hear(0, vectorOf(8))
-    assert.equal(restarted.isBehind(0), true, 'it was never equal with n3 up to there')
+    assert.equal(restarted.isBehind(0), true, 'it was never proven equal to n3 that far')
   })
 
   test('is cheap to void once for each leaf of a partition', () => {
@@ -205,7 +205,7 @@ describe('a watermark', () => {
       watermarks.noteProof([0], 'n2', tableOf(8))
       watermarks.join(0, vectorOf(7), tableOf(8))
       assert.equal(watermarks.isBehind(0), false)
-      assert.equal(watermarks.vector(0).size, 0, 'what it lacks still proves nothing')
+      assert.equal(watermarks.vector(0).size, 0, 'a missing version is still no evidence')
     }
   })
 
@@ -348,7 +348,7 @@ describe('a node is behind', () => {
     watermarks.hear(0, vectorOf(6))
     assert.equal(watermarks.isBehind(0), false)
     watermarks.hear(2, vectorOf(6))
-    assert.equal(watermarks.isBehind(2), true, 'of this partition nothing was prepared')
+    assert.equal(watermarks.isBehind(2), true, 'no proof was prepared for this partition')
     watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(6), partitions: all })
     assert.equal(watermarks.vector(0).size, 0, 'it is no proof')
   })

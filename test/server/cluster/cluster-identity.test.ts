@@ -81,7 +81,7 @@ describe('an empty node whose seeds name two clusters with data', () => {
         ({ nodes }) => nodes[0]?.node?.cluster.identity.ids.join() === cluster.identity.ids.join()
       )
       assert.equal(home.length, 1)
-      assert.ok(peers.foreignRefusals.length > 0, 'it says that there is another cluster')
+      assert.ok(peers.foreignRefusals.length > 0, 'it reports the other cluster')
       await first.settle(lost.stop())
       for (const one of clusters.filter((other) => other !== home[0])) await assertWhole(one)
     }

@@ -95,7 +95,7 @@ describe('a name with several nodes behind it', () => {
     assert.ok(await cluster.untilReady(60_000))
     const { answered } = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
     assert.equal(answered, 3)
-    assert.ok(cluster.nodeAt(2).store.read(key), 'who is said to have the write has it')
+    assert.ok(cluster.nodeAt(2).store.read(key), 'every node reported to hold the write holds it')
   })
 })
 

@@ -225,7 +225,7 @@ test('clients that disconnect before the response leak nothing', async () => {
     if (round > 10) await hasty.receivedTimes('HTTP', 1)
     hasty.destroy()
   }
-  await node.until('forgot those who left', isIdle)
+  await node.until('forgot the disconnected clients', isIdle)
   await assertHealthy()
 })
 

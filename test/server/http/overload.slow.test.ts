@@ -89,7 +89,7 @@ test('thousands of concurrent clients are served or asked to retry', async (t) =
   t.diagnostic(`answers by status: ${JSON.stringify(Object.fromEntries(counts))}`)
   for (const answer of others) assertIsOverloaded(answer)
   assert.ok((counts.get(503) ?? 0) > 0, 'no request was refused, so this was no overload')
-  assert.ok((counts.get(204) ?? 0) > 100, 'hardly a write was taken')
+  assert.ok((counts.get(204) ?? 0) > 100, 'too few writes were accepted')
   await assertRecovered()
   await assertMemoryBounded()
 })

@@ -132,7 +132,7 @@ test('a refusal is no longer reported once the other node is gone', async (t) =>
   }
   await node.until('says that it is refused', async () => (await refused()) === 1)
   await other.end('SIGKILL')
-  await node.until('says so no more', async () => (await refused()) === 0)
+  await node.until('no longer reports the refusal', async () => (await refused()) === 0)
 })
 
 test('a node that lost its directory comes back under its id once the old process is gone', async () => {

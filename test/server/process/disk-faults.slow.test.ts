@@ -130,7 +130,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
   )
   const afterDeletes = stored.size
   await assertFull()
-  assert.ok(stored.size > afterDeletes, 'nothing was taken after keys were deleted')
+  assert.ok(stored.size > afterDeletes, 'no write was accepted after keys were deleted')
   await assertAllThere()
 
   const from = afterLast(/nearly full/)
@@ -139,7 +139,7 @@ test('a disk that fills up refuses values early, serves reads, and takes values 
   await truncate(join(disk, 'more'), 0)
   await node.logged(/room again/, from)
   await assertFull()
-  assert.ok(stored.size > before, 'nothing was taken after space was freed')
+  assert.ok(stored.size > before, 'no write was accepted after space was freed')
   await assertAllThere()
   await node.end('SIGKILL')
   await node.start()

@@ -64,7 +64,7 @@ async function failure(writing: Promise<unknown>): Promise<AnnealError> {
   } catch (thrown) {
     return AnnealError.from(thrown)
   }
-  return assert.fail('the write was taken')
+  return assert.fail('the write was accepted')
 }
 
 describe('while all disks are nearly full', () => {

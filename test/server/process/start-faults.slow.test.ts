@@ -59,7 +59,7 @@ async function assertRefused(
   ...patterns: readonly (RegExp | string)[]
 ): Promise<void> {
   const { ending, said: lines } = await refusal(other)
-  assert.equal(lines.length, 1, `one line was to be said:\n${lines.join('\n')}`)
+  assert.equal(lines.length, 1, `expected one line:\n${lines.join('\n')}`)
   const [said = ''] = lines
   assert.equal(ending, 1, said)
   assertSays(said, patterns)
@@ -79,7 +79,7 @@ function assertSays(said: string, patterns: readonly (RegExp | string)[]): void 
   for (const pattern of patterns) {
     assert.ok(
       typeof pattern === 'string' ? said.includes(pattern) : pattern.test(said),
-      `"${said}" was to say ${pattern}`
+      `"${said}" does not match ${pattern}`
     )
   }
 }
@@ -215,7 +215,7 @@ test('two consecutive crashes while opening the database log a warning', async (
   assert.equal(saysWhatToDo().length, 1)
   assert.equal(await node.end('SIGTERM'), 0)
   await node.start()
-  assert.equal(saysWhatToDo().length, 1, 'after a clean stop there is nothing to say')
+  assert.equal(saysWhatToDo().length, 1, 'no advice is logged after a clean stop')
   assert.equal(await node.end('SIGTERM'), 0)
 })
 

@@ -87,7 +87,7 @@ test('a batch answers in order, and each operation has its own outcome', async (
   assert.equal(after[2]?.['status'], 404)
   assert.equal(after[2]?.['deleted'], true)
   assert.ok(after[2]?.['context'])
-  assert.equal(after[3]?.['status'], 404, 'what was refused was not written')
+  assert.equal(after[3]?.['status'], 404, 'refused writes were not applied')
   assert.equal((await send(n2, 'GET', '/kv/batched/new')).headers['content-type'], 'text/new')
 })
 

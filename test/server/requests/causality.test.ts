@@ -93,7 +93,7 @@ test('two blind writes become siblings, and a write with their context resolves 
       assert.equal(one.status, 200, describe(one))
       assert.deepEqual(one.body, Buffer.from(value, 'base64'))
       assert.equal(one.headers['etag'], `"${etag}"`)
-      assert.equal(contextOf(one), contextOf(read), 'the context covers what was shown')
+      assert.equal(contextOf(one), contextOf(read), 'the context covers the returned versions')
     }
   }
   const none = await get(n1, `${path}?sibling=0000000000000000`)

@@ -87,6 +87,6 @@ test(`${overwrites} overwrites beside a scan: every read gives what was last wri
   }
   await store.drained()
   for (const [i, key] of keys.entries()) if (readNumber(store, key) !== lastWritten[i]) wrong++
-  assert.equal(wrong, 0, 'reads that gave something else than what was last written')
+  assert.equal(wrong, 0, 'reads that did not return the last write')
   assert.ok(scanned > overwrites, `only ${scanned} rows were scanned`)
 })

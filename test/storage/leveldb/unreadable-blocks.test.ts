@@ -42,7 +42,7 @@ describe('blocks of a table that cannot be read', () => {
       await keeper.ready(partition)
     }
     assert.ok(mismatches.length + told.damage.length > 0, 'the damage was reported')
-    assert.ok(told.incarnations > 0, 'what this node had generated may be among it')
+    assert.ok(told.incarnations > 0, 'the lost rows may hold dots of this node')
     const held = Array.from({ length: trees.partitions }, (_, p) => trees.keysIn(p))
     assert.equal(
       held.reduce((sum, count) => sum + count, 0),

@@ -216,9 +216,9 @@ test('writes that outrun the disk are refused as overloaded, and taken again lat
     },
     (error) => error instanceof AnnealError && error.code === 'overloaded'
   )
-  assert.ok(taken > 5 && taken < 11, `${taken} writes were taken`)
+  assert.ok(taken > 5 && taken < 11, `${taken} writes were accepted`)
   assert.ok(store.pendingBytes >= 10_000)
-  assert.equal(store.read(keyOf('99')), null, 'reads go on')
+  assert.equal(store.read(keyOf('99')), null, 'reads still work')
   endTick()
   await database.next().release()
   await store.drained()

@@ -46,7 +46,7 @@ describe('a damaged row', () => {
     const { store, settle, version, told } = await openDamaged()
     const { row } = take(store, key, [version])
     assert.deepEqual(row?.versions, [version])
-    assert.equal(row?.localActor, null, 'this node may have forgotten what it generated here')
+    assert.equal(row?.localActor, null, 'this node may have lost its own dots here')
     assert.equal(told.damage.length, 1)
     await settle()
     assert.deepEqual(valuesOf(store, key), ['one'])

@@ -43,7 +43,7 @@ describe('an incarnation', () => {
     assert.equal(identityOn(held).clean, false)
   })
 
-  test('is synced before the store is open even where writes are not', async () => {
+  test('is synced before the store is open even if writes are not', async () => {
     const held = new HeldDatabase(await memoryDatabase())
     held.holding = true
     const opening = openStore(held, { durability: 'os' })
@@ -160,7 +160,7 @@ describe('an incarnation', () => {
 })
 
 describe('a store that is closing', () => {
-  test('writes out what is staged, then the mark of a clean stop', async () => {
+  test('writes the staged rows, then the mark of a clean stop', async () => {
     const database = await lastingDatabase()
     const { store, endTick } = await openStore(database)
     const { durable } = put(store, key, writeOf('one'))
@@ -223,7 +223,7 @@ describe('the actor of a row', () => {
     assert.notEqual(second.version.dot.actor, first.version.dot.actor)
     assert.equal(second.context.size, 1, 'the second writer knows nothing of the first')
     const third = put(store, key, writeOf('three', { context: second.context })).result
-    assert.equal(third.versions.length, 2, 'what the first wrote has not been seen and stays')
+    assert.equal(third.versions.length, 2, 'the first write is unseen and stays')
   })
 
   test('continues on a restored row that contains its last dot', async () => {

@@ -122,7 +122,7 @@ describe('a scan under concurrent writes', () => {
       })
       assert.deepEqual(names, [...new Set(names)].sort(), 'in order, each once')
       const lasting = names.filter((name) => Number(name.slice(1)) % 2 === 0)
-      assert.equal(lasting.length, total / 2, 'all that was there from the first to the last slice')
+      assert.equal(lasting.length, total / 2, 'all keys that existed throughout the scan')
     }
   }
 

@@ -155,7 +155,7 @@ describe('damage in a large value', () => {
     put(store, key, writeOf('small', { context }))
     await settle()
     assert.throws(() => store.withValues(key, old.versions), 'the value is gone')
-    assert.equal(told.damage.length, 0, 'the value went away with its version')
+    assert.equal(told.damage.length, 0, 'the value was deleted with its version')
     assert.equal(store.dotGenerator.incarnation, incarnation)
   })
 })

@@ -6,7 +6,7 @@ import { memoryDatabase, openStore, rowsUnder } from '../open-store.ts'
 const partitions = 4
 const content = Buffer.from('proven')
 
-test('what is known of watermarks comes back from disk', async () => {
+test('watermark state is restored from disk', async () => {
   const database = { ...(await memoryDatabase()), close: async () => {} }
   const { store, settle } = await openStore(database)
   const kept = new WatermarkStore(store, partitions)

@@ -258,7 +258,7 @@ describe('damage', () => {
     const snapshot = await trustedSnapshot(world, 1)
     assert.equal(snapshot.keys, 3)
     await assertExact(world)
-    assert.deepEqual(world.mismatches, [], 'it was told as damage already')
+    assert.deepEqual(world.mismatches, [], 'it was already reported as damage')
   })
 
   test('that was transient leaves the row and its successor counted once', async () => {
@@ -475,7 +475,7 @@ describe('checkpoints', () => {
     await next.keeper.close()
     await next.store.close()
     const stopped = await openWorld(await crashed.afterCrash(0))
-    assert.ok(!!stopped.trees.of(0).unconfirmed.has(0), 'a stop in order makes nothing of it sure')
+    assert.ok(!!stopped.trees.of(0).unconfirmed.has(0), 'a clean stop does not clear the doubt')
   })
 
   test('that are missing leave all leaves unconfirmed if the identity is damaged too', async () => {

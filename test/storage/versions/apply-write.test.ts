@@ -110,7 +110,7 @@ describe('a dead version', () => {
     assert.deepEqual(valuesOf(store, key), ['blind', 'unseen'])
     take(store, key, [version])
     take(store, key, [tombstone])
-    assert.deepEqual(valuesOf(store, key), ['blind', 'unseen'], 'neither of them comes back')
+    assert.deepEqual(valuesOf(store, key), ['blind', 'unseen'], 'neither is resurrected')
     put(store, key, writeOf('next', { context: blind.context }))
     assert.deepEqual(valuesOf(store, key), ['next', 'unseen'], 'the writer has not seen it')
   })
@@ -218,7 +218,10 @@ describe('the causal context of a key', () => {
     const blind = put(store, key, writeOf('blind')).result
     assert.ok(covers(blind.version.causalContext, first.version.dot))
     assert.ok(!covers(blind.version.causalContext, second.version.dot))
-    assert.ok(!covers(blind.context, first.version.dot), 'the writer has not seen what did that')
+    assert.ok(
+      !covers(blind.context, first.version.dot),
+      'the writer has not seen the superseding version'
+    )
   })
 
   test('has no dot whose interval covers a live sibling', async () => {
@@ -317,7 +320,7 @@ describe('a delete', () => {
     assert.deepEqual(valuesOf(store, key), [null])
     for (const { dot } of values) assert.ok(covers(context, dot))
     take(store, key, values)
-    assert.deepEqual(valuesOf(store, key), [null], 'nothing deleted comes back')
+    assert.deepEqual(valuesOf(store, key), [null], 'no deleted version is resurrected')
   })
 
   test('of a missing key leaves a tombstone', async () => {

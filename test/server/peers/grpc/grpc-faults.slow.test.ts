@@ -94,7 +94,7 @@ describe('gRPC transport: a peer that is gone', () => {
     const watchful = dial(lively.address, createGrpcTransport({ messageBytesMax, keepaliveMs }))
     await journal.until(() => patient.recorder.isOpen && watchful.recorder.isOpen)
     await sleep(6 * keepaliveMs)
-    assert.ok(!watchful.recorder.isClosed, 'a peer that only has nothing to say is there')
+    assert.ok(!watchful.recorder.isClosed, 'an idle peer stays connected')
     peer.process.kill('SIGSTOP')
     lively.process.kill('SIGSTOP')
     await journal.until(() => watchful.recorder.isClosed)

@@ -74,7 +74,7 @@ export class Recorder implements ConnectionEvents {
   }
 
   #record(event: RecordedEvent): void {
-    assert.equal(this.closeReason, null, `nothing comes after onClose, but ${event.kind} did`)
+    assert.equal(this.closeReason, null, `${event.kind} came after onClose`)
     this.events.push(event)
     this.#react(event)
     this.#journal.changed()

@@ -296,7 +296,7 @@ function listeningLaws(law: Law): void {
     await again.close()
   })
 
-  law('on a taken address rejects, naming it, and leaves the first alone', async (bench) => {
+  law('on a used address rejects, names it, and keeps the first listener', async (bench) => {
     const listener = await bench.listen()
     await bench.rejectsListening(listener.address, listener.address)
     await bench.connect(listener)

@@ -283,7 +283,7 @@ describe('reads in a simulated cluster', () => {
     assert.ok(before)
     const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
     const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
-    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone goes')
+    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     // Reverts the row to an older state with a valid checksum.
     third.store.mutate(key, () => ({
       next: { versions: before.versions, localActor: null },
@@ -312,7 +312,7 @@ describe('reads in a simulated cluster', () => {
     assert.ok(before)
     await cluster.settle(first.data.delete('bucket', 'key', { context }))
     const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
-    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone goes')
+    assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     for (const { data } of nodesOf(cluster)) {
       third.store.mutate(key, () => ({
         next: { versions: before.versions, localActor: null },

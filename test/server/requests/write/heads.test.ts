@@ -109,7 +109,11 @@ describe('a write whose context is shortened to its heads', () => {
     await cluster.time.advance(20_000)
     const writing = running(late).data.put('b', 'k', { ...put('last', next.context), w: 1 })
     await cluster.settle(writing)
-    assert.deepEqual(heldBy(late), ['last'], 'the context says all that its writer has seen')
+    assert.deepEqual(
+      heldBy(late),
+      ['last'],
+      'the context covers all versions that the writer has seen'
+    )
   })
 
   it('is accepted if all replicas have collected the heads', async () => {
