@@ -40,7 +40,7 @@ const events = run({
   // One extra process, because some tests wait for a disk or a timer.
   concurrency: availableParallelism() + 1,
   timeout: testTimeoutMs,
-  execArgv: ['--import', join(root, 'test/house/unfollowed-promises.ts')],
+  execArgv: ['--import', join(root, 'test/house/untracked-promises.ts')],
   env: {
     ...process.env,
     TEST_PROGRAM: join(cache, 'package/bin/anneal.js'),

@@ -1,5 +1,5 @@
+import { composeSuite } from './compose-suite.ts'
 import { findPrerequisites } from './prerequisites.ts'
-import { composeSuite } from './try-out.ts'
 
 /**
  * `npm run test:deploy`: builds the image and runs the cluster of docker-compose.yml for real, once with every Compose

@@ -1,7 +1,7 @@
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import { ClientLoad } from './client-load.ts'
 import { evidenceOf } from './evidence.ts'
 import { FaultCluster, type FaultClusterOptions } from './fault-cluster.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 import { type CallOutcome, type Knowledge, lwwPrefix, type Oracle } from './oracle.ts'
 

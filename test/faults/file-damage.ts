@@ -8,7 +8,7 @@ import {
   writeSync
 } from 'node:fs'
 import { join } from 'node:path'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 
 export const fileKinds = ['table', 'log', 'manifest'] as const
 export type FileKind = (typeof fileKinds)[number]

@@ -1,4 +1,4 @@
-import type { KeyHistory } from '../sim/key-history.ts'
+import type { KeyHistory } from '../sim/checks/key-history.ts'
 
 const shownMax = 8
 const eventsShown = 25

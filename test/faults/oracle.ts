@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { KeyHistory, type WriteId, type WriteRecord } from '../sim/key-history.ts'
-import { payloadOf } from '../sim/written-values.ts'
+import { KeyHistory, type WriteId, type WriteRecord } from '../sim/checks/key-history.ts'
+import { payloadOf } from '../sim/workload/written-values.ts'
 import { call, contextOf, type KvAnswer, valuesOf } from '../support/kv-client.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 import { Findings } from './findings.ts'

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { Level } from 'level'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 
 export const rowDamageKinds = ['removed', 'flipped', 'turned old'] as const

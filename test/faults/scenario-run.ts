@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { SeededRandom } from '../sim/seeded-random.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { Arena } from './arena.ts'
 import type { CommandLine } from './command-line.ts'
 import { Findings } from './findings.ts'

@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import type { Mutator } from './fuzz-target.ts'
 
 const interestingBytes = [0, 1, 2, 0x0f, 0x10, 0x7f, 0x80, 0x81, 0xfe, 0xff] as const

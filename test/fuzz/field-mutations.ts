@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import { interestingVarints, mutateBytes } from './byte-mutations.ts'
 import type { Mutator } from './fuzz-target.ts'
 

@@ -1,5 +1,5 @@
 import { getHeapStatistics } from 'node:v8'
-import { SeededRandom } from '../sim/seeded-random.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { BrokenRule, type FuzzTarget, type Verdict } from './fuzz-target.ts'
 
 /** A range of inputs. A seed and an index give the same input on any machine. */

@@ -1,5 +1,5 @@
 import { AnnealError, DecodeError, type ErrorCode } from '../../core/errors.ts'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 
 export type Verdict = 'accepted' | 'refused'
 

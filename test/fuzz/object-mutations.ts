@@ -2,7 +2,7 @@ import { ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { decodeObject, encodeObject, type ObjectForm } from '../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import type { Mutator } from './fuzz-target.ts'
 

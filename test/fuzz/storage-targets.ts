@@ -26,7 +26,7 @@ import {
   formatDot,
   makeActor
 } from '../../storage/versions/version-vector.ts'
-import { SeededRandom } from '../sim/seeded-random.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { newRow } from '../storage/open-store.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import { attempt, type FuzzTarget, isAmong, mustHold, type Verdict } from './fuzz-target.ts'

@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import type { Mutator } from './fuzz-target.ts'
 

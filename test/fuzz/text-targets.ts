@@ -8,7 +8,7 @@ import { decodeContext, encodeContext } from '../../server/requests/context-toke
 import { decodeCursor, encodeCursor } from '../../server/requests/list/cursor.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
 import { latestTimeOf } from '../../storage/versions/version.ts'
-import { SeededRandom } from '../sim/seeded-random.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import { attempt, type FuzzTarget, isAmong, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sampleObjects } from './samples.ts'

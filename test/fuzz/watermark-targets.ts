@@ -3,7 +3,7 @@ import { packTable, unpackTable } from '../../repair/tombstones/report-table-cod
 import { decodeWatermark, encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import { makeActor } from '../../storage/versions/version-vector.ts'
-import { SeededRandom } from '../sim/seeded-random.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { mutateBytes } from './byte-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 

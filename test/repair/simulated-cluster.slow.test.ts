@@ -4,7 +4,7 @@ import { toHex } from '../../core/bytes.ts'
 import type { Node } from '../../server/node/node.ts'
 import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
-import { SimCluster } from '../sim/sim-cluster.ts'
+import { SimCluster } from '../sim/world/sim-cluster.ts'
 
 const settings = [
   'hints.enabled=false',

@@ -1,6 +1,6 @@
 import type { ConflictMode } from '../../storage/versions/version.ts'
-import { ReplicaPlacement } from './replica-places.ts'
-import { SeededRandom } from './seeded-random.ts'
+import { ReplicaPlacement } from './workload/replica-placement.ts'
+import { SeededRandom } from './world/seeded-random.ts'
 
 /** Faults that lose synced data. They strike only one node, the victim. */
 export const lossyFaults = [

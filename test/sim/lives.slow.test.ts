@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, describe, test } from 'node:test'
-import { LifePool } from './runner-pool.ts'
+import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
+import { LifePool } from './runner/pool.ts'
 import { failedSeeds, lifeOf } from './seeds.ts'
-import { assertLifePasses, assertLivesPass } from './sound-lives.ts'
 
 const freshLives = 4
 /** The nightly run covers their full length. */

@@ -1,6 +1,6 @@
 import { after, test } from 'node:test'
-import { LifePool } from './runner-pool.ts'
-import { assertLivesPass } from './sound-lives.ts'
+import { assertLivesPass } from './runner/assert-lives.ts'
+import { LifePool } from './runner/pool.ts'
 
 const lives = 6
 /** Shortened for a smoke test. `npm run sim` runs full lives. */

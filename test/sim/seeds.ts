@@ -1,5 +1,5 @@
 import type { LifeParameters } from './life-parameters.ts'
-import type { LifeTask } from './runner-messages.ts'
+import type { LifeTask } from './runner/messages.ts'
 
 /** A life that once failed. */
 export interface FailedSeed {

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type CallOutcome, type Knowledge, lwwPrefix, type Oracle } from '../faults/oracle.ts'
-import type { SeededRandom } from '../sim/seeded-random.ts'
+import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 
 const clients = 6

@@ -9,7 +9,7 @@ import {
   type ResponseFrame
 } from '../../../repair/anti-entropy/messages.ts'
 import { mutateFields } from '../../fuzz/field-mutations.ts'
-import { SeededRandom } from '../../sim/seeded-random.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { MemoryReplica, replicaWith } from './memory-replica.ts'
 import { Pair } from './pair.ts'
 

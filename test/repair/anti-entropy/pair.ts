@@ -19,7 +19,7 @@ import {
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
 import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../../wire/frame-codec.ts'
-import { SeededRandom } from '../../sim/seeded-random.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'
 

@@ -12,7 +12,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
-import { VirtualTime } from '../../sim/virtual-time.ts'
+import { VirtualTime } from '../../sim/world/virtual-time.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 

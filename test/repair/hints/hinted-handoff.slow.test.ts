@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import type { WriteReceipt } from '../../../server/requests/data-service.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const put = { contentType: 'text/plain', meta: [] }
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 1 }

@@ -8,8 +8,8 @@ import { RepairService } from '../../../repair/schedule/repair-service.ts'
 import { buildRing } from '../../../ring/ring.ts'
 import { pairReports, summarizePairs } from '../../../server/node/repair-report.ts'
 import { memberOf } from '../../ring/arbitraries.ts'
-import { SeededRandom } from '../../sim/seeded-random.ts'
-import { VirtualTime } from '../../sim/virtual-time.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
+import { VirtualTime } from '../../sim/world/virtual-time.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }

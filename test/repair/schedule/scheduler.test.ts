@@ -7,7 +7,7 @@ import {
   type SchedulerFacts
 } from '../../../repair/schedule/scheduler.ts'
 import { lawRuns } from '../../core/law-runs.ts'
-import { SeededRandom } from '../../sim/seeded-random.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 const intervalMs = 60_000

@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { Outcome } from '../../../server/peers/peer-link.ts'
-import { quarantineKey } from '../../sim/quarantine-check.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import { bucket } from '../../sim/written-values.ts'
+import { quarantineKey } from '../../sim/checks/quarantine-check.ts'
+import { bucket } from '../../sim/workload/written-values.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const settings = (graceMs = 1000) => [
   'hints.enabled=false',

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import type { BucketRecord } from '../../../ring/bucket-record.ts'
 import { BucketTable } from '../../../ring/bucket-table.ts'
 import { changeBucket, resetBucket } from '../../../server/requests/change-bucket.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const count = 3000
 const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const

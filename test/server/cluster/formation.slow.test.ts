@@ -4,7 +4,7 @@ import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
 import { BucketTable } from '../../../ring/bucket-table.ts'
 import type { BucketRecord } from '../../../ring/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 // A node that reaches no peer for 1.5 s announces itself and refreshes its links. At some of these latencies only one
 // of the two links to a peer is open by then.

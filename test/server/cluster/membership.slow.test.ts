@@ -6,7 +6,7 @@ import { emptyMetadata } from '../../../ring/cluster-metadata.ts'
 import type { Member } from '../../../ring/member.ts'
 import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import { SimCluster, type SimClusterOptions } from '../../sim/sim-cluster.ts'
+import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
 
 const seeds = [1, 2, 3, 4, 5, 6]
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { answerHeadBytesMax, contextCharactersMax, metaBytesMax } from '../../../core/limits.ts'
-import { SeededRandom } from '../../sim/seeded-random.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/token.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
 

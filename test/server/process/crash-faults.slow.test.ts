@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { SeededRandom } from '../../sim/seeded-random.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { call, contextOf, get, type KvAnswer, put, valuesOf } from '../../support/kv-client.ts'
 import type { ServerProcess } from '../../support/server-process.ts'

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const settings = ['repair.intervalMs=2000', 'hints.enabled=false', 'readRepair.mode=off']

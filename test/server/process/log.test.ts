@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { createLog, type LogLevel, rateLimitedLog } from '../../../server/process/log.ts'
-import { VirtualTime } from '../../sim/virtual-time.ts'
+import { VirtualTime } from '../../sim/world/virtual-time.ts'
 
 class Lines extends Writable {
   #text = ''

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const mebi = 1024 * 1024
 /** Less than the 256 MiB that values need, and enough for deletes. */

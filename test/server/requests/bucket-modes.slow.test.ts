@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import type { BucketProperties } from '../../../ring/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const settings = [
   ...['repair.intervalMs=2000', 'cluster.heartbeatMs=500', 'tombstones.graceMs=1000'],

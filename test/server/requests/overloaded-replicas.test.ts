@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { SimCluster } from '../../sim/sim-cluster.ts'
-import type { SimNode } from '../../sim/sim-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const settings = ['repair.enabled=false', 'readRepair.mode=off']
 const put = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }

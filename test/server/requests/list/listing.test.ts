@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { ScanRequest } from '../../../../server/requests/list/key-scan.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
 const bucket = Buffer.from('bucket')

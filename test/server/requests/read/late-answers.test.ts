@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 
 /** Reads a deleted key after n2 and n3 have each resurrected a different sibling. */
 async function readResurrected(r: number): Promise<string> {

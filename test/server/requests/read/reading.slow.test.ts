@@ -5,8 +5,8 @@ import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { ObjectKey } from '../../../../storage/rows/keys.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
-import type { SimNode } from '../../../sim/sim-node.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../../sim/world/sim-node.ts'
 
 const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
 const put = { contentType: 'text/plain', meta: [], w: 'all' } as const

@@ -5,8 +5,8 @@ import { partitionOf } from '../../../../ring/token.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { RequestOptions } from '../../../../server/requests/data-service.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
-import type { SimNode } from '../../../sim/sim-node.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../../sim/world/sim-node.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('new') }
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const latencyMs = { minMs: 150, maxMs: 150 }

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { partitionOf } from '../../../../ring/token.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
-import type { SimNode } from '../../../sim/sim-node.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../../sim/world/sim-node.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const quiet = ['repair.enabled=false', 'hints.enabled=false', 'readRepair.mode=off']

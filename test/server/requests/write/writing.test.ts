@@ -6,8 +6,8 @@ import { changeBucket } from '../../../../server/requests/change-bucket.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
 import type { CoordinateRequest } from '../../../../wire/frames.ts'
-import { SimCluster } from '../../../sim/sim-cluster.ts'
-import type { SimNode } from '../../../sim/sim-node.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../../sim/world/sim-node.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), timeoutMs: 2000 }

@@ -1,0 +1,64 @@
+import { AnnealError } from '../../../core/errors.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { keyOf } from '../../../server/replica/object-key.ts'
+import { bucket, idOf } from '../workload/written-values.ts'
+import type { SimCluster } from '../world/sim-cluster.ts'
+import type { WriteId } from './key-history.ts'
+
+export interface Emptied {
+  /** The restored writes and their keys. */
+  readonly restored: readonly (readonly [name: string, id: WriteId])[]
+  readonly wrong: readonly string[]
+}
+
+const entriesMax = 1000
+/** Expected if the value has expired or would replace a newer write. */
+const refusals = ['bad_request', 'precondition_failed', 'too_many_siblings']
+/** A restored value is acknowledged before all replicas have it. */
+const arrivesMs = 5000
+
+/** Quarantines a key on every replica, as if its versions had been resurrected. */
+export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
+  const key = keyOf(Buffer.from(bucket), Buffer.from(name))
+  const done = cluster.nodes.map(async ({ node }) => {
+    const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
+    await node?.replica.ingest.quarantine(key, dots)
+  })
+  await cluster.settle(Promise.all(done))
+}
+
+/** Restores each quarantined value once and drops the other entries. */
+export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
+  const restored = new Map<string, readonly [string, WriteId]>()
+  const wrong: string[] = []
+  for (const { node } of cluster.nodes) {
+    if (node === null) continue
+    for (const { id, key } of await cluster.settle(node.quarantine.list(entriesMax))) {
+      const value = node.replica.quarantine.get(id)?.version.value ?? null
+      const isWanted = value !== null && !restored.has(id)
+      const failure = isWanted ? await restore(cluster, node, id) : null
+      if (isWanted && failure === null) restored.set(id, [key, idOf(value)])
+      else await cluster.settle(node.quarantine.drop(id))
+      if (failure !== null && !refusals.includes(failure))
+        wrong.push(`${node.id} does not restore ${id} of ${key}: ${failure}`)
+    }
+    const left = await cluster.settle(node.quarantine.list(1))
+    if (left.length > 0) wrong.push(`the quarantine of ${node.id} does not become empty`)
+  }
+  await cluster.time.advance(arrivesMs)
+  return { restored: [...restored.values()], wrong }
+}
+
+/** Returns the error code, or null on success. */
+async function restore(
+  cluster: SimCluster,
+  { quarantine }: Node,
+  id: string
+): Promise<string | null> {
+  try {
+    await cluster.settle(quarantine.restore(id))
+    return null
+  } catch (thrown) {
+    return AnnealError.from(thrown).code
+  }
+}

@@ -1,0 +1,358 @@
+import { keyOf, newRow } from '../../storage/open-store.ts'
+import { drawSettings, type LifeParameters } from '../life-parameters.ts'
+import { bucket } from '../workload/written-values.ts'
+import type { SeededRandom } from '../world/seeded-random.ts'
+import type { SimCluster } from '../world/sim-cluster.ts'
+import type { DiskImage } from '../world/sim-disk.ts'
+import type { SimNode } from '../world/sim-node.ts'
+
+/** An injected fault, as shown in the report. */
+export interface FaultEvent {
+  readonly atMs: number
+  readonly text: string
+}
+
+const supervisedChecks = 30
+const mebi = 1024 * 1024
+/** Levels of free space at which a node accepts only deletes, or only its own system rows. */
+const forDeletesBytes = 100 * mebi
+const forNotesBytes = 20 * mebi
+
+/** Injects faults at the rates of a life until `heal` is called. */
+export class FaultInjector {
+  readonly events: FaultEvent[] = []
+  readonly #cluster: SimCluster
+  readonly #parameters: LifeParameters
+  readonly #random: SeededRandom
+  readonly #settings: SeededRandom
+  readonly #space: SeededRandom
+  readonly #victim: SimNode
+  #oldImage: DiskImage | null = null
+  #stopped = false
+  #lostUnsynced = false
+  /** A disk has lost data that was synced. */
+  lostSynced = false
+  /** A clock has jumped. Peers use its earlier readings until their next session with that node. */
+  clocksSet = false
+  /** The number of silently corrupted rows. */
+  tampered = 0
+
+  constructor(cluster: SimCluster, parameters: LifeParameters) {
+    this.#cluster = cluster
+    this.#parameters = parameters
+    this.#random = cluster.random.fork('faults')
+    this.#settings = cluster.random.fork('settings')
+    this.#space = cluster.random.fork('space')
+    this.#victim = this.#random.pick(cluster.nodes)
+  }
+
+  /** The only node whose disk loses synced data. */
+  get victim(): string {
+    return this.#victim.id
+  }
+
+  start(): void {
+    const { faults, loseProbability, repeatProbability } = this.#parameters
+    const { pausesPerMinute, modeChangesPerMinute, scarcePerMinute } = this.#parameters
+    this.#cluster.network.faults.lose = loseProbability
+    this.#cluster.network.faults.repeat = repeatProbability
+    this.#repeat(faults.crash, () => this.#crash(this.#anyNode()))
+    this.#repeat(faults.restart, () => this.#restart(this.#anyNode()))
+    this.#repeat(faults.cut, () => this.#cut())
+    this.#repeat(faults.split, () => this.#split())
+    this.#repeat(faults.clog, () => this.#clog())
+    this.#repeat(faults.clockJump, () => this.#jumpClock())
+    this.#repeat(faults.diskError, () => this.#breakDisk())
+    this.#repeat(faults.diskFull, () => this.#fillDisk())
+    this.#repeat(faults.lossy, () => this.#forget())
+    this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
+    this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
+    this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
+    if (this.#parameters.replicas.length > 1)
+      this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
+    this.#repeat(modeChangesPerMinute, () => this.#changeMode())
+  }
+
+  /** Ends all faults and starts every node that is down. */
+  heal(): void {
+    this.#stopped = true
+    const { network, nodes } = this.#cluster
+    network.faults.lose = 0
+    network.faults.repeat = 0
+    network.healAll()
+    for (const a of nodes) {
+      a.resume()
+      a.disk.heal()
+      for (const b of nodes) if (a !== b) network.setLatency(a.id, b.id, this.#latency(1))
+    }
+    this.#supervise(supervisedChecks)
+  }
+
+  /** Restarts stopped nodes repeatedly, because an earlier disk error may still stop one. */
+  #supervise(checks: number): void {
+    for (const node of this.#cluster.nodes) void node.start()
+    if (checks > 0) this.#after(1000, 1000, () => this.#supervise(checks - 1))
+  }
+
+  #repeat(perMinute: number, act: () => void, random = this.#random): void {
+    if (perMinute === 0) return
+    const meanMs = 60_000 / perMinute
+    const again = () => {
+      this.#cluster.time.schedule(
+        () => {
+          if (this.#stopped) return
+          act()
+          again()
+        },
+        -Math.log(1 - random.fraction()) * meanMs
+      )
+    }
+    again()
+  }
+
+  #after(minMs: number, maxMs: number, act: () => void): void {
+    this.#cluster.time.schedule(act, this.#random.between(minMs, maxMs))
+  }
+
+  /** Whether a node has lost acknowledged data. */
+  get forgotten(): boolean {
+    return this.lostSynced || this.#lostUnsynced
+  }
+
+  #crash(node: SimNode): void {
+    if (node.state === 'down') return
+    this.note(`${node.id} crashes`)
+    this.#mayLoseUnsynced()
+    node.crash()
+    this.#startLater(node)
+  }
+
+  /** Leaves the same trace in the reports as a write and a restart, at a fraction of the cost. */
+  #renewIncarnation(): void {
+    const store = this.#anyNode().node?.store
+    store?.dotGenerator.generateDot(keyOf('unused'), newRow)
+    store?.dotGenerator.renew()
+  }
+
+  #startLater(node: SimNode): void {
+    if (this.#settings.chance(this.#parameters.changedSettings)) {
+      const settings = drawSettings(this.#settings, this.#parameters)
+      this.note(`${node.id} will start with ${settings.join(' ')}`)
+      node.changeSettings(settings)
+    }
+    this.#after(50, 20_000, () => void node.start())
+  }
+
+  #pause(node: SimNode): void {
+    if (node.state !== 'up' || node.isPaused) return
+    this.note(`${node.id} is paused`)
+    const { lives } = node
+    node.pause()
+    this.#after(200, 20_000, () => {
+      if (node.lives === lives) node.resume()
+    })
+  }
+
+  #restart(node: SimNode): void {
+    if (node.state !== 'up' || node.isPaused) return
+    this.note(`${node.id} stops gracefully`)
+    void node.stop().then(() => this.#startLater(node))
+  }
+
+  #cut(): void {
+    const a = this.#anyNode()
+    const b = this.#anyNode()
+    if (a === b) return
+    const { network } = this.#cluster
+    const oneWay = this.#random.chance(0.4)
+    this.note(
+      oneWay
+        ? `the link from ${a.id} to ${b.id} is cut one way`
+        : `the link between ${a.id} and ${b.id} is cut`
+    )
+    if (oneWay) network.cutOneWay(a.id, b.id)
+    else network.cut(a.id, b.id)
+    this.#after(200, 30_000, () => network.heal(a.id, b.id))
+  }
+
+  /** Splits the network in two, sometimes with a bridge node that reaches both sides. */
+  #split(): void {
+    const { nodes } = this.#cluster
+    const bridge = this.#random.chance(0.3) ? this.#anyNode() : null
+    const left = nodes.filter((node) => node !== bridge && this.#random.chance(0.5))
+    const right = nodes.filter((node) => node !== bridge && !left.includes(node))
+    this.note(
+      `split into ${names(left)} and ${names(right)}${bridge ? `, ${bridge.id} between` : ''}`
+    )
+    this.#cutBetween(left, right)
+  }
+
+  #cutRegion(): void {
+    const { region } = this.#anyNode()
+    const { nodes } = this.#cluster
+    this.note(`region ${region} is cut off`)
+    this.#cutBetween(
+      nodes.filter((node) => node.region === region),
+      nodes.filter((node) => node.region !== region)
+    )
+  }
+
+  #cutBetween(left: readonly SimNode[], right: readonly SimNode[]): void {
+    const { network } = this.#cluster
+    const pairs = left.flatMap((a) => right.map((b) => [a.id, b.id] as const))
+    for (const [a, b] of pairs) network.cut(a, b)
+    this.#after(500, 30_000, () => {
+      for (const [a, b] of pairs) network.heal(a, b)
+    })
+  }
+
+  #clog(): void {
+    const a = this.#anyNode()
+    const b = this.#anyNode()
+    if (a === b) return
+    this.note(`the link between ${a.id} and ${b.id} is congested`)
+    this.#cluster.network.setLatency(a.id, b.id, this.#latency(50))
+    this.#after(500, 20_000, () => this.#cluster.network.setLatency(a.id, b.id, this.#latency(1)))
+  }
+
+  #latency(factor: number) {
+    const maxMs = this.#parameters.latencyMaxMs * factor
+    return { minMs: Math.min(0.2, maxMs / 10), maxMs }
+  }
+
+  #changeMode(): void {
+    const { node } = this.#anyNode()
+    if (!node?.isReady) return
+    const properties = node.cluster.propertiesOf(bucket)
+    const conflict = properties.conflict === 'lww' ? 'siblings' : 'lww'
+    this.note(`${node.id} changes the bucket to ${conflict}`)
+    node.cluster.setBucket(bucket, { ...properties, conflict })
+  }
+
+  #jumpClock(): void {
+    const node = this.#anyNode()
+    const byMs = Math.floor(this.#random.between(-120_000, 120_000))
+    this.note(`the clock of ${node.id} jumps by ${byMs} ms`)
+    node.jumpClock(byMs)
+    this.clocksSet = true
+  }
+
+  #breakDisk(): void {
+    const node = this.#anyNode()
+    if (node.state !== 'up') return
+    this.note(`the next batch of ${node.id} fails`)
+    this.#mayLoseUnsynced()
+    node.disk.failNextBatch()
+    this.#restartWhenDown(node)
+  }
+
+  #fillDisk(): void {
+    const node = this.#anyNode()
+    if (node.state !== 'up') return
+    this.note(`the disk of ${node.id} is full`)
+    this.#mayLoseUnsynced()
+    node.disk.setFull(true)
+    this.#after(1000, 20_000, () => {
+      node.disk.setFull(false)
+      this.#restartWhenDown(node)
+    })
+  }
+
+  /** Fills some disks until they refuse values. Most of them still accept deletes. */
+  #fillSome(): void {
+    const random = this.#space
+    const filled = this.#cluster.nodes.filter(() => random.chance(0.5))
+    this.note(`the disks of ${names(filled)} are nearly full`)
+    for (const { disk } of filled) {
+      disk.freeBytes = random.pick([
+        forDeletesBytes,
+        forDeletesBytes,
+        forDeletesBytes,
+        forNotesBytes
+      ])
+    }
+    this.#cluster.time.schedule(
+      () => {
+        for (const { disk } of filled) disk.empty()
+      },
+      random.between(2000, 30_000)
+    )
+  }
+
+  // With `durability: os`, a crash can lose acknowledged writes.
+  #mayLoseUnsynced(): void {
+    if (this.#parameters.durability === 'os') this.#lostUnsynced = true
+  }
+
+  /** Restarts a node after it exits, as a supervisor would. */
+  #restartWhenDown(node: SimNode): void {
+    this.#after(1000, 5000, () => {
+      if (this.#stopped) return
+      if (node.state === 'down') void node.start()
+      else if (node.state === 'up') this.#restartWhenDown(node)
+    })
+  }
+
+  /** Makes the victim lose synced data. */
+  #forget(): void {
+    const victim = this.#victim
+    switch (this.#parameters.lossyFault) {
+      case 'none':
+        return
+      case 'forget':
+        return this.#tamper('forget', 'is forgotten')
+      case 'flip':
+        return this.#tamper('flip', 'is damaged')
+      case 'rot':
+        return this.#tamper('old', 'is rolled back')
+      case 'lostDisk':
+        this.note(`${victim.id} loses its disk`)
+        this.lostSynced = true
+        victim.crash()
+        victim.replaceDisk(new Map())
+        return this.#startLater(victim)
+      case 'oldDisk':
+        return this.#oldDisk(victim, 'an old copy of its disk', (image) =>
+          victim.replaceDisk(image)
+        )
+      case 'salvage':
+        return this.#oldDisk(victim, 'a salvaged disk', (image) => {
+          this.tampered++
+          victim.salvageDisk(image)
+        })
+    }
+  }
+
+  #tamper(how: 'forget' | 'flip' | 'old', what: string): void {
+    this.note(`a row of ${this.#victim.id} ${what}`)
+    this.lostSynced = true
+    this.tampered++
+    void this.#victim.disk.tamper(how)
+  }
+
+  #oldDisk(victim: SimNode, what: string, replace: (image: DiskImage) => void): void {
+    if (this.#oldImage === null) {
+      this.note(`the disk of ${victim.id} is copied`)
+      this.#oldImage = victim.disk.copy()
+      return
+    }
+    this.note(`${victim.id} restarts with ${what}`)
+    this.lostSynced = true
+    victim.crash()
+    replace(this.#oldImage)
+    this.#oldImage = null
+    this.#startLater(victim)
+  }
+
+  #anyNode(): SimNode {
+    return this.#random.pick(this.#cluster.nodes)
+  }
+
+  note(text: string): void {
+    this.events.push({ atMs: this.#cluster.time.nowMs, text })
+  }
+}
+
+function names(nodes: readonly SimNode[]): string {
+  return nodes.length === 0 ? 'no node' : nodes.map(({ id }) => id).join(' ')
+}

@@ -1,0 +1,357 @@
+import { forgottenRows, oldKeys, oldRows, salvagedDisks } from '../situations.ts'
+import type { Mutant } from './mutant.ts'
+
+const dotGenerator = 'storage/versions/dot-generator.ts'
+const applyWrite = 'storage/versions/apply-write.ts'
+const version = 'storage/versions/version.ts'
+const merge = 'storage/versions/merge.ts'
+const store = 'storage/rows/store.ts'
+const groupCommit = 'storage/rows/group-commit.ts'
+const ingest = 'repair/ingest/ingest.ts'
+
+/** Mutants of dots, versions, rows and batches. */
+export const storageMutants: readonly Mutant[] = [
+  {
+    name: 'salvage-keeps-proofs',
+    rule: 'A salvage drops checkpoints and proofs.',
+    situation: salvagedDisks,
+    edits: [
+      {
+        file: 'storage/leveldb/salvage/salvaged-rows.ts',
+        find: 'return !derivedRows.some(({ from }) => from[0] === rowKey[0])',
+        replace: 'return !derivedRows.some(({ from }) => from.length === 0)'
+      }
+    ]
+  },
+  {
+    name: 'read-await-stage',
+    rule: 'A row is read, merged and staged synchronously.',
+    edits: [
+      {
+        file: store,
+        find: '  get pendingBytes(): number {',
+        replace: `  pause(): Promise<void> {
+    return new Promise((resolve) => this.#options.timers.set(resolve, 1))
+  }
+
+  get pendingBytes(): number {`
+      },
+      {
+        file: ingest,
+        find: `  receive(
+    key: ObjectKey,
+    arriving: Versions,
+    sender: string | null,
+    bytes: Uint8Array | null = null
+  ): Promise<ReceiveOutcome> {
+    const watermark = this.#watermarkOf(key)
+    const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)`,
+        replace: `  async receive(
+    key: ObjectKey,
+    arriving: Versions,
+    sender: string | null,
+    bytes: Uint8Array | null = null
+  ): Promise<ReceiveOutcome> {
+    const watermark = this.#watermarkOf(key)
+    const { store } = this.#options
+    const { row: before } = store.mutate(key, () => ({ next: null, result: null }))
+    await store.pause()
+    const arrived = { versions: arriving, bytes }
+    const { result, durable } = this.#merge(key, arrived, watermark, noConclusions, null, before)`
+      },
+      {
+        file: ingest,
+        find: '    sender: string | null = null\n  ): Mutation<Judged> {',
+        replace:
+          '    sender: string | null = null,\n    before?: Row | null\n  ): Mutation<Judged> {'
+      },
+      {
+        file: ingest,
+        find: '      const held = current?.versions ?? []\n      const judged',
+        replace:
+          '      const held = (before === undefined ? current : before)?.versions ?? []\n      const judged'
+      }
+    ]
+  },
+  {
+    name: 'counter-from-record',
+    rule: "The counter of a dot is the node's own, never read from the record.",
+    edits: [
+      {
+        file: dotGenerator,
+        find: 'const counter = ++this.#counter',
+        replace: `const counter = ((row.localActor && row.context.get(row.localActor)) ?? 0) + 1
+    this.#counter = Math.max(this.#counter, counter)`
+      }
+    ]
+  },
+  {
+    name: 'incarnation-kept',
+    rule: 'A node takes a new incarnation at every start.',
+    edits: [
+      {
+        file: dotGenerator,
+        find: 'this.#incarnation = drawIncarnation(random)',
+        replace: 'this.#incarnation = last?.incarnation ?? drawIncarnation(random)'
+      }
+    ]
+  },
+  {
+    name: 'epoch-single',
+    rule: 'A new or ingested row is written under a new epoch.',
+    situation: forgottenRows,
+    edits: [
+      {
+        file: dotGenerator,
+        find: '?? makeActor(incarnation, counter)',
+        replace: '?? makeActor(incarnation, 1)'
+      }
+    ]
+  },
+  {
+    name: 'epoch-of-an-old-row',
+    rule: 'An actor does not continue on a row that has lost its last dot.',
+    situation: oldRows,
+    edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
+  },
+  {
+    name: 'context-covers-unseen',
+    rule: 'A new version covers superseded versions, but no unseen sibling.',
+    edits: [
+      {
+        file: applyWrite,
+        find: 'unseen.map((version) => version.dot)',
+        replace: 'unseen.slice(1).map((version) => version.dot)'
+      }
+    ]
+  },
+  {
+    name: 'receipt-covers-unseen',
+    rule: 'The context of a client excludes versions that unseen siblings superseded.',
+    test: 'test/storage/versions/apply-write.test.ts',
+    edits: [
+      {
+        file: applyWrite,
+        find: 'copyOf(isWhole ? context : causalContext)',
+        replace: 'copyOf(isWhole ? causalContext : causalContext)'
+      }
+    ]
+  },
+  {
+    name: 'heads-on-any-row',
+    rule: 'A context of heads is applied only to rows that cover those heads.',
+    situation: oldKeys,
+    edits: [
+      {
+        file: applyWrite,
+        find: 'if (headsOnly !== true ||',
+        replace: 'if (headsOnly !== false ||'
+      }
+    ]
+  },
+  {
+    name: 'siblings-of-a-lost-value',
+    rule: 'The siblings of a lost value are kept only together with its replacement.',
+    test: 'test/storage/rows/store-damage.test.ts',
+    edits: [
+      {
+        file: 'storage/rows/row-operations.ts',
+        find: 'if (!lost.every(isKnown)) return next',
+        replace: 'if (!lost.some(isKnown) && lost.length === 0) return next'
+      }
+    ]
+  },
+  {
+    name: 'receipt-without-dot',
+    rule: 'A writer has seen its own write.',
+    edits: [{ file: applyWrite, find: '    addDot(seen, own)\n', replace: '' }]
+  },
+  {
+    name: 'context-without-dot',
+    rule: "A read's context covers the returned dots, not only their causal contexts.",
+    edits: [{ file: version, find: '  addDot(context, version.dot)\n', replace: '' }]
+  },
+  {
+    name: 'blind-write-covers',
+    rule: 'A write supersedes only seen and dead versions.',
+    edits: [
+      {
+        file: applyWrite,
+        find: "if (coversAllHeld || mode === 'lww') return []",
+        replace: 'if (coversAllHeld || mode) return []'
+      }
+    ]
+  },
+  {
+    name: 'time-by-the-clock',
+    rule: "A write's timestamp is later than that of every version its client has seen.",
+    edits: [
+      {
+        file: applyWrite,
+        find: 'const timeMs = Math.max(rules.nowMs, write.contextTimeMs + 1, rowTimeMs + 1)',
+        replace: 'const timeMs = rules.nowMs || rowTimeMs'
+      }
+    ]
+  },
+  {
+    name: 'merge-keeps-covered',
+    rule: 'A merge drops superseded versions.',
+    edits: [
+      {
+        file: merge,
+        find: '(version) => !union.some((other) => other !== version && covers(other.causalContext, version.dot))',
+        replace: '(version) => !union.some((other) => other !== version && !version)'
+      }
+    ]
+  },
+  {
+    name: 'merge-drops-concurrent',
+    rule: 'A merge keeps concurrent versions.',
+    edits: [
+      {
+        file: merge,
+        find: "if (mode === 'lww') return greatest(union)",
+        replace: 'if (mode) return greatest(union)'
+      }
+    ]
+  },
+  {
+    name: 'lww-by-delivery-order',
+    rule: 'Last-write-wins orders by timestamp, not by delivery.',
+    edits: [
+      {
+        file: merge,
+        find: "if (mode === 'lww') return greatest(union)",
+        replace: "if (mode === 'lww') return greatest(b)"
+      }
+    ]
+  },
+  {
+    name: 'hash-of-the-first',
+    rule: "An object's hash covers all its versions.",
+    edits: [
+      {
+        file: version,
+        find: 'if (first !== undefined && versions.length === 1) return first.contentHash',
+        replace: 'if (first !== undefined) return first.contentHash'
+      }
+    ]
+  },
+  {
+    name: 'ingest-overwrites',
+    rule: 'Ingest merges incoming versions and never overwrites local ones.',
+    edits: [
+      {
+        file: ingest,
+        find: 'const versions = merge(held, judged.versions, mode)',
+        replace: 'const versions = merge([], judged.versions, mode)'
+      }
+    ]
+  },
+  {
+    name: 'tombstones-dropped',
+    rule: 'A tombstone is kept like any other version.',
+    edits: [
+      {
+        file: ingest,
+        find: 'const versions = merge(held, judged.versions, mode)',
+        replace:
+          'const versions = merge(held, judged.versions, mode).filter((version) => !version.tombstone)'
+      }
+    ]
+  },
+  {
+    name: 'checksum-ignored',
+    rule: 'A row is used only if its checksum matches.',
+    edits: [
+      {
+        file: 'storage/rows/row-codec.ts',
+        find: 'if (bytes[i] !== checksum[i]) throw',
+        replace: 'if (checksum[i] === undefined) throw'
+      }
+    ]
+  },
+  {
+    name: 'staged-not-seen',
+    rule: 'A staged row shadows the database until its batch is written.',
+    edits: [
+      {
+        file: 'storage/rows/row-reader.ts',
+        find: 'return staged === undefined ? this.#readRow(key) : staged.row',
+        replace: 'return staged === null ? null : this.#readRow(key)'
+      }
+    ]
+  },
+  {
+    name: 'value-not-written',
+    rule: 'A large value is written in one batch with its row.',
+    edits: [
+      {
+        file: 'storage/rows/row-operations.ts',
+        find: "    operations.push({ type: 'put', key: rowKey, value: encodeSealed(rowKey, version.value) })\n",
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'value-never-deleted',
+    rule: 'A large value is deleted with its version.',
+    edits: [
+      {
+        file: 'storage/rows/row-operations.ts',
+        find: "    operations.push({ type: 'del', key: valueRowKey(key, version.dot) })\n",
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'acknowledged-before-written',
+    rule: 'A batch is acknowledged after it was written.',
+    edits: [
+      {
+        file: store,
+        find: 'return { result, row, durable: this.#stage(key, stored, row, operations, changes) }',
+        replace:
+          'this.#stage(key, stored, row, operations, changes)\n    return { result, row, durable: written }'
+      }
+    ]
+  },
+  {
+    name: 'failed-batch-retried',
+    rule: 'A failed batch is never retried and reported as durable.',
+    edits: [
+      {
+        file: groupCommit,
+        find: '(error: unknown) => this.#fail(batch, error)',
+        replace: `() =>
+        this.#options.write(batch.operations).then(
+          () => this.#written(batch),
+          (error: unknown) => this.#fail(batch, error)
+        )`
+      }
+    ]
+  },
+  {
+    name: 'replica-confirms-staged',
+    rule: 'A replica confirms a write once it is durable.',
+    edits: [
+      {
+        file: ingest,
+        find: "if (result.kind === 'take') return durable.then(isTaken)",
+        replace: "if (result.kind === 'take') return durable ? Promise.resolve(taken) : durable"
+      }
+    ]
+  },
+  {
+    name: 'unstaged-by-an-older-batch',
+    test: 'test/storage/rows/store-commit.test.ts',
+    rule: 'A written batch unstages only its own rows, not newer ones.',
+    edits: [
+      {
+        file: 'storage/rows/staged-rows.ts',
+        find: 'this.#batches.shift()',
+        replace: 'this.#batches.length = 0'
+      }
+    ]
+  }
+]

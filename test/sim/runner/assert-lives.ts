@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict'
+import type { LifeTask } from './messages.ts'
+import type { LifePool } from './pool.ts'
+import { describeFailure } from './report.ts'
+
+/** Runs the lives of these seeds and asserts that they pass. */
+export async function assertLivesPass(
+  pool: LifePool,
+  from: number,
+  count: number,
+  override: LifeTask['override']
+): Promise<void> {
+  let next = from
+  const liveOn = async () => {
+    while (next < from + count) await assertLifePasses(pool, { seed: next++, override })
+  }
+  await Promise.all(Array.from({ length: pool.workers }, liveOn))
+}
+
+/** Asserts that the life did some work and violated no invariant. */
+export async function assertLifePasses(pool: LifePool, task: LifeTask): Promise<void> {
+  const { report } = await pool.run(task)
+  if (report.violations.length > 0) assert.fail(describeFailure(task, report, null))
+  assert.ok(report.operations > 0, `seed ${task.seed} did no work`)
+}

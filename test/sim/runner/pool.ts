@@ -1,0 +1,190 @@
+import { availableParallelism } from 'node:os'
+import { join } from 'node:path'
+import { Worker } from 'node:worker_threads'
+import type { LifeReport } from '../life.ts'
+import { describeParameters, drawParameters } from '../life-parameters.ts'
+import type { LifeTask, WorkerMessage } from './messages.ts'
+
+export interface LifePoolOptions {
+  /** The number of threads. Defaults to one per core. */
+  readonly workers?: number
+  /** The source tree to run. Defaults to this checkout. */
+  readonly root?: string
+  /** The CPU time after which a life counts as endless. */
+  readonly lifeCpuMsMax?: number
+  readonly pollMs?: number
+}
+
+export interface LifeOutcome {
+  readonly report: LifeReport
+  readonly cpuMs: number
+}
+
+interface Job {
+  readonly task: LifeTask
+  readonly resolve: (outcome: LifeOutcome) => void
+  readonly reject: (error: Error) => void
+}
+
+interface Thread {
+  readonly worker: Worker
+  isLoaded: boolean
+  job: Job | null
+  timer: NodeJS.Timeout | null
+}
+
+// A life takes a few seconds. The limit uses CPU time because wall time is unreliable on a busy machine.
+const lifeCpuMsMaxDefault = 60_000
+const pollMsDefault = 30_000
+/** Bounds the wait for a deadlocked thread, which uses no CPU time. */
+const pollsMax = 60
+const heapMebibytesMax = 1024
+/** With a small young generation, garbage collection takes 8 % of the time. */
+const youngMebibytes = 192
+const thisRoot = join(import.meta.dirname, '../../..')
+
+/**
+ * Runs lives in worker threads. A life that throws or kills its thread is reported as an `exception` violation, and one
+ * that hangs as `endless`.
+ */
+export class LifePool {
+  readonly workers: number
+  readonly #root: string
+  readonly #lifeCpuMsMax: number
+  readonly #pollMs: number
+  readonly #threads = new Set<Thread>()
+  readonly #waiting: Job[] = []
+  #closed = false
+
+  constructor(options: LifePoolOptions = {}) {
+    this.workers = Math.max(1, options.workers ?? availableParallelism())
+    this.#root = options.root ?? thisRoot
+    this.#lifeCpuMsMax = options.lifeCpuMsMax ?? lifeCpuMsMaxDefault
+    this.#pollMs = options.pollMs ?? pollMsDefault
+  }
+
+  /** Rejects if the program cannot be loaded, or if the pool closes while the task is queued. */
+  run(task: LifeTask): Promise<LifeOutcome> {
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ task, resolve, reject })
+      this.#assign()
+    })
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true
+    const closed = new Error('the pool was closed')
+    for (const { reject } of this.#waiting.splice(0)) reject(closed)
+    const threads = [...this.#threads]
+    for (const thread of threads) {
+      thread.job?.reject(closed)
+      this.#release(thread)
+    }
+    await Promise.all(threads.map(({ worker }) => worker.terminate()))
+  }
+
+  #assign(): void {
+    if (this.#waiting.length === 0 || this.#closed) return
+    const idle = [...this.#threads].find((thread) => thread.isLoaded && thread.job === null)
+    if (idle !== undefined) return this.#give(idle)
+    const loading = [...this.#threads].filter((thread) => !thread.isLoaded).length
+    if (this.#threads.size < this.workers && loading < this.#waiting.length) this.#startThread()
+  }
+
+  #give(thread: Thread): void {
+    const job = this.#waiting.shift()
+    if (job === undefined) return
+    thread.job = job
+    // Rejects if the thread has exited, which its event handlers report.
+    this.#watch(thread, job).catch(() => {})
+    thread.worker.postMessage(job.task)
+  }
+
+  async #watch(thread: Thread, job: Job): Promise<void> {
+    const { worker } = thread
+    const before = await worker.cpuUsage()
+    for (let look = 1; thread.job === job; look++) {
+      await new Promise((resolve) => {
+        thread.timer = setTimeout(resolve, this.#pollMs)
+      })
+      const { user, system } = await worker.cpuUsage(before)
+      if (thread.job !== job) return
+      if ((user + system) / 1000 > this.#lifeCpuMsMax || look === pollsMax) break
+    }
+    if (thread.job !== job) return
+    this.#threads.delete(thread)
+    const limit = `${this.#lifeCpuMsMax} ms of CPU time`
+    this.#fail(thread, 'endless', `the life did not end within ${limit}`)
+    void worker.terminate()
+  }
+
+  #startThread(): void {
+    const worker = new Worker(join(this.#root, 'test/sim/runner/worker.ts'), {
+      resourceLimits: {
+        maxOldGenerationSizeMb: heapMebibytesMax,
+        maxYoungGenerationSizeMb: youngMebibytes
+      }
+    })
+    const thread: Thread = { worker, isLoaded: false, job: null, timer: null }
+    this.#threads.add(thread)
+    worker.on('message', (message: WorkerMessage) => this.#heard(thread, message))
+    worker.on('error', (error: Error) => {
+      if (thread.isLoaded) this.#fail(thread, 'exception', error.stack ?? error.message)
+      else this.#cannotLoad(error)
+    })
+    worker.on('exit', () => {
+      this.#threads.delete(thread)
+      this.#assign()
+    })
+  }
+
+  #heard(thread: Thread, message: WorkerMessage): void {
+    switch (message.kind) {
+      case 'loaded':
+        thread.isLoaded = true
+        break
+      case 'lived':
+        thread.job?.resolve(message)
+        this.#release(thread)
+        break
+      case 'threw':
+        this.#fail(thread, 'exception', message.stack)
+        break
+    }
+    this.#assign()
+  }
+
+  #fail(thread: Thread, invariant: string, detail: string): void {
+    const { job } = thread
+    if (job !== null) job.resolve({ report: failedReport(job.task, invariant, detail), cpuMs: 0 })
+    this.#release(thread)
+  }
+
+  #release(thread: Thread): void {
+    if (thread.timer !== null) clearTimeout(thread.timer)
+    thread.timer = null
+    thread.job = null
+  }
+
+  #cannotLoad(cause: Error): void {
+    const error = new Error(`the simulator in ${this.#root} cannot be loaded: ${cause.message}`, {
+      cause
+    })
+    for (const { reject } of this.#waiting.splice(0)) reject(error)
+  }
+}
+
+function failedReport(task: LifeTask, invariant: string, detail: string): LifeReport {
+  const parameters = describeParameters({ ...drawParameters(task.seed), ...task.override })
+  return {
+    seed: task.seed,
+    parameters,
+    violations: [{ atMs: 0, invariant, detail, timeline: [] }],
+    virtualMs: 0,
+    operations: 0,
+    acknowledged: 0,
+    failed: 0,
+    faults: 0,
+    traceDigest: ''
+  }
+}

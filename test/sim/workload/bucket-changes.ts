@@ -1,0 +1,87 @@
+import { type BucketRecord, compareBucketRecords } from '../../../ring/bucket-record.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import type { SeededRandom } from '../world/seeded-random.ts'
+import type { SimCluster } from '../world/sim-cluster.ts'
+
+export interface BucketChangesOptions {
+  readonly cluster: SimCluster
+  /** Mean changes per virtual minute. */
+  readonly perMinute: number
+  readonly violation: (invariant: string, detail: string) => void
+}
+
+const names = 12
+const agreedLimitMs = 60_000
+
+/**
+ * Changes bucket properties through random nodes during faults. Clients do not use these buckets. A unique time to live
+ * identifies each change.
+ */
+export class BucketChanges {
+  readonly #options: BucketChangesOptions
+  readonly #random: SeededRandom
+  /** The greatest acknowledged record of each bucket. */
+  readonly #acknowledged = new Map<string, BucketRecord>()
+  #changes = 0
+  #stopped = false
+
+  constructor(options: BucketChangesOptions) {
+    this.#options = options
+    this.#random = options.cluster.random.fork('buckets')
+  }
+
+  start(): void {
+    if (this.#options.perMinute > 0) this.#later()
+  }
+
+  stop(): void {
+    this.#stopped = true
+  }
+
+  /** Checks that all nodes hold the same records and that no acknowledged change is lost. */
+  async check(copiesLost: number): Promise<void> {
+    const { cluster, violation } = this.#options
+    if (this.#options.perMinute === 0) return
+    const digests = () =>
+      new Set(cluster.nodes.map(({ node }) => String(node?.cluster.metadata.buckets.digest)))
+    if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
+      return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
+    }
+    // A majority may be just two disks.
+    if (copiesLost > 1) return
+    const { buckets } = cluster.nodeAt(0).cluster.metadata
+    for (const [name, acknowledged] of this.#acknowledged) {
+      const found = buckets.get(name)
+      if (found !== undefined && compareBucketRecords(found, acknowledged) >= 0) continue
+      const [before, now] = [acknowledged, found].map((record) => JSON.stringify(record))
+      violation('buckets', `${name} was acknowledged as ${before} and is ${now}`)
+    }
+  }
+
+  #later(): void {
+    const meanMs = 60_000 / this.#options.perMinute
+    this.#options.cluster.time.schedule(
+      () => {
+        if (this.#stopped) return
+        void this.#change()
+        this.#later()
+      },
+      -Math.log(1 - this.#random.fraction()) * meanMs
+    )
+  }
+
+  async #change(): Promise<void> {
+    const { node, isPaused } = this.#random.pick(this.#options.cluster.nodes)
+    const name = `other-${this.#random.int(names)}`
+    const isReset = this.#random.chance(0.3)
+    if (node === null || isPaused) return
+    const ttlSeconds = ++this.#changes
+    const properties = { conflict: 'siblings', ttlSeconds, r: null, w: null } as const
+    const record = await changeBucket(node, name, isReset ? null : properties).catch(() => null)
+    if (record === null) return
+    const known = this.#acknowledged.get(name)
+    if (known === undefined || compareBucketRecords(record, known) > 0) {
+      this.#acknowledged.set(name, record)
+    }
+  }
+}

@@ -1,0 +1,47 @@
+import type { KeyView } from '../../../server/requests/data-service.ts'
+import type { KeyHistory, WriteId } from '../checks/key-history.ts'
+import type { SeededRandom } from '../world/seeded-random.ts'
+
+/** An HTTP precondition of a write. */
+export interface Condition {
+  readonly text: string
+  readonly holds: (view: KeyView) => boolean
+  /** Whether a write without a context supersedes the matched versions. */
+  readonly replaces: boolean
+}
+
+const unknownEtag = '0000000000000000'
+
+/** Draws preconditions, some with ETags that clients have received. */
+export class Conditions {
+  readonly #random: SeededRandom
+  readonly #etags = new Map<KeyHistory, string>()
+  readonly #named = new Map<string, string>()
+
+  constructor(random: SeededRandom) {
+    this.#random = random
+  }
+
+  /** Records the writes returned under an ETag. Returns false if the ETag identified other writes before. */
+  note(history: KeyHistory, etag: string, shown: readonly WriteId[]): boolean {
+    this.#etags.set(history, etag)
+    const writes = shown.join()
+    const before = this.#named.get(etag) ?? writes
+    this.#named.set(etag, writes)
+    return before === writes
+  }
+
+  draw(history: KeyHistory): Condition {
+    const etag = this.#etags.get(history) ?? unknownEtag
+    const isFound = ({ state }: KeyView) => state === 'found'
+    const isMatch = (view: KeyView) => isFound(view) && view.etag === etag
+    return this.#random.pick<Condition>([
+      { text: `the ETag is ${etag}`, holds: isMatch, replaces: true },
+      { text: 'there is a value', holds: isFound, replaces: true },
+      { text: `the ETag is not ${etag}`, holds: (view) => !isMatch(view), replaces: false },
+      { text: 'there is no value', holds: (view) => !isFound(view), replaces: false },
+      // If-Unmodified-Since with a date before all writes.
+      { text: 'the key is unmodified', holds: (view) => !isFound(view), replaces: true }
+    ])
+  }
+}

@@ -1,0 +1,183 @@
+import assert from 'node:assert/strict'
+import { loadConfig } from '../../../config/load-config.ts'
+import type { Config } from '../../../config/schema.ts'
+import { contextEntriesMax as contextEntriesUsually } from '../../../core/limits.ts'
+import type { Log } from '../../../core/ports.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { SeededRandom } from './seeded-random.ts'
+import { SimDisk } from './sim-disk.ts'
+import { SimNetwork } from './sim-network.ts'
+import { SimNode } from './sim-node.ts'
+import { VirtualTime } from './virtual-time.ts'
+
+const partitionsUsually = 16
+
+export interface SimClusterOptions {
+  readonly seed: number | string
+  readonly nodes: number
+  /** Another cluster that shares the network and has the same node ids. */
+  readonly beside?: SimCluster
+  /** How many members a node waits for before it serves. Defaults to all. */
+  readonly expectedNodes?: number
+  /** 16 by default. */
+  readonly partitions?: number
+  /** Additional settings in `--set` syntax. */
+  readonly settings?: readonly string[]
+  /** The seed name of each node; nodes may share one. Defaults to the advertised addresses. */
+  readonly seedNames?: readonly string[]
+  /** The region of each node. Defaults to a single region. */
+  readonly regions?: readonly string[]
+  readonly latencyMs?: { readonly minMs: number; readonly maxMs: number }
+  readonly diskMs?: { readonly min: number; readonly max: number }
+  readonly clockOffsetMsMax?: number
+  readonly driftPpmMax?: number
+  /** The probability that a node starts with the protocol of the previous release. */
+  readonly previousReleases?: number
+  /** See `NodePorts`. */
+  readonly contextEntriesMax?: number
+  readonly log?: Log
+}
+
+const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
+
+/** A whole cluster in this process, on virtual time, from one seed. */
+export class SimCluster {
+  readonly time: VirtualTime
+  readonly random: SeededRandom
+  readonly network: SimNetwork
+  readonly nodes: readonly SimNode[]
+  readonly partitions: number
+  /** The index of this cluster in its network. */
+  readonly place: number
+  /** Called whenever a node has started. */
+  onNodeUp: (node: SimNode) => void = () => {}
+  #isUpgraded = false
+
+  constructor(options: SimClusterOptions) {
+    this.random = new SeededRandom(options.seed)
+    this.partitions = options.partitions ?? partitionsUsually
+    const { latencyMs, diskMs = { min: 0.1, max: 3 }, log = silent, beside } = options
+    this.time = beside?.time ?? new VirtualTime()
+    this.place = beside === undefined ? 0 : beside.place + 1
+    const { time, random, partitions } = this
+    const { contextEntriesMax = contextEntriesUsually } = options
+    const latency = latencyMs === undefined ? {} : { latency: latencyMs }
+    this.network = beside?.network ?? new SimNetwork({ time, random, ...latency })
+    const network = this.network
+    const peerAddress = (index: number) => addressOf(this.place, index, 9801)
+    const draw = random.fork('nodes')
+    const { seedNames = [] } = options
+    const named = Map.groupBy(seedNames.keys(), (i) => seedNames[i] ?? '')
+    for (const [name, indices] of named) network.alias(name, ...indices.map(peerAddress))
+    const addresses = Array.from(
+      { length: options.nodes },
+      (_, i) => seedNames[i] ?? peerAddress(i)
+    )
+    const seeds = addresses.join(',')
+    this.nodes = Array.from({ length: options.nodes }, (_, i) => {
+      const disk = new SimDisk({
+        image: new Map(),
+        random: random.fork(`disk/${i}`),
+        writeMs: diskMs
+      })
+      const offsetMs = Math.floor(draw.between(-1, 1) * (options.clockOffsetMsMax ?? 0))
+      const driftPpm = Math.floor(draw.between(-1, 1) * (options.driftPpmMax ?? 0))
+      const configWith = (changed: readonly string[]) => {
+        const names = new Set(changed.map(settingOf))
+        const kept = (options.settings ?? []).filter((text) => !names.has(settingOf(text)))
+        const settings = [...kept, ...changed]
+        return simConfig(i, this.place, seeds, { ...options, partitions, settings })
+      }
+      const config = configWith([])
+      const host = this.place === 0 ? config.node.id : `${config.node.id}/${this.place}`
+      network.expect(config.node.peer, host)
+      const onUp = (node: SimNode) => this.onNodeUp(node)
+      const ports = { time, network, disk, random, driftPpm, offsetMs, log }
+      const releases = random.fork(`release/${i}`)
+      const isOfPreviousRelease = () =>
+        !this.#isUpgraded && releases.chance(options.previousReleases ?? 0)
+      return new SimNode({
+        ...{ config, host, configWith, contextEntriesMax, onUp, isOfPreviousRelease },
+        ...ports
+      })
+    })
+  }
+
+  /** Starts all nodes and returns whether they became ready in time. */
+  async start(limitMs = 60_000): Promise<boolean> {
+    for (const node of this.nodes) void node.start()
+    return this.untilReady(limitMs)
+  }
+
+  /** Restarts the nodes of the previous release as the present one, one by one. Returns whether all became ready. */
+  async finishUpgrade(limitMs: number): Promise<boolean> {
+    this.#isUpgraded = true
+    for (const node of this.nodes.filter((each) => each.isOfPreviousRelease)) {
+      await this.settle(node.stop())
+      if (!(await this.start(limitMs))) return false
+    }
+    return true
+  }
+
+  untilReady(limitMs: number): Promise<boolean> {
+    return this.time.runUntil(
+      () => this.nodes.every(({ node }) => node?.isReady === true && this.#seesAll(node)),
+      limitMs
+    )
+  }
+
+  /** Throws if the node is down. */
+  nodeAt(index: number): Node {
+    const node = this.nodes[index]?.node ?? null
+    assert.ok(node, `node ${index} is up`)
+    return node
+  }
+
+  /** Advances time until the promise settles. */
+  async settle<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
+    let settled = false
+    const done = () => {
+      settled = true
+    }
+    promise.then(done, done)
+    await this.time.runUntil(() => settled, limitMs)
+    if (!settled) throw new Error(`the promise did not settle within ${limitMs} virtual ms`)
+    return promise
+  }
+
+  #seesAll({ peers, id }: { peers: { isUp(id: string): boolean }; id: string }): boolean {
+    return this.nodes.every((other) => other.id === id || peers.isUp(other.id))
+  }
+}
+
+/** The name in `name=value`. */
+function settingOf(text: string): string {
+  return text.slice(0, text.indexOf('='))
+}
+
+function addressOf(cluster: number, index: number, port: number): string {
+  return `10.0.${cluster}.${index + 1}:${port}`
+}
+
+function simConfig(
+  index: number,
+  cluster: number,
+  seeds: string,
+  options: SimClusterOptions & { readonly partitions: number }
+): Config {
+  const settings = options.settings ?? []
+  const names = new Set(settings.map(settingOf))
+  const usual = [
+    `cluster.expectedNodes=${options.expectedNodes ?? options.nodes}`,
+    'cluster.secret=simulated',
+    `cluster.partitions=${options.partitions}`
+  ]
+  const set = [...usual.filter((text) => !names.has(settingOf(text))), ...settings]
+  const region = options.regions?.[index]
+  if (region !== undefined) set.push(`node.region=${region}`)
+  const id = `n${index + 1}`
+  const [peer, http] = [9801, 8801].map((port) => addressOf(cluster, index, port))
+  const hasSeeds = settings.some((text) => settingOf(text) === 'seeds')
+  const flags = { id, peer, http, ...(hasSeeds ? {} : { seeds }), set }
+  return loadConfig({ flags, env: {}, readFile: () => '' })
+}

@@ -1,0 +1,326 @@
+import { MemoryLevel } from 'memory-level'
+import type { Timers } from '../../../core/ports.ts'
+import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
+import { adaptLevel } from '../../../storage/leveldb/level.ts'
+import { survivesSalvage } from '../../../storage/leveldb/salvage/salvaged-rows.ts'
+import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
+import type { SeededRandom } from './seeded-random.ts'
+
+/** The durable rows of a disk, by their key as a Latin-1 string. */
+export type DiskImage = Map<string, Buffer>
+
+export interface SimDiskOptions {
+  readonly image: DiskImage
+  readonly random: SeededRandom
+  /** The range from which each batch's latency is drawn. */
+  readonly writeMs: { readonly min: number; readonly max: number }
+}
+
+const emptyDiskBytes = 1e12
+const keptBySalvage = 0.8
+const flipsInKeys = 0.25
+const tombstoneRowKind = 't'.charCodeAt(0)
+
+interface Unsynced {
+  readonly operations: readonly DatabaseOperation[]
+  readonly sync: boolean
+}
+
+/**
+ * A simulated disk: a memory-level database plus the image that would survive a power failure. Batches take virtual
+ * time, and unsynced ones may be lost. After a write error no later batch becomes durable, because recovery stops at a
+ * hole in the log.
+ */
+export class SimDisk {
+  readonly #random: SeededRandom
+  readonly #writeMs: SimDiskOptions['writeMs']
+  readonly #history = new Map<string, Buffer>()
+  readonly #rolledBack = new Set<string>()
+  #image: DiskImage
+  #hintRows: number
+  #unsynced: Unsynced[] = []
+  #level: MemoryLevel<Buffer, Buffer> | null = null
+  #session = 0
+  #failNextBatch = false
+  #full = false
+  #freeBytes = emptyDiskBytes
+  #holed = false
+  #isSalvaged = false
+  /** A power cut has lost a batch and kept a later one. */
+  hasReordered = false
+  /** Called with the old and new bytes when an object row loses its tombstones. */
+  onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
+  /** Called when a hint is durably deleted. */
+  onHintGone: (row: Buffer, before: Buffer) => void = () => {}
+
+  constructor(options: SimDiskOptions) {
+    this.#image = new Map(options.image)
+    this.#hintRows = hintRowsIn(options.image)
+    this.#random = options.random
+    this.#writeMs = options.writeMs
+  }
+
+  /** Opens the database for one node process. Batches wait on its timers. */
+  async open(timers: Timers): Promise<Database> {
+    const session = ++this.#session
+    this.#isSalvaged = false
+    this.#holed = false
+    const level = new MemoryLevel<Buffer, Buffer>({
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+      storeEncoding: 'buffer'
+    })
+    await level.open()
+    const database = adaptLevel(level)
+    const rows = [...this.#image].map(
+      ([id, value]) => ({ type: 'put', key: Buffer.from(id, 'latin1'), value }) as const
+    )
+    if (rows.length > 0) await database.batch(rows, { sync: true })
+    this.#level = level
+    return {
+      getSync: (key) => database.getSync(key),
+      slice: (from, to, limit) => database.slice(from, to, limit),
+      batch: (operations, { sync }) => this.#batch(session, database, timers, operations, sync),
+      close: async () => {
+        if (session !== this.#session) return
+        this.#sync()
+        this.#level = null
+        await database.close()
+      }
+    }
+  }
+
+  /**
+   * Cuts the power. Unsynced batches are lost from some point on, and in half of the cuts some earlier ones too, because
+   * pages reach the disk in any order. A synced batch in flight survives only with all batches before it.
+   */
+  crash(): void {
+    this.#session++
+    const reached = this.#unsynced.slice(0, this.#random.int(this.#unsynced.length + 1))
+    const reorders =
+      reached.length > 1 && !reached.some(({ sync }) => sync) && this.#random.chance(0.5)
+    this.hasReordered ||= reorders
+    for (const { operations } of reached) {
+      if (!reorders || this.#random.chance(0.5)) this.#apply(operations)
+    }
+    this.#unsynced = []
+    this.#level = null
+  }
+
+  /** Returns the durable contents of a row. */
+  peek(id: string): Buffer | undefined {
+    return this.#image.get(id)
+  }
+
+  /** Whether any hint would survive a power failure. */
+  get hasHints(): boolean {
+    return this.#hintRows > 0
+  }
+
+  /** Returns a row as the node would read it now, ignoring staged rows. */
+  look(id: string): Buffer | undefined {
+    return this.#level?.getSync(Buffer.from(id, 'latin1'))
+  }
+
+  /** Returns the keys of the durable rows whose first character is `kind`. */
+  rowsOf(kind: string): string[] {
+    return [...this.#image.keys()].filter((id) => id.startsWith(kind))
+  }
+
+  /** Like `rowsOf`, but includes unsynced rows. */
+  rowsWritten(kind: string): string[] {
+    const ids = new Set(this.rowsOf(kind))
+    for (const { operations } of this.#unsynced) {
+      for (const { key } of operations) {
+        const id = key.toString('latin1')
+        if (id.startsWith(kind)) ids.add(id)
+      }
+    }
+    return [...ids]
+  }
+
+  /** Copies the durable image. */
+  copy(): DiskImage {
+    return new Map(this.#image)
+  }
+
+  /** The node must be down. */
+  replace(image: DiskImage): void {
+    this.#image = new Map(image)
+    this.#hintRows = hintRowsIn(image)
+    this.#unsynced = []
+  }
+
+  /**
+   * Simulates salvage: most rows survive, some vanish, and some revert to `older`, which may resurrect deleted rows.
+   * The node must be down.
+   */
+  salvage(older: DiskImage): void {
+    const image: DiskImage = new Map()
+    for (const id of [...new Set([...this.#image.keys(), ...older.keys()])].sort()) {
+      const isKept = this.#random.chance(keptBySalvage)
+      const from = isKept ? this.#image : this.#random.chance(0.5) ? older : null
+      const value = from?.get(id)
+      if (value !== undefined && survivesSalvage(Buffer.from(id, 'latin1'))) image.set(id, value)
+    }
+    this.replace(image)
+    this.#isSalvaged = true
+  }
+
+  /** Whether the database has not been opened since it was salvaged. */
+  get isSalvaged(): boolean {
+    return this.#isSalvaged
+  }
+
+  failNextBatch(): void {
+    this.#failNextBatch = true
+  }
+
+  /** Stops injecting errors. A hole in the log remains until the database is reopened. */
+  heal(): void {
+    this.#failNextBatch = false
+    this.#full = false
+    this.empty()
+  }
+
+  setFull(full: boolean): void {
+    this.#full = full
+  }
+
+  get isFull(): boolean {
+    return this.#full
+  }
+
+  /** The reported free space. Writes ignore it and fail only if the disk is set to full. */
+  get freeBytes(): number {
+    return this.isFull ? 0 : this.#freeBytes
+  }
+
+  set freeBytes(bytes: number) {
+    this.#freeBytes = bytes
+  }
+
+  /** Resets the reported free space. */
+  empty(): void {
+    this.#freeBytes = emptyDiskBytes
+  }
+
+  /** Whether the row was ever rolled back. */
+  wasRolledBack(row: Buffer): boolean {
+    return this.#rolledBack.has(row.toString('latin1'))
+  }
+
+  /** Silently corrupts one data row. Returns false if there is none. */
+  async tamper(how: 'forget' | 'flip' | 'old'): Promise<boolean> {
+    const ids = [...this.#image.keys()].filter((id) => /^[ov]/.test(id))
+    if (ids.length === 0) return false
+    const id = this.#random.pick(ids.sort())
+    const key = Buffer.from(id, 'latin1')
+    if (how === 'flip' && this.#random.chance(flipsInKeys)) return this.#flipKey(id)
+    const value =
+      how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : this.#history.get(id)
+    if (value === undefined) return false
+    if (how === 'old') this.#rolledBack.add(id)
+    if (value === null) {
+      this.#image.delete(id)
+      await this.#level?.del(key)
+    } else {
+      this.#image.set(id, value)
+      await this.#level?.put(key, value)
+    }
+    return true
+  }
+
+  /** Moves the row to a corrupted key of the same kind. */
+  async #flipKey(id: string): Promise<boolean> {
+    const value = this.#image.get(id)
+    if (value === undefined) return false
+    const key = Buffer.from(id, 'latin1')
+    const at = 1 + this.#random.int(key.length - 1)
+    const flipped = Buffer.from(key)
+    flipped[at] = (flipped[at] ?? 0) ^ (1 << this.#random.int(8))
+    this.#image.delete(id)
+    this.#image.set(flipped.toString('latin1'), value)
+    await this.#level?.batch([
+      { type: 'del', key },
+      { type: 'put', key: flipped, value }
+    ])
+    return true
+  }
+
+  #flipped(id: string): Buffer | undefined {
+    const value = this.#image.get(id)
+    if (value === undefined) return undefined
+    const flipped = Buffer.from(value)
+    const at = this.#random.int(flipped.length)
+    flipped[at] = (flipped[at] ?? 0) ^ (1 << this.#random.int(8))
+    return flipped
+  }
+
+  #batch(
+    session: number,
+    database: Database,
+    timers: Timers,
+    operations: DatabaseOperation[],
+    sync: boolean
+  ): Promise<void> {
+    const fails = this.#failNextBatch || this.#full
+    this.#failNextBatch = false
+    if (fails) this.#holed = true
+    // From here on, the batch may or may not survive a crash.
+    const entry: Unsynced = { operations, sync }
+    if (!this.#holed) this.#unsynced.push(entry)
+    const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max)
+    return new Promise((resolve, reject) => {
+      timers.set(() => {
+        if (session !== this.#session) return
+        if (fails)
+          return reject(new Error(this.#full ? 'no space left on device' : 'input/output error'))
+        database.batch(operations, { sync }).then(() => {
+          if (session !== this.#session) return
+          if (sync && !this.#holed) this.#syncUpTo(entry)
+          resolve()
+        }, reject)
+      }, delayMs)
+    })
+  }
+
+  #syncUpTo(entry: Unsynced): void {
+    const end = this.#unsynced.indexOf(entry) + 1
+    for (const { operations } of this.#unsynced.splice(0, end)) this.#apply(operations)
+  }
+
+  #sync(): void {
+    for (const { operations } of this.#unsynced) this.#apply(operations)
+    this.#unsynced = []
+  }
+
+  #apply(operations: readonly DatabaseOperation[]): void {
+    const gone = operations.flatMap(({ type, key }) => {
+      if (type !== 'del' || key[0] !== tombstoneRowKind) return []
+      const rowId = `o${key.toString('latin1', 1)}`
+      const before = this.#image.get(rowId)
+      return before === undefined ? [] : [{ rowId, before }]
+    })
+    for (const operation of operations) {
+      const id = operation.key.toString('latin1')
+      const before = this.#image.get(id)
+      if (before !== undefined) this.#history.set(id, before)
+      if (operation.type === 'put') this.#image.set(id, operation.value)
+      else this.#image.delete(id)
+      if (!isHintRowKey(operation.key)) continue
+      if (operation.type === 'put') this.#hintRows += before === undefined ? 1 : 0
+      else if (before !== undefined) {
+        this.#hintRows--
+        this.onHintGone(operation.key, before)
+      }
+    }
+    for (const { rowId, before } of gone) {
+      this.onTombstoneGone(rowId, before, this.#image.get(rowId))
+    }
+  }
+}
+
+function hintRowsIn(image: DiskImage): number {
+  return [...image.keys()].filter((id) => isHintRowKey(Buffer.from(id, 'latin1'))).length
+}

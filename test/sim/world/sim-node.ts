@@ -1,0 +1,216 @@
+import type { Config } from '../../../config/schema.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Log } from '../../../core/ports.ts'
+import { deriveKeys } from '../../../core/secrets.ts'
+import { createNode } from '../../../server/node/create-node.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { NodeTime } from './node-time.ts'
+import { asPreviousRelease, withoutClusterIds } from './previous-peer.ts'
+import type { SeededRandom } from './seeded-random.ts'
+import type { DiskImage, SimDisk } from './sim-disk.ts'
+import type { SimNetwork } from './sim-network.ts'
+import type { VirtualTime } from './virtual-time.ts'
+
+export interface SimNodeOptions {
+  readonly config: Config
+  /** The host name. Defaults to the node id. */
+  readonly host?: string
+  /** Returns the configuration with additional settings in `--set` syntax. */
+  readonly configWith: (settings: readonly string[]) => Config
+  readonly time: VirtualTime
+  readonly network: SimNetwork
+  readonly disk: SimDisk
+  readonly random: SeededRandom
+  readonly driftPpm: number
+  readonly contextEntriesMax: number
+  readonly offsetMs: number
+  readonly log: Log
+  readonly onUp: (node: SimNode) => void
+  /** Decides at each start whether the node uses the protocol of the previous release. */
+  readonly isOfPreviousRelease: () => boolean
+}
+
+export type SimNodeState = 'down' | 'starting' | 'up' | 'stopping'
+
+/** A simulated node across its restarts: the production code on simulated ports. */
+export class SimNode {
+  readonly id: string
+  readonly host: string
+  readonly region: string | null
+  readonly disk: SimDisk
+  /** Changes when the disk is replaced, as the inode of a real directory does. */
+  directoryMark: string
+  readonly #options: SimNodeOptions
+  #config: Config
+  #node: Node | null = null
+  #nodeTime: NodeTime | null = null
+  #state: SimNodeState = 'down'
+  #lives = 0
+  #offsetMs: number
+  #isOfPreviousRelease = false
+  #pausedMs = Number.NEGATIVE_INFINITY
+  /** The fatal errors that have stopped the node. */
+  readonly failures: AnnealError[] = []
+
+  constructor(options: SimNodeOptions) {
+    this.#options = options
+    this.#config = options.config
+    this.id = options.config.node.id
+    this.host = options.host ?? this.id
+    this.region = options.config.node.region
+    this.disk = options.disk
+    this.directoryMark = this.host
+    this.#offsetMs = options.offsetMs
+  }
+
+  get state(): SimNodeState {
+    return this.#state
+  }
+
+  /** Increases with every start and every stop. */
+  get lives(): number {
+    return this.#lives
+  }
+
+  /** The peer address. */
+  get address(): string {
+    return this.#config.node.peer
+  }
+
+  /** The running node, or null. */
+  get node(): Node | null {
+    return this.#state === 'up' ? this.#node : null
+  }
+
+  /** Starts the node. The caller must advance virtual time while it waits. */
+  async start(): Promise<void> {
+    if (this.#state !== 'down') return
+    const life = ++this.#lives
+    this.#state = 'starting'
+    const { time, network, random, driftPpm, log, contextEntriesMax } = this.#options
+    const nodeTime = new NodeTime(time, { driftPpm, offsetMs: this.#offsetMs })
+    this.#nodeTime = nodeTime
+    const present = network.transportFor(this.host)
+    if (this.#isOfPreviousRelease) this.disk.replace(withoutClusterIds(this.disk.copy()))
+    this.#isOfPreviousRelease = this.#options.isOfPreviousRelease()
+    const transport = this.#isOfPreviousRelease ? asPreviousRelease(present) : present
+    const lifeRandom = random.fork(`${this.id}/${life}`)
+    const { isSalvaged } = this.disk
+    const database = await this.disk.open(nodeTime.timers)
+    try {
+      const node = await createNode({
+        keys: simulatedKeys,
+        clock: nodeTime.clock,
+        timers: nodeTime.timers,
+        random: lifeRandom,
+        transport,
+        database,
+        isSalvaged,
+        log,
+        config: this.#config,
+        directoryMark: this.directoryMark,
+        release: 'simulated',
+        contextEntriesMax,
+        readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
+        eventLoopDelayMs: () => 0,
+        onFailure: (error) => {
+          this.failures.push(error)
+          if (life === this.#lives) this.crash()
+        }
+      })
+      if (life !== this.#lives) return
+      this.#node = node
+      await node.start()
+      if (life !== this.#lives) return
+      this.#state = 'up'
+      this.#options.onUp(this)
+    } catch (thrown) {
+      // A disk error during startup is fatal, as in a real process.
+      this.failures.push(AnnealError.from(thrown))
+      if (life === this.#lives) this.crash()
+    }
+  }
+
+  /** Kills the node and discards its pending work. */
+  crash(): void {
+    if (this.#state === 'down') return
+    this.#end()
+    this.disk.crash()
+  }
+
+  get isOfPreviousRelease(): boolean {
+    return this.#isOfPreviousRelease
+  }
+
+  get isPaused(): boolean {
+    return this.#state !== 'down' && this.#options.network.isPaused(this.host)
+  }
+
+  /** The time of the last pause, or negative infinity. */
+  get pausedMs(): number {
+    return this.#pausedMs
+  }
+
+  /** Pauses the process, as a debugger or swapping would. Its clocks keep running. */
+  pause(): void {
+    if (this.#state !== 'up' || this.isPaused) return
+    this.#pausedMs = this.#options.time.nowMs
+    this.#nodeTime?.pause()
+    this.#options.network.pause(this.host)
+  }
+
+  /** Resumes the process. As in Node.js, timers fire before peer messages are read. */
+  resume(): void {
+    if (!this.isPaused) return
+    this.#nodeTime?.resume()
+    this.#options.network.resume(this.host)
+  }
+
+  /** Stops the node gracefully. */
+  async stop(): Promise<void> {
+    const node = this.node
+    if (node === null || this.isPaused) return
+    const life = this.#lives
+    this.#state = 'stopping'
+    try {
+      await node.stop()
+    } catch (thrown) {
+      this.failures.push(AnnealError.from(thrown))
+    }
+    if (life !== this.#lives || this.#state !== 'stopping') return
+    this.#end()
+  }
+
+  /** Overrides the cluster's settings for later starts. */
+  changeSettings(settings: readonly string[]): void {
+    this.#config = this.#options.configWith(settings)
+  }
+
+  replaceDisk(image: DiskImage): void {
+    if (this.#state !== 'down') throw new Error('the node must be down to replace its disk')
+    this.disk.replace(image)
+    this.directoryMark = `${this.host}@${this.#lives}`
+  }
+
+  salvageDisk(older: DiskImage): void {
+    if (this.#state !== 'down') throw new Error('the node must be down to salvage its disk')
+    this.disk.salvage(older)
+  }
+
+  jumpClock(byMs: number): void {
+    this.#offsetMs += byMs
+    this.#nodeTime?.jump(byMs)
+  }
+
+  #end(): void {
+    this.#lives++
+    this.#state = 'down'
+    this.#nodeTime?.stop()
+    this.#nodeTime = null
+    this.#node = null
+    this.#options.network.crash(this.host)
+  }
+}
+
+/** The keys of every simulated cluster. Deriving them takes real time, so it cannot happen during a life. */
+export const simulatedKeys = await deriveKeys('anneal', 'simulated')
