@@ -6,7 +6,7 @@ import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
 import { rateFractionMin } from '../pacing/rate-control.ts'
-import { hintAgeMs, routeHint } from './hint-route.ts'
+import { hintAgeMs, routeHint } from './deliver-or-expire.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 
 export interface DeliveryOutcome {
