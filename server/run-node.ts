@@ -1,7 +1,6 @@
 import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { hostname } from 'node:os'
-import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
 import { parseAddress } from '../config/address.ts'
 import type { Config } from '../config/schema.ts'
@@ -10,9 +9,9 @@ import { messageBytesMax } from '../core/limits.ts'
 import { deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
+import { drainAndStop } from './graceful-shutdown.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
-import type { Node } from './node/node.ts'
 import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
@@ -26,8 +25,6 @@ import { systemClock, systemRandom, systemTimers } from './process/system-ports.
 
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
-/** The share of the drain time in which load balancers can notice that the node is not ready. */
-const noticeShare = 0.1
 
 /** The parts that survive when the node reopens its database. */
 interface ProcessParts {
@@ -112,17 +109,6 @@ async function serve(
   await drainAndStop(node, http, config.http.drainMs)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
-}
-
-/** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */
-async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Promise<void> {
-  node.beginStop()
-  await setTimeout(drainMs * noticeShare)
-  const leftMs = drainMs * (1 - noticeShare)
-  const timeout = setTimeout(leftMs, null, { ref: false })
-  const forwarded = Promise.race([node.requests.writes.drainForwarded(), timeout])
-  await Promise.all([http.close(leftMs), forwarded])
-  await node.stop()
 }
 
 /** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */
