@@ -28,7 +28,7 @@ export interface Member {
   readonly removedAt: number
 }
 
-export const memberWeightMax = 1000
+const memberWeightMax = 1000
 const memberTextBytesMax = 256
 const idPattern = /^[A-Za-z0-9._-]{1,64}$/
 

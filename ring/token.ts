@@ -3,9 +3,8 @@ import { hash64 } from '../core/hash.ts'
 
 export const tokenBytes = 8
 
-/** At most 16 bits each, so that both fit into the first 32 bits of a token. */
+/** At most 16 bits, so that partition and leaf fit into the first 32 bits of a token. */
 export const partitionsMax = 65536
-export const leavesMax = 65536
 
 /** Returns a key's position on the ring: 64 bits of BLAKE3 over the length-prefixed bucket and key. */
 export function tokenOf(bucket: Uint8Array, key: Uint8Array): Uint8Array {

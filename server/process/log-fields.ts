@@ -3,7 +3,7 @@
  * escapes. Credentials are redacted.
  */
 
-export const logStringCharsMax = 512
+const logStringCharsMax = 512
 const stackFramesMax = 12
 const entriesMax = 64
 const depthMax = 4

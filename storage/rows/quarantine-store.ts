@@ -30,7 +30,7 @@ export interface Quarantined {
 
 export type ToQuarantine = Omit<Quarantined, 'id'>
 
-export function quarantineId(key: ObjectKey, dot: Dot): string {
+function quarantineId(key: ObjectKey, dot: Dot): string {
   const writer = new ByteWriter(32)
   encodeDot(writer, dot)
   return toHex(hash128(key.row, writer.finish()))
