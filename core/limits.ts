@@ -93,7 +93,7 @@ export const peerBytesPerMsMin = 64
 
 assert(
   leavesPerPartition === treeFanOut * treeFanOut * leavesPerNode,
-  'the leaves are what three levels reach'
+  'three tree levels cover all leaves'
 )
 assert(
   contentTypeBytesMax + metaBytesMax + contextCharactersMax + otherAnswerBytesMax <=
@@ -106,4 +106,4 @@ assert(
   valueBytesCeiling * largestValuesPerObject < messageBytesMax,
   'a message holds the largest values that a key always has room for'
 )
-assert(objectBytesMax * 3 < messageBytesMax, 'a message holds what three replicas took apart')
+assert(objectBytesMax * 3 < messageBytesMax, 'a message holds three merged objects')

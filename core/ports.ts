@@ -40,7 +40,7 @@ export interface ConnectionEvents {
   /** The connection can carry messages. Called at most once, never before `dial` or the accepting callback returned. */
   onOpen(): void
   onMessage(message: Uint8Array): void
-  /** `send` returned false before, and now there is room again. */
+  /** Called when backpressure ends, after `send` returned false. */
   onDrain(): void
   /** Called exactly once and last, even if the connection never opened. */
   onClose(reason: string): void

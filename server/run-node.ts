@@ -83,7 +83,7 @@ async function serve(
       log.warn({ reason: error.message }, 'the disk was full: reopening the database')
       return ended.resolve(error)
     }
-    log.error({ reason: error.message }, 'the node stops')
+    log.error({ reason: error.message }, 'stopping after a storage failure')
     process.exitCode = 1
     stopping.abort('storage failure')
   }

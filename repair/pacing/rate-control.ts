@@ -42,7 +42,7 @@ export const rateFractionMin = 1 / 64
 export class RateControl {
   readonly #limits: RateLimits
   readonly #baseline: LatencyBaseline
-  /** Of the full rate; at least `rateFractionMin`, even while paused. */
+  /** The fraction of the full rate; at least `rateFractionMin`, even while paused. */
   #fraction = 1
   #wantsPause = false
   #overloadedSteps = 0

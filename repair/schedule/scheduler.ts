@@ -145,7 +145,7 @@ class PeerSchedule {
     else this.#priorityDueMs ??= nowMs + this.#promptMs()
   }
 
-  /** What prevents a session even if one is due; empty if nothing does. */
+  /** The reason why a due session cannot start; empty if it can. */
   obstacle(pauseReason: string, nowMs: number): string {
     const { id, up, partitions, hints, isRunning, isBlocked } = this.#peer
     const awaitsHints = this.#awaitsHints(up && pauseReason === '' ? hints : 0, nowMs)

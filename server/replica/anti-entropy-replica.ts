@@ -41,19 +41,19 @@ export interface AntiEntropyReplicaOptions {
   readonly facts: WatermarkFacts
   readonly clocks: PeerClocks
   readonly isReplica: (partition: number) => boolean
-  /** Why this node takes no writes of this kind at the moment; null where it does. */
+  /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
-  /** Null where there is none to watch. */
+  /** Null if disk space is not monitored. */
   readonly disk: Pick<DiskWatch, 'unlessFull'> | null
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /** See `SessionReplica`. */
   readonly graceMs: number
 }
 
-/** Beyond this the disk is behind, and what arrives is taken more slowly. */
+/** Above this many unwritten bytes, ingest waits for the disk. */
 const pendingBytesMax = 8 * 1024 * 1024
 
-/** What an exchange needs of this node: its trees, its rows, and what it has proven. */
+/** Gives an anti-entropy session access to this node's trees, rows and proofs. */
 export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs: number
@@ -104,19 +104,19 @@ export class AntiEntropyReplica implements SessionReplica {
     const rows: ShippedRow[] = []
     let bytes = 0
     let from = request.from ?? range.from
-    // No more than probably still go along: what is read beyond that is read again for the next request.
+    // Estimates how many rows still fit. The next request would have to read any surplus again.
     let limit = sliceRowsMax
-    // The peer names the place to go on at, and must not be able to name one of another partition.
+    // The peer supplies the cursor, which must not reach into another partition.
     if (compareBytes(from, range.from) < 0) from = range.from
     while (compareBytes(from, range.to) < 0) {
       const found = await store.scan({ from, to: range.to }, Math.min(limit, sliceRowsMax))
       const before = { rows: rows.length, bytes }
-      for (const walked of found.rows) {
-        const row = this.#present(partition, walked, absence)
+      for (const scanned of found.rows) {
+        const row = this.#present(partition, scanned, absence)
         if (row === null) continue
         rows.push(row)
         bytes += row.object.length + row.key.row.length
-        if (bytes >= bytesMax) return { rows, next: rowAfter(walked.key.row) }
+        if (bytes >= bytesMax) return { rows, next: rowAfter(scanned.key.row) }
       }
       if (found.next === null) break
       from = found.next
@@ -139,16 +139,16 @@ export class AntiEntropyReplica implements SessionReplica {
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.pendingBytes > pendingBytesMax) await this.#unlessFull(store.written())
-    if (!isWanted()) throw new AnnealError('not_ready', 'the exchange was ended')
+    if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session has ended')
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
     try {
       for (const row of rows) {
         if (refusal === null || this.#isDelete(row)) outcomes.push(this.#take(row, peer, isWanted))
       }
-      // The peer is to keep the others until there is room, and not to send them one after the other.
+      // Fails the whole request, so that the peer stops sending values until the disk has room.
       if (refusal !== null && outcomes.length < rows.length) throw refusal
     } catch (thrown) {
-      // Rows about which others are being asked are still under way, and may fail as well.
+      // Peer checks of earlier rows are still running, and may reject too.
       await Promise.allSettled(outcomes)
       throw thrown
     }
@@ -163,7 +163,7 @@ export class AntiEntropyReplica implements SessionReplica {
     return this.#unlessFull(this.#options.store.sync())
   }
 
-  /** An exchange that waited for room on this disk would keep the peer from comparing its partitions with anybody. */
+  /** Rejects if the disk is full. A session that waited for space would keep the peer's partitions locked. */
   #unlessFull(written: Promise<void>): Promise<void> {
     return this.#options.disk?.unlessFull(written) ?? written
   }
@@ -200,7 +200,7 @@ export class AntiEntropyReplica implements SessionReplica {
     this.#options.facts.noteProof(note)
   }
 
-  /** Whether the row makes room on a disk that has none. What cannot be decoded is refused where it is taken. */
+  /** Whether the row is a delete, which a nearly full disk accepts. Malformed rows pass, and `#take` refuses them. */
   #isDelete({ key, object }: ShippedRow): boolean {
     try {
       return this.#options.local.kindOfIngest(key, object) === 'delete'
@@ -217,7 +217,7 @@ export class AntiEntropyReplica implements SessionReplica {
     try {
       return this.#options.local.takeBytes(key, object, peer, isWanted)
     } catch (thrown) {
-      // One row that cannot be taken leaves the others as they are.
+      // A refused row does not fail the other rows.
       if (thrown instanceof DecodeError) return { kind: 'refused', reason: thrown.message }
       if (!(thrown instanceof AnnealError) || thrown.code === 'internal') throw thrown
       return { kind: 'refused', reason: thrown.message }
@@ -253,7 +253,7 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 }
 
-/** A row that is damaged counts as none: it is the other side that has what heals it. */
+/** Treats a damaged row as missing, so that the peer's copy repairs it. */
 function orNone<T>(read: () => T | null): T | null {
   try {
     return read()

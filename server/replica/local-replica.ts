@@ -76,7 +76,7 @@ export class LocalReplica {
 
   /**
    * Merges an object into the row, and resolves once it is durable or refused. `sender` is the node
-   * that holds the object, and `encoded` its bytes if they are at hand.
+   * that holds the object, and `encoded` its bytes if available.
    *
    * Errors: throws or rejects with `overloaded` or the store's failure.
    */

@@ -52,7 +52,7 @@ export interface RequestParts {
   readonly contextEntriesMax?: number
 }
 
-/** What all coordinators of a node share. The functions answer from the current ring. */
+/** The dependencies that all coordinators of a node share. The functions answer from the current ring. */
 export interface CoordinatorContext extends RequestParts {
   readonly selfId: string
   readonly region: string

@@ -61,7 +61,7 @@ export function hintsWithin(target: string, { from, to }: RowRange): RowRange {
   return { from: Buffer.concat([prefix, from.subarray(1)]), to: end }
 }
 
-/** Where the hints of the next target begin. */
+/** Returns the key at which the hints of the next target begin. */
 export function afterTarget(target: string): Buffer {
   const to = targetPrefix(target)
   // UTF-8 has no byte 0xff, so this cannot overflow.

@@ -58,7 +58,7 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   for (const [name, value] of payload.meta) writer.string(name).string(value)
   writer.varint(payload.size)
   if (payload.value === null) {
-    assert(payload.size === 0, 'the content of a version is hashed with its value at hand')
+    assert(payload.size === 0, 'a value is loaded before its version is hashed')
     return hash128(writer.finish())
   }
   return hash128(writer.finish(), payload.value)

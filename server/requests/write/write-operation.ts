@@ -47,7 +47,7 @@ export interface WriteResult extends ReplicaCounts, WriterContext {
   readonly versions: Versions | null
 }
 
-/** Where a write goes, decided before anything is stored. */
+/** The targets of a write, chosen before anything is stored. */
 export interface WritePlan {
   readonly key: ObjectKey
   readonly kind: WriteKind
