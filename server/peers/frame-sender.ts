@@ -31,6 +31,22 @@ export class FrameSender {
     return this.#full && this.#bytes > waitingBytesMax
   }
 
+  /** Whether a frame that is sent now joins a message that leaves in this tick anyway. */
+  get hasOpenBatch(): boolean {
+    return this.#scheduled
+  }
+
+  /** Sends the frames that `produce` adds as soon as it returns, which saves a turn of the event loop. */
+  batch(produce: () => void): void {
+    if (this.#scheduled) return produce()
+    this.#scheduled = true
+    try {
+      produce()
+    } finally {
+      this.#endBatch()
+    }
+  }
+
   send(frame: EncodedFrame): void {
     this.#frames.push(frame)
     this.#bytes += frame.bytes
@@ -38,10 +54,7 @@ export class FrameSender {
     if (this.#bytes >= batchBytesMax) this.#flush()
     else if (!this.#scheduled) {
       this.#scheduled = true
-      this.#timers.atEndOfTick(() => {
-        this.#scheduled = false
-        this.#flush()
-      })
+      this.#timers.atEndOfTick(this.#endBatch)
     }
   }
 
@@ -50,6 +63,11 @@ export class FrameSender {
     this.#full = false
     this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
     this.#bytes = this.#frames.reduce((sum, { bytes }) => sum + bytes, 0)
+    this.#flush()
+  }
+
+  readonly #endBatch = (): void => {
+    this.#scheduled = false
     this.#flush()
   }
 

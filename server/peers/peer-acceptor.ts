@@ -117,9 +117,11 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.connection.close(`malformed message: ${thrown.message}`)
     }
-    for (const { id, epoch, body } of frames) {
-      if (isRequest(body)) this.#handle(peer, id, epoch, body)
-    }
+    this.#sender.batch(() => {
+      for (const { id, epoch, body } of frames) {
+        if (isRequest(body)) this.#handle(peer, id, epoch, body)
+      }
+    })
   }
 
   #handle({ peer, version }: AgreedPeer, id: number, epoch: string, request: Request): void {

@@ -61,7 +61,7 @@ export class PeerLink {
   /** Why the last handshake failed, if one of the two nodes is misconfigured. */
   refusal: string | null = null
   readonly #options: PeerLinkOptions
-  readonly #pending = new Map<number, Pending>()
+  #pending = new Map<number, Pending>()
   #state: LinkState = { kind: 'new' }
   #nextId = 1
   #backoffMs = backoffMsMin
@@ -88,6 +88,10 @@ export class PeerLink {
 
   get inFlight(): number {
     return this.#pending.size
+  }
+
+  get hasOpenBatch(): boolean {
+    return this.#state.kind === 'ready' && this.#state.sender.hasOpenBatch
   }
 
   start(): void {
@@ -128,6 +132,8 @@ export class PeerLink {
     }
     const id = this.#nextId++
     const deadlineMs = this.#options.clock.monotonic() + timeoutMs
+    // A long-lived Map rehashes into the old generation, where only a full collection frees its tables.
+    if (this.#pending.size === 0) this.#pending = new Map()
     this.#pending.set(id, { deadlineMs, callback })
     this.#sweepBy(deadlineMs)
     state.sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }))

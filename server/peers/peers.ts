@@ -132,6 +132,11 @@ export class Peers {
     else remote[channel].request(body, timeoutMs, callback)
   }
 
+  /** Whether a small request to the peer would share its message with earlier ones. */
+  hasOpenBatch(id: string): boolean {
+    return this.#linked.get(id)?.small.hasOpenBatch === true
+  }
+
   /** Gossips with a peer after a ring epoch mismatch. Calls back once, within `timeoutMs`. */
   gossipMetadata(id: string, timeoutMs: number, callback: () => void): void {
     const remote = this.#linked.get(id)

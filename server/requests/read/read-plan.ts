@@ -27,7 +27,7 @@ export class ReadPlan {
     this.hintHolders = hintHoldersOf(context, context.partitionOf(key))
     const replicas = context.replicasOf(key)
     const down = replicas.filter((id) => !context.isUp(id))
-    const cost = (id: string) => (down.includes(id) ? 5 : this.#costOf(id))
+    const cost = (id: string) => (down.includes(id) ? 6 : this.#costOf(id))
     const isSorted = replicas.every((id, i) => i === 0 || cost(replicas[i - 1] ?? id) <= cost(id))
     this.replicas = isSorted ? replicas : replicas.toSorted((a, b) => cost(a) - cost(b))
     this.quorum = resolveQuorum(context, 'r', r, this.replicas)
@@ -55,12 +55,16 @@ export class ReadPlan {
     return this.hasFallback(replica)
   }
 
-  /** This node, then its region, then other regions. Pending hints cost one more round trip. */
+  /**
+   * This node, then its region, then other regions. Pending hints cost one more round trip. Within the region, the
+   * reads of one tick prefer the same peers, because a message costs more than several reads in it.
+   */
   #costOf(replica: string): number {
-    const { selfId, region, regionOf } = this.#context
+    const { selfId, region, regionOf, peers } = this.#context
     const isNear = replica === selfId || regionOf(replica) === region
-    if (this.hintHolders?.has(replica)) return isNear ? 2 : 4
+    if (this.hintHolders?.has(replica)) return isNear ? 3 : 5
     if (replica === selfId) return 0
-    return isNear ? 1 : 3
+    if (!isNear) return 4
+    return peers.hasOpenBatch(replica) ? 1 : 2
   }
 }

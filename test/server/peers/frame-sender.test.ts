@@ -34,3 +34,19 @@ test('expired requests are dropped when the connection drains', () => {
   assert.equal(sender.waitingFrames, 0)
   assert.ok(!sender.isOverfull)
 })
+
+test('the frames of a batch leave in one message, before the tick ends', () => {
+  const messages: number[][] = []
+  const connection: Connection = {
+    channel: 'small',
+    remote: 'peer',
+    send: (message) => messages.push(decodeLinkMessage(message).map(({ id }) => id)) > 0,
+    close: () => {}
+  }
+  const sender = new FrameSender(connection, { ...timers, atEndOfTick: () => {} })
+  const body = { kind: 'gossip', metadata: null } as const
+  sender.batch(() => {
+    for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
+  })
+  assert.deepEqual(messages, [[1, 2]])
+})
