@@ -1,4 +1,4 @@
-import { endTick } from '../process/system-ports.ts'
+import { scheduleEndOfTick } from '../process/system-ports.ts'
 
 /** The replicas work on one batch while this node starts the next. */
 export const requestsPerTick = 32
@@ -29,5 +29,5 @@ function scheduleBatch(): void {
     if (batches.length > 0) scheduleBatch()
   })
   // Flushes the messages and writes of the batch in the same tick.
-  setImmediate(endTick)
+  scheduleEndOfTick()
 }

@@ -33,9 +33,19 @@ class SystemTimer {
 
 // Invariant: an immediate is pending while this queue is not empty.
 let endOfTick: (() => void)[] = []
+let pendingImmediates = 0
 
-/** Runs the end-of-tick callbacks now, without another poll for I/O. */
-export function endTick(): void {
+/**
+ * Runs the end-of-tick callbacks after the immediates that are already set. Callbacks that those immediates add then
+ * run without another poll for I/O.
+ */
+export function scheduleEndOfTick(): void {
+  pendingImmediates++
+  setImmediate(endTick)
+}
+
+function endTick(): void {
+  pendingImmediates--
   const callbacks = endOfTick
   endOfTick = []
   let begun = 0
@@ -47,9 +57,8 @@ export function endTick(): void {
   } finally {
     // If a callback throws, the remaining ones must still run.
     if (begun < callbacks.length) {
-      const pending = endOfTick.length > 0
       endOfTick = [...callbacks.slice(begun), ...endOfTick]
-      if (!pending) setImmediate(endTick)
+      scheduleEndOfTick()
     }
   }
 }
@@ -61,7 +70,8 @@ export const systemTimers: Timers = {
     if (timer instanceof SystemTimer) timer.cancel()
   },
   atEndOfTick: (callback) => {
-    if (endOfTick.push(callback) === 1) setImmediate(endTick)
+    endOfTick.push(callback)
+    if (pendingImmediates === 0) scheduleEndOfTick()
   }
 }
 
@@ -69,23 +79,26 @@ const poolBytes = 4096
 const pool = Buffer.alloc(poolBytes)
 let poolOffset = poolBytes
 
-/** Takes unused random bytes from the pool. The view is valid until the next call. */
-function takeFromPool(length: number): Buffer {
+/** Returns the offset of unused random bytes in the pool. They are valid until the next call. */
+function takeFromPool(length: number): number {
   if (poolOffset + length > poolBytes) {
     randomFillSync(pool)
     poolOffset = 0
   }
   poolOffset += length
-  return pool.subarray(poolOffset - length, poolOffset)
+  return poolOffset - length
 }
 
 /** Cryptographic randomness, fetched 4 KiB at a time to save calls. */
 export const systemRandom: RandomSource = {
-  bytes: (length) =>
-    length > poolBytes ? randomBytes(length) : Uint8Array.from(takeFromPool(length)),
+  bytes: (length) => {
+    if (length > poolBytes) return randomBytes(length)
+    const at = takeFromPool(length)
+    return Uint8Array.from(pool.subarray(at, at + length))
+  },
   // A double has 53 bits of precision.
   fraction: () => {
-    const bytes = takeFromPool(8)
-    return ((bytes.readUInt32LE(0) >>> 5) * 2 ** 26 + (bytes.readUInt32LE(4) >>> 6)) / 2 ** 53
+    const at = takeFromPool(8)
+    return ((pool.readUInt32LE(at) >>> 5) * 2 ** 26 + (pool.readUInt32LE(at + 4) >>> 6)) / 2 ** 53
   }
 }

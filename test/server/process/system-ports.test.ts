@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { describe, test } from 'node:test'
 import { promisify } from 'node:util'
 import {
-  endTick,
+  scheduleEndOfTick,
   systemClock,
   systemRandom,
   systemTimers
@@ -58,12 +58,12 @@ describe('system timers', () => {
     assert.deepEqual(log, ['continuation', 'first', 'second', 'after the tick', 'next tick'])
   })
 
-  test('endTick runs the waiting callbacks at once, and only once', async () => {
+  test('scheduleEndOfTick runs the callbacks of earlier immediates in the same tick, once', async () => {
     const log: string[] = []
-    systemTimers.atEndOfTick(() => log.push('waited'))
-    endTick()
-    log.push('ended')
-    endTick()
+    setImmediate(() => systemTimers.atEndOfTick(() => log.push('waited')))
+    scheduleEndOfTick()
+    setImmediate(() => log.push('ended'))
+    scheduleEndOfTick()
     await new Promise((resolve) => setImmediate(resolve))
     assert.deepEqual(log, ['waited', 'ended'])
   })
