@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { Readable } from 'node:stream'
 import Fastify, { type FastifyReply } from 'fastify'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import type { Config } from '../../config/schema.ts'
@@ -96,6 +97,8 @@ function serverOptions({ limits, http }: Config) {
     http: {
       // `checkRequest` requires it, with a better error.
       requireHostHeader: false,
+      // A request without a body skips the events of its stream. Node.js 22 ignores this option.
+      optimizeEmptyRequests: true,
       headersTimeout: Math.min(10_000, http.requestTimeoutMs),
       // Check often: timing out thousands of slow requests at once would block all others for seconds.
       connectionsCheckingInterval: Math.min(50, http.requestTimeoutMs),
@@ -117,9 +120,11 @@ function addHooks(app: App, http: HttpContext): void {
     done()
   })
   refuseUnknownRoutes(app)
-  app.addHook('preParsing', (request, _reply, _payload, done) => {
-    admission.holdBody(request.raw)
-    done(null, admission.holdChunks(request.raw))
+  app.addHook('preParsing', ({ raw }, _reply, _payload, done) => {
+    // Given a content type, Fastify waits for an `end` event, which `optimizeEmptyRequests` omits.
+    if (raw.readableEnded && 'content-type' in raw.headers) return done(null, Readable.from([]))
+    admission.holdBody(raw)
+    done(null, admission.holdChunks(raw))
   })
   parseJsonBodies(app)
   validateRequests(app)

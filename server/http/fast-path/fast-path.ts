@@ -31,7 +31,7 @@ export function fastPath(
       // A small body nearly always arrives with its headers. The route waits for one that did not.
       if (!request.complete) return void setImmediate(route, request, response)
       // The client has disconnected, and the body may no longer be readable.
-      if (request.destroyed) return
+      if (request.readableAborted) return
       checkRequest(request)
       if (request.method === 'GET') {
         const view = await node.data.get(bucket, key, optionsOf(request, noQuery))

@@ -31,6 +31,21 @@ test('a pipelined request sees the write before it', async () => {
   assert.ok(received.endsWith('\r\n\r\n1'), received)
 })
 
+test('a request with a content type but no length has an empty body', async () => {
+  const head = 'HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n'
+  const statuses = {
+    'PUT /kv/empty/k': 204,
+    'PUT /kv/empty/k?': 204,
+    'DELETE /kv/empty/k': 204,
+    'POST /kv/batch': 400
+  }
+  for (const [line, status] of Object.entries(statuses)) {
+    const connection = await RawConnection.open(n1)
+    const received = await connection.send(`${line} ${head}`).closed()
+    assert.ok(received.startsWith(`HTTP/1.1 ${status} `), received)
+  }
+})
+
 test('a client that pipelines without limit is disconnected, and others are unaffected', async () => {
   const connection = await RawConnection.open(n1)
   const get = 'GET /kv/pipelined/none HTTP/1.1\r\nHost: a\r\n\r\n'
