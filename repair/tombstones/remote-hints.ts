@@ -29,7 +29,8 @@ export class RemoteHints {
   beginWrite({ actor, counter }: Dot): void {
     const id = incarnationOf(actor)
     const counters = this.#inFlight.get(id)
-    if (counters === undefined) this.#inFlight.set(id, new Set([counter]))
+    // An empty Set is replaced, because a long-lived one fills the old generation with discarded tables.
+    if (counters === undefined || counters.size === 0) this.#inFlight.set(id, new Set([counter]))
     else counters.add(counter)
   }
 

@@ -115,7 +115,7 @@ export class DataService {
     const seen = this.#decodeContext(key, request)
     checkContentType(request.contentType)
     const ttlSeconds = request.ttlSeconds ?? cluster.propertiesOf(bucket).ttlSeconds ?? 0
-    return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
+    return await this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
 
   /** Without a context, deletes what a read finds and what the coordinator holds. Errors: as `put`. */
@@ -231,7 +231,8 @@ export class DataService {
     const siblings = versions.filter((version) => isLive(version, nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
-    const shown = { ...contextOfShown(seen, contextEntries()), timeMs: latestTimeOf(versions) }
+    const { context: vector, headsOnly } = contextOfShown(seen, contextEntries())
+    const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
     const context = state === 'none' ? null : encodeContext(keys.context, key, shown)
     return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }
   }
