@@ -139,7 +139,7 @@ export class AntiEntropyReplica implements SessionReplica {
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.pendingBytes > pendingBytesMax) await this.#unlessFull(store.written())
-    if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session has ended')
+    if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
     try {
       for (const row of rows) {
