@@ -16,7 +16,7 @@ import type { Watermarks } from './watermarks.ts'
 
 export interface CollectionOptions {
   readonly store: Store
-  readonly watermarks: Pick<Watermarks, 'collectable' | 'reports'>
+  readonly watermarks: Pick<Watermarks, 'collectable' | 'flush' | 'reports'>
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /** The earliest clock among the partition's replicas; 0 until all of them are known. */
   readonly nowMsOf: (partition: number) => number
@@ -96,7 +96,9 @@ export class Collection {
   }
 
   #collectRow(indexKey: Buffer, nowMs: number): void {
-    const { store, modeOf } = this.#options
+    const { store, watermarks, modeOf } = this.#options
+    // Once the tombstone is gone, only the stored watermark keeps its value from returning.
+    watermarks.flush()
     const key = parseTombstoneRowKey(indexKey)
     const { result } = store.mutate(
       key,

@@ -12,7 +12,7 @@ import { packTable, unpackTable } from './report-table-codec.ts'
 import { decodeWatermark, type WatermarkVector } from './watermark-vector.ts'
 import { type WatermarkChange, Watermarks, type WatermarksOptions } from './watermarks.ts'
 
-interface OpenOptions extends Omit<WatermarksOptions, 'onChange'> {
+interface OpenOptions extends Omit<WatermarksOptions, 'onChange' | 'flush'> {
   readonly store: WatermarkStore
   readonly timers: Timers
   readonly log: Log
@@ -22,7 +22,7 @@ interface OpenOptions extends Omit<WatermarksOptions, 'onChange'> {
 
 /**
  * Loads the watermarks and saves their changes once per tick. A crash may lose the latest changes;
- * the node then knows less, which is safe.
+ * the node then knows less, which is safe because collection flushes them first.
  */
 export async function openWatermarks(options: OpenOptions): Promise<Watermarks> {
   const { store, timers, onWatermark, onReports } = options
@@ -39,7 +39,7 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     if (change === 'table') onReports?.(watermarks.reports)
     else if (change.list === 'watermark') onWatermark?.(change.partition)
   }
-  const watermarks = new Watermarks({ ...options, onChange })
+  const watermarks = new Watermarks({ ...options, onChange, flush: save })
   restore(watermarks, await store.load(), options.log)
   return watermarks
 }

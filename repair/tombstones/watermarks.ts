@@ -24,6 +24,8 @@ export interface WatermarksOptions {
   readonly replicasOf: (partition: number) => readonly string[]
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
+  /** Stages the changes that `onChange` has deferred. */
+  readonly flush?: () => void
   /** Called when the partition has been equal with every other replica since startup. May repeat. */
   readonly onInSync?: (partition: number) => void
 }
@@ -79,6 +81,11 @@ export class Watermarks {
       const target = list === 'doubt' ? this.#doubts : this.#vectors
       for (const [partition, vector] of stored) target.set(partition, this.#intern(vector))
     }
+  }
+
+  /** Stages all changes now, so that no row staged afterwards reaches the disk without them. */
+  flush(): void {
+    this.#options.flush?.()
   }
 
   vector(partition: number): WatermarkVector {

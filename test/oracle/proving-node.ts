@@ -284,7 +284,11 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     ...common,
     watermarks: life.rules.collectOnlyBelowWatermark
       ? watermarks
-      : { reports: watermarks.reports, collectable: (_, dead, nowMs) => !isLive(dead, nowMs) },
+      : {
+          reports: watermarks.reports,
+          flush: () => watermarks.flush(),
+          collectable: (_, dead, nowMs) => !isLive(dead, nowMs)
+        },
     isReplica: () => life.replicaIds.includes(id)
   })
   const gossip = gossipOf(id, life, store, watermarks)

@@ -63,7 +63,8 @@ export function scriptedPeerCheck(
 export async function openReplica(
   database: Database,
   quarantineBytesMax = 1 << 20,
-  checkRows: (watermarks: Watermarks) => Promise<boolean> = async () => true
+  checkRows: (watermarks: Watermarks) => Promise<boolean> = async () => true,
+  scheduleSave: (save: () => void) => void = queueMicrotask
 ): Promise<OpenedReplica> {
   const opened = await openStore(database, {
     timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
@@ -76,7 +77,7 @@ export async function openReplica(
     partitions: 1,
     replicasOf: () => replicas,
     store: new WatermarkStore(store, 1),
-    timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask },
+    timers: { set: () => ({}), clear() {}, atEndOfTick: scheduleSave },
     log: silent
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)

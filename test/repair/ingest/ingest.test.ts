@@ -244,8 +244,9 @@ describe('a restarted node', () => {
 })
 
 describe('collection', () => {
-  const open = async (database?: Database) => {
-    const replica = await openReplica(database ?? (await memoryDatabase()))
+  const open = async (database?: Database, scheduleSave?: () => void) => {
+    const disk = database ?? (await memoryDatabase())
+    const replica = await openReplica(disk, undefined, undefined, scheduleSave)
     const collection = new Collection({
       store: replica.store,
       watermarks: replica.watermarks,
@@ -273,6 +274,21 @@ describe('collection', () => {
     await collection.collectSome(Infinity)
     assert.deepEqual(valuesOf(replica.store, key), ['value'])
     assert.deepEqual([collection.counts.held, collection.counts.collected], [0, 1])
+  })
+
+  test('does not reach the disk before the watermark that allowed it', async () => {
+    const database = await memoryDatabase()
+    // The node crashes before the end of the tick in which its watermark rises.
+    const { replica, collection } = await open(database, () => {})
+    const versions = await writtenElsewhere(null)
+    await replica.ingest.receive(key, versions, null)
+    replica.clock.nowMs += 1000
+    prove(replica, versions)
+    await collection.collectSome(Infinity)
+    await replica.settle()
+    const { store, watermarks } = await openReplica(database)
+    assert.equal(store.read(key), null)
+    assert.ok(versions.every(({ dot }) => watermarks.atOrBelow(0, dot)))
   })
 
   test('continues if part of the index is unreadable', async () => {

@@ -56,7 +56,7 @@ test('a damaged expiring value returns to the index when it is repaired', async 
   assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
   let nowMs = 0
   const collection = collectionOf(store, {
-    watermarks: { reports: noReports(), collectable: () => true },
+    watermarks: { reports: noReports(), flush() {}, collectable: () => true },
     nowMsOf: () => nowMs
   })
   await collection.collectSome(Infinity)
@@ -76,7 +76,7 @@ test('collecting an expired value does not resurrect the value that it supersede
   take(c, key, put(a, key, writeOf('last')).result.versions)
   const nowMs = Date.now() + 3_600_000
   const collection = collectionOf(a, {
-    watermarks: { reports: noReports(), collectable: () => true },
+    watermarks: { reports: noReports(), flush() {}, collectable: () => true },
     nowMsOf: () => nowMs
   })
   await collection.collectSome(Infinity)
@@ -106,7 +106,7 @@ function seen({
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
     store,
-    watermarks: { reports: noReports(), collectable: () => false },
+    watermarks: { reports: noReports(), flush() {}, collectable: () => false },
     modeOf: () => 'siblings',
     nowMsOf: () => Date.now(),
     partitions: 1,
