@@ -226,7 +226,8 @@ export class Store {
   deleteStrayValues(range: RowRange): void {
     const deleteIn = ({ rows, next }: Slice<FoundRow>) => {
       const stray = rows.map(([key]) => key).filter((key) => this.#reader.isStrayValue(key))
-      if (stray.length > 0) void this.changeSystemRows(deletionsOf(stray))
+      // A barrier, or a power cut could bring back the old row without its value.
+      if (stray.length > 0) void this.changeSystemRows(deletionsOf(stray), true)
       return next
     }
     const sweep = async () => {

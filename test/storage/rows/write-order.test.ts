@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { metaRowKey } from '../../../storage/rows/keys.ts'
+import { setImmediate } from 'node:timers/promises'
+import { metaRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
@@ -17,13 +18,13 @@ const [a, b] = [keyWithToken(1, 'a'), keyWithToken(2, 'b')]
 
 /** Runs `write`, then `check` on every state that a power cut at any moment could have left. */
 async function afterEveryPowerCut(
-  write: (world: TreeWorld) => Promise<void>,
+  write: (world: TreeWorld, disk: JournaledDatabase) => Promise<void>,
   check: (world: TreeWorld, disk: JournaledDatabase) => Promise<void> | void
 ): Promise<void> {
   const disk = await JournaledDatabase.open()
   const world = await openWorld(disk, { partitions: 1 })
   await atRest(world)
-  await write(world)
+  await write(world, disk)
   for (const journal of disk.powerCuts()) {
     const left = await JournaledDatabase.open(journal)
     const restarted = await openWorld(left, { partitions: 1 })
@@ -58,6 +59,18 @@ describe('with durability os, after a power cut', () => {
         await put(store, b, writeOf('first')).durable
         await put(store, a, writeOf(Buffer.alloc(10_000))).durable
         await put(store, a, writeOf('sibling')).durable
+      },
+      ({ store }) => assert.doesNotThrow(() => valuesOf(store, a))
+    ))
+
+  test('no old row lacks a large value that was deleted as stray', () =>
+    afterEveryPowerCut(
+      async ({ store }, disk) => {
+        await put(store, a, writeOf(Buffer.alloc(10_000))).durable
+        // Like the replacement of a damaged row, this leaves the value behind.
+        await disk.batch([{ type: 'del', key: a.row }], { sync: false })
+        store.deleteStrayValues(valuesOfKey(a))
+        while ((await rowsUnder(disk, 'v')).length > 0) await setImmediate()
       },
       ({ store }) => assert.doesNotThrow(() => valuesOf(store, a))
     ))
