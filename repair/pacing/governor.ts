@@ -56,6 +56,13 @@ export class Governor {
   }
 
   #wake(): void {
+    if (this.#isClosed || this.#timer !== null) return
+    // A sample covers the time since the previous one. This discards the idle period.
+    this.#options.sample()
+    this.#schedule()
+  }
+
+  #schedule(): void {
     if (this.#isClosed) return
     this.#timer ??= this.#options.timers.set(() => this.#step(), stepMs)
   }
@@ -68,7 +75,7 @@ export class Governor {
     const pace = this.#control.step(this.#load)
     this.budget.rateFraction = pace.bytesPerSecond / bytesPerSecondMax
     if (pace.state !== before.state) log.info({ ...pace }, `repair is ${pace.state}`)
-    if (!this.#control.isAtRest || this.#load.foregroundP99Ms !== null) this.#wake()
+    if (!this.#control.isAtRest || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 
   #sample(): Load {

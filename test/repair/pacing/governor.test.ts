@@ -17,7 +17,9 @@ function setUp() {
     isFar: (peer) => peer === 'far',
     sample: () => {
       node.samples++
-      return node
+      const load = { ...node }
+      node.eventLoopDelayMs = 0
+      return load
     }
   })
   return { time, node, governor }
@@ -54,6 +56,15 @@ test('an idle governor still reports the current load', async () => {
   node.eventLoopDelayMs = 7
   await time.advance(1000)
   assert.equal(governor.load.eventLoopDelayMs, 7)
+})
+
+test('an event-loop delay from an idle period does not slow repair', async () => {
+  const { time, node, governor } = setUp()
+  node.eventLoopDelayMs = 400
+  await time.advance(60_000)
+  for (let i = 0; i < 100; i++) governor.foreground.observe(1)
+  await time.advance(300)
+  assert.equal(governor.pace.state, 'running')
 })
 
 test('bytes to another region count against both limits', async () => {
