@@ -18,7 +18,7 @@ const markRow = 'directory-mark'
 const peerMarksRow = 'peer-directory-marks'
 const originalKey = metaRowKey('cluster-document-of-original')
 const marksPerPeer = 16
-const restoredNotice =
+export const restoredNotice =
   'the data directory was restored: this node uses its peers once one has dialed it. If they last saw it at another address, start it once with node.movedFrom set to that address'
 
 /**

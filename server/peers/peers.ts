@@ -5,7 +5,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk, NodeCondition, Request } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { DataDirectory } from '../cluster/copied-directory.ts'
+import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
 import { identityOf, isNowForeign } from './foreign-cluster.ts'
 import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
@@ -290,12 +290,15 @@ export class Peers {
     return this.#refusals.foreign().map(({ detail }) => detail)
   }
 
-  /** The refusal that leaves this member without any peer, or null. */
+  /** Why this member has no peer although other nodes are running, or null. */
   get isolationReason(): string | null {
     if (this.#linked.size > 0 || this.#cluster.others.length === 0) return null
+    const { directory } = this.#options
+    const reachesPeer = this.#discovery.links.some(({ isReady }) => isReady)
+    if (directory.isUnconfirmed && reachesPeer) return restoredNotice
     // A lone copy that another cluster dials sits at a member's address, and gets its clients.
     const isDialed = this.#refusals.foreign().some(({ direction }) => direction === 'incoming')
-    return this.refusals[0]?.detail ?? (isDialed ? this.#options.directory.copyNotice : null)
+    return this.refusals[0]?.detail ?? (isDialed ? directory.copyNotice : null)
   }
 
   /** The number of requests that wait for a response. */

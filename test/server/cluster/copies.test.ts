@@ -126,6 +126,22 @@ test('a copy that advertises the address of its original cannot write to the clu
   await assert.rejects(cluster.settle(put), { code: 'quorum_unavailable' })
 })
 
+test('a restored node is not ready if it reaches peers that do not dial it', async () => {
+  const cluster = await clusterWithData()
+  const original = third(cluster)
+  const copy = third(copyOf(cluster, [`node.advertisePeer=${original.address}`]))
+  original.crash()
+  await run(cluster, copy)
+  await later(cluster, 30_000)
+  for (let i = 0; i < 20; i++) {
+    assert.match(copy.node?.unreadiness ?? '', /was restored/)
+    await later(cluster, 1000)
+  }
+  for (const node of cluster.nodes.slice(0, 2)) await cluster.settle(node.stop())
+  await later(cluster, 30_000)
+  assert.ok(copy.node?.isReady, 'like any node whose peers are all down')
+})
+
 test('a cluster whose directories are all restored in place comes back', async () => {
   const cluster = await clusterWithData()
   for (const node of cluster.nodes) {
