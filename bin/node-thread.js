@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads'
 
 /** `--max-semi-space-size` and `--max-old-space-size` override these. */
-const resourceLimits = { maxYoungGenerationSizeMb: 24, maxOldGenerationSizeMb: 1024 }
+const resourceLimits = { maxYoungGenerationSizeMb: 48, maxOldGenerationSizeMb: 1024 }
 
 /**
  * Runs a node in a worker thread, the only documented way for a program to size its own heap. With V8's defaults a

@@ -228,7 +228,7 @@ test('the young generation of the heap stays small under load', async () => {
   await Promise.all(Array.from({ length: 20 }, batch))
   const metrics = await (await fetch(`${running.url}/metrics`)).text()
   const [, bytes] = /heap_space_size_total_bytes\{.*space="new".*\} (\d+)/.exec(metrics) ?? []
-  assert.ok(Number(bytes) <= 16 * 2 ** 20, `${bytes} bytes`)
+  assert.ok(Number(bytes) <= 32 * 2 ** 20, `${bytes} bytes`)
 })
 
 test('with port 0, the chosen ports are advertised', async () => {
