@@ -22,6 +22,8 @@ export interface WatermarksOptions {
   readonly selfId: string
   readonly partitions: number
   readonly replicasOf: (partition: number) => readonly string[]
+  /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
+  readonly isRingProvisional?: () => boolean
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */
@@ -56,6 +58,8 @@ export class Watermarks {
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
   readonly #damageCount = new Map<number, number>()
+  /** The partitions that were found damaged while the ring was provisional. */
+  readonly #deferredDamage = new Set<number>()
   /** The peers that each partition has been equal with since startup. */
   readonly #equalWith = new Map<number, Set<string>>()
   /** Own and peers' vectors, least recently used first. */
@@ -178,6 +182,8 @@ export class Watermarks {
    * quarantine the third copy. One session is not enough: it may be between those two.
    */
   markDamaged(partition: number): void {
+    if (this.#options.isRingProvisional?.()) this.#deferredDamage.add(partition)
+    else this.#deferredDamage.delete(partition)
     const own = this.#ownPairs(partition)
     // A sole replica has no peer that could end the doubt.
     if (own.length === 0) return
@@ -233,6 +239,7 @@ export class Watermarks {
 
   /** Applies the current ring. */
   reevaluate(): void {
+    for (const partition of this.#deferredDamage) this.markDamaged(partition)
     for (const partition of this.#ahead.keys()) this.#catchUp(partition)
     this.#concludeAlone()
   }
@@ -249,6 +256,8 @@ export class Watermarks {
 
   /** A sole replica needs no proofs: every reported write is in its rows. */
   #concludeAlone(): void {
+    // A false watermark would collect unreplicated tombstones, and mark healthy peers as behind.
+    if (this.#options.isRingProvisional?.()) return
     const { selfId, partitions, replicasOf, onInSync } = this.#options
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)

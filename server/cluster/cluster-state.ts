@@ -79,6 +79,14 @@ export class ClusterState {
     return this.#ring
   }
 
+  /**
+   * Whether this node knows neither of data nor of other members. It is new, or damage has destroyed its metadata, so
+   * its ring does not show that it is the sole replica.
+   */
+  get isProvisional(): boolean {
+    return !this.#metadata.sealed && this.others.length === 0
+  }
+
   get identity(): ClusterIdentity {
     return this.#metadata
   }

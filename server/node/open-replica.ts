@@ -31,6 +31,7 @@ export async function openReplica(core: NodeCore) {
   const watermarks = await openWatermarks({
     ...core,
     replicasOf,
+    isRingProvisional: () => cluster.isProvisional,
     store: new WatermarkStore(store, partitions),
     onWatermark: (partition) => watermarkAges.reset(partition),
     onInSync: (partition) => core.trees.confirm(partition),
@@ -83,6 +84,8 @@ export function createReportGossip(
   return new ReportGossip({
     ...options,
     dotGenerator: store.dotGenerator,
+    // Members that this node has forgotten may hold hints with its writes.
+    hinted: (incarnations) => (cluster.isProvisional ? null : options.hinted(incarnations)),
     members: () => ({
       others: cluster.ring.memberIds.filter((id) => id !== selfId),
       removed: [...cluster.metadata.members.values()]
