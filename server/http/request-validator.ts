@@ -104,7 +104,7 @@ function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
   const problem = isUnknown
     ? `not a field of this call: ${takes(schema)}`
     : `${show(value)}: it must be ${allowed(schema)}`
-  return new AnnealError('bad_body', `${field} is ${problem}`, { field })
+  return new AnnealError('bad_body', `${field || '""'} is ${problem}`, { field })
 }
 
 function takes({ properties = {} }: Schema): string {

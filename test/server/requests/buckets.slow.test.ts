@@ -109,7 +109,7 @@ test('invalid properties are refused with the field, its value and the allowed v
     [{ w: 'most' }, 'w', /w is "most".*quorum/],
     [{ w: ['all'] }, 'w', /w is a list/],
     [{ lww: true }, 'lww', /lww is not a field.*conflict, ttl, r, w/],
-    [{ '': 1 }, '', /no field/],
+    [{ '': 1 }, '', /^"" is not a field/],
     [[], 'the body', /a list/],
     ['lww', 'the body', /"lww"/],
     [null, 'the body', /missing/]
