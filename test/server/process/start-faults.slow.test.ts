@@ -47,9 +47,8 @@ async function refusal(
 ): Promise<{ ending: Ending; said: readonly string[] }> {
   const node = new ServerProcess({ ...settings('refused'), ...other })
   node.spawn()
-  const watchdog = setTimeout(() => node.signal('SIGKILL'), 10_000)
+  await node.until('exited', () => !node.isRunning).finally(() => node.signal('SIGKILL'))
   const ending = await node.ended
-  clearTimeout(watchdog)
   const lines = node.log.filter(({ level }) => level === undefined).map(({ msg }) => msg)
   return { ending, said: lines }
 }
