@@ -32,20 +32,20 @@ beforeEach(async () => {
   await cluster.settled()
 })
 
-/** Runs puts and gets during `meanwhile`. Returns the failures and the highest latency. */
+/** Runs puts and gets during `meanwhile`. Returns the failed and the slow requests. */
 async function underLoad(
   nodes: readonly ServerProcess[],
   prefix: string,
   meanwhile: () => Promise<void>
-): Promise<{ failed: string[]; slowest: KvAnswer | null; calls: number }> {
+): Promise<{ failed: string[]; slow: string[]; calls: number }> {
   let isOver = false
   let calls = 0
-  let slowest: KvAnswer | null = null
+  const slow: string[] = []
   const failed: string[] = []
   const note = (what: string, answer: KvAnswer, wanted: number) => {
     calls++
     if (answer.status !== wanted) failed.push(`${what}: ${describe(answer)}`)
-    if (slowest === null || answer.ms > slowest.ms) slowest = answer
+    if (answer.ms >= promptMs) slow.push(`${what}: ${describe(answer)}`)
   }
   const work = async (worker: number) => {
     for (let i = 0; !isOver; i++) {
@@ -53,8 +53,8 @@ async function underLoad(
       const writer = nodes[i % nodes.length] ?? nodes[0]
       const reader = nodes[(i + 1) % nodes.length] ?? nodes[0]
       if (writer === undefined || reader === undefined) return
-      note(`PUT on ${writer.id}`, await put(writer.url, path, `${worker}-${i}`), 204)
-      note(`GET on ${reader.id}`, await get(reader.url, path), 200)
+      note(`PUT ${path} on ${writer.id}`, await put(writer.url, path, `${worker}-${i}`), 204)
+      note(`GET ${path} on ${reader.id}`, await get(reader.url, path), 200)
     }
   }
   const workers = Array.from({ length: 8 }, (_, worker) => work(worker))
@@ -64,7 +64,7 @@ async function underLoad(
     isOver = true
     await Promise.all(workers)
   }
-  return { failed, slowest, calls }
+  return { failed, slow, calls }
 }
 
 /** Resolves once the nodes consider this one down. */
@@ -80,7 +80,7 @@ async function seenDown(node: ServerProcess, by: readonly ServerProcess[]): Prom
 function assertSmooth(load: Awaited<ReturnType<typeof underLoad>>): void {
   assert.deepEqual(load.failed.slice(0, 5), [])
   assert.ok(load.calls > 0)
-  assert.ok(load.slowest !== null && load.slowest.ms < promptMs, `slowest: ${load.slowest?.ms} ms`)
+  assert.deepEqual(load.slow, [])
 }
 
 test('killing a node fails no request on the other nodes', async () => {
