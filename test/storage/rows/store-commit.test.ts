@@ -22,6 +22,18 @@ async function openHeld(durability: 'fsync' | 'os' = 'fsync', pendingBytesMax = 
   return { database, ...opened }
 }
 
+/** Like `openHeld`, after the incarnation's first write, whose batch also syncs the identity row. */
+async function openAfterFirstWrite(durability: 'fsync' | 'os' = 'fsync') {
+  const opened = await openHeld(durability)
+  put(opened.store, keyOf('first'), writeOf('first'))
+  opened.endTick()
+  const batch = opened.database.next()
+  assert.equal(batch.sync, true)
+  await batch.release()
+  await opened.store.drained()
+  return opened
+}
+
 /** Notes when promises settle, in order. */
 function watch(...promises: Promise<void>[]): string[] {
   const seen: string[] = []
@@ -117,7 +129,7 @@ describe('group commit', () => {
   })
 
   test('a mutation that changes nothing waits for the row that it read', async () => {
-    const { store, database, endTick } = await openHeld()
+    const { store, database, endTick } = await openAfterFirstWrite()
     put(store, key, writeOf('one'))
     const settled = watch(store.mutate(key, () => ({ next: null, result: null })).durable)
     endTick()
@@ -132,7 +144,7 @@ describe('group commit', () => {
 
   test('puts are synced only with `fsync`', async () => {
     for (const durability of ['fsync', 'os'] as const) {
-      const { store, database, endTick } = await openHeld(durability)
+      const { store, database, endTick } = await openAfterFirstWrite(durability)
       put(store, key, writeOf('one'))
       endTick()
       assert.equal(database.next().sync, durability === 'fsync')
@@ -140,7 +152,7 @@ describe('group commit', () => {
   })
 
   test('an error of `change` propagates and changes nothing', async () => {
-    const { store, database, endTick } = await openHeld()
+    const { store, database, endTick } = await openAfterFirstWrite()
     put(store, key, writeOf('one'))
     assert.throws(
       () =>

@@ -209,7 +209,10 @@ describe('the tombstone index', () => {
 describe('sync', () => {
   test('with `os` writes a synced batch after all staged ones', async () => {
     const database = new HeldDatabase(await memoryDatabase())
-    const { store, endTick } = await openStore(database, { durability: 'os' })
+    const { store, endTick, settle } = await openStore(database, { durability: 'os' })
+    // An incarnation's first write is always synced, together with the identity row.
+    put(store, keyOf('first'), writeOf('first'))
+    await settle()
     database.holding = true
     put(store, keyOf('a'), writeOf('one'))
     endTick()
