@@ -124,7 +124,8 @@ export class ByteWriter {
 
   latin1(value: string): this {
     this.#grow(value.length)
-    this.#length += this.#buffer.write(value, this.#length, 'latin1')
+    // The values are short ids, for which a loop is faster than a native call.
+    for (let i = 0; i < value.length; i++) this.#buffer[this.#length++] = value.charCodeAt(i)
     return this
   }
 
@@ -236,7 +237,6 @@ export class ByteReader {
 
   latin1(length: number): string {
     const at = this.#take(length)
-
     return this.#buffer.toString('latin1', at, at + length)
   }
 
