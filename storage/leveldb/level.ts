@@ -28,6 +28,8 @@ export interface LevelOptions {
 const tableBytes = 1024 * 1024
 // LevelDB reserves these for its log, manifest and lock.
 const openFilesBesideTables = 10
+/** A chained batch costs less per operation than an array, but more to create. */
+const arrayBatchMax = 3
 const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
@@ -133,7 +135,7 @@ export function adaptLevel(level: AnyLevel): Database {
   return {
     getSync: (key) => level.getSync(key),
     async batch(operations, { sync }) {
-      // A chained batch takes a third less time than an array.
+      if (operations.length <= arrayBatchMax) return level.batch([...operations], { ...{ sync } })
       const batch = level.batch()
       for (const operation of operations) {
         if (operation.type === 'put') batch.put(operation.key, operation.value)
