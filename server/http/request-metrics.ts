@@ -4,6 +4,7 @@ import type { Node } from '../node/node.ts'
 import type { Admission } from './admission.ts'
 
 const dataPrefix = '/kv/'
+const unrecordedMax = 64
 const operations = new Map(
   ['GET', 'HEAD', 'PUT', 'DELETE', 'POST'].map((method) => [method, method.toLowerCase()])
 )
@@ -13,6 +14,8 @@ export class RequestMetrics {
   /** Set by the dashboard once it has been opened. */
   onRequest: ((operation: string, durationMs: number) => void) | null = null
   readonly #durations: Histogram<'operation'>
+  /** Durations that the histogram has not seen yet. Recording many in a row is cheaper than one per request. */
+  readonly #unrecorded: { operation: string; durationMs: number }[] = []
   readonly #node: Node
 
   constructor(node: Node, admission: Admission) {
@@ -23,7 +26,8 @@ export class RequestMetrics {
       help: 'Latency of data requests',
       labelNames: ['operation'],
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
-      registers: [metrics.registry]
+      registers: [metrics.registry],
+      collect: () => this.#flush()
     })
     metrics.expose({
       anneal_http_requests_in_flight: ['Running data requests', () => admission.requestsInFlight],
@@ -37,10 +41,16 @@ export class RequestMetrics {
     metrics.countResponse(operation ?? 'other', status)
     if (operation === undefined) return
     const durationMs = performance.now() - arrivedMs
-    this.#durations.observe({ operation }, durationMs / 1000)
+    if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
     this.onRequest?.(operation, durationMs)
     // The latency of a listing or a batch depends on its size, so it must not slow repair down.
     const isOneKey = url.includes('/', dataPrefix.length)
     if (isOneKey && status < 500) foreground.observe(durationMs)
+  }
+
+  #flush(): void {
+    for (const { operation, durationMs } of this.#unrecorded.splice(0)) {
+      this.#durations.observe({ operation }, durationMs / 1000)
+    }
   }
 }
