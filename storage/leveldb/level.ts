@@ -135,13 +135,15 @@ export function adaptLevel(level: AnyLevel): Database {
   return {
     getSync: (key) => level.getSync(key),
     async batch(operations, { sync }) {
-      if (operations.length <= arrayBatchMax) return level.batch([...operations], { ...{ sync } })
+      // The abstract types do not know `sync`.
+      const options: object = { sync }
+      if (operations.length <= arrayBatchMax) return level.batch([...operations], options)
       const batch = level.batch()
       for (const operation of operations) {
         if (operation.type === 'put') batch.put(operation.key, operation.value)
         else batch.del(operation.key)
       }
-      await batch.write({ ...{ sync } })
+      await batch.write(options)
     },
     async slice(from, to, limit) {
       const range = { gte: from, lt: to, limit: limit + 1, highWaterMarkBytes: sliceBytesMax }
