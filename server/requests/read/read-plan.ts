@@ -27,9 +27,7 @@ export class ReadPlan {
     this.hintHolders = hintHoldersOf(context, context.partitionOf(key))
     const replicas = context.replicasOf(key)
     const down = replicas.filter((id) => !context.isUp(id))
-    const cost = (id: string) => (down.includes(id) ? 6 : this.#costOf(id))
-    const isSorted = replicas.every((id, i) => i === 0 || cost(replicas[i - 1] ?? id) <= cost(id))
-    this.replicas = isSorted ? replicas : replicas.toSorted((a, b) => cost(a) - cost(b))
+    this.replicas = cheapestFirst(replicas, (id) => (down.includes(id) ? 6 : this.#costOf(id)))
     this.quorum = resolveQuorum(context, 'r', r, this.replicas)
     for (const replica of down) this.assignFallback(replica)
     const canAnswer = (id: string) => !down.includes(id) || this.hasFallback(id)
@@ -67,4 +65,16 @@ export class ReadPlan {
     if (!isNear) return 4
     return peers.hasOpenBatch(replica) ? 1 : 2
   }
+}
+
+/** A stable sort by costs that are small non-negative integers. It asks for each cost once. */
+function cheapestFirst(ids: readonly string[], costOf: (id: string) => number): string[] {
+  const costs = ids.map(costOf)
+  const sorted: string[] = []
+  for (let cost = 0; sorted.length < ids.length; cost++) {
+    ids.forEach((id, i) => {
+      if (costs[i] === cost) sorted.push(id)
+    })
+  }
+  return sorted
 }
