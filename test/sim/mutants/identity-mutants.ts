@@ -81,7 +81,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'copy-captures-replacement',
     rule: 'A copy adopts no empty node at an address of the original cluster.',
-    test: 'test/server/cluster/copies.test.ts',
+    test: 'test/server/cluster/copies.slow.test.ts',
     edits: [
       {
         file: 'server/peers/foreign-cluster.ts',
@@ -93,7 +93,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'replaced-directory-moves',
     rule: 'A directory that a restore has replaced cannot move its node.',
-    test: 'test/server/cluster/copies.test.ts',
+    test: 'test/server/cluster/copies.slow.test.ts',
     edits: [
       {
         file: 'server/cluster/copied-directory.ts',
@@ -105,7 +105,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'unconfirmed-copy-links',
     rule: 'A copied directory uses no peer until one has reached it at its address.',
-    test: 'test/server/cluster/copies.test.ts',
+    test: 'test/server/cluster/copies.slow.test.ts',
     edits: [{ file: 'server/peers/discovery.ts', find: '|| directory.isUnconfirmed', replace: '' }]
   },
   {

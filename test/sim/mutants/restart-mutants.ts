@@ -69,7 +69,7 @@ export const restartMutants: readonly Mutant[] = [
   {
     name: 'archive-not-saved',
     rule: 'Archives survive a restart.',
-    test: 'test/repair/tombstones/restarts.test.ts',
+    test: 'test/repair/tombstones/restarts.slow.test.ts',
     edits: [
       {
         file: 'repair/tombstones/open-watermarks.ts',
@@ -125,7 +125,7 @@ export const restartMutants: readonly Mutant[] = [
   {
     name: 'orphan-never-ended',
     rule: 'An unreported incarnation is ended when a tombstone needs it.',
-    test: 'test/repair/tombstones/restarts.test.ts',
+    test: 'test/repair/tombstones/restarts.slow.test.ts',
     edits: [
       {
         file: 'repair/tombstones/collection.ts',

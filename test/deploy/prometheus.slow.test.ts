@@ -3,11 +3,11 @@ import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { ClusterProcess } from '../../support/cluster-process.ts'
-import { PrometheusProcess } from './prometheus-process.ts'
-import { alerts, hurriedRules, metricsOf, rules, rulesPath } from './rules.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { PrometheusProcess } from './prometheus/prometheus-process.ts'
+import { alerts, hurriedRules, metricsOf, rules, rulesPath } from './prometheus/rules.ts'
 
-const root = join(import.meta.dirname, '../../..')
+const root = join(import.meta.dirname, '../..')
 const dashboardsPath = join(root, 'deploy/grafana/dashboards')
 
 function promtool(args: readonly string[], input = ''): { code: number | null; output: string } {
