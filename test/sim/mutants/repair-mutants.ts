@@ -183,6 +183,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'proven-though-not-synced',
     rule: 'A proof covers only rows that both sides have synced.',
+    // Preparing a proof is a write barrier too, which hides the missing sync from lives.
+    test: 'test/repair/anti-entropy/session.test.ts',
     edits: [
       {
         file: 'repair/anti-entropy/initiator/close-partitions.ts',
