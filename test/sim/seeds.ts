@@ -249,6 +249,18 @@ export const failedSeeds: readonly FailedSeed[] = [
     },
     found:
       "a write forwarded over a slow link, before the peer's clock was known, was applied long after its timeout"
+  },
+  {
+    seed: 786,
+    override: {
+      partitions: 8,
+      durationMs: 120_000,
+      calm: 2,
+      bucketChangesPerMinute: 30,
+      listers: 1,
+      conditional: 0.1
+    },
+    found: 'the checker expected silence before the scrub had found a lost row'
   }
 ]
 

@@ -235,9 +235,11 @@ function isCollectableInAllPairs(
   const graceMs = Math.max(...replicas.map(({ node }) => graceOf(node)))
   if (diedMs === null || replicas.some((replica) => ageOf(replica, diedMs) < graceMs)) return false
   const nowMs = Math.min(...replicas.map(({ node }) => node?.clock.now() ?? 0))
-  const unaware = replicas.filter(({ node }) => {
-    const watermarks = node?.replica.watermarks
-    return watermarks?.collectable(partition, version, nowMs) !== true
+  const unaware = replicas.filter((replica) => {
+    const { node } = replica
+    if (node?.replica.watermarks.collectable(partition, version, nowMs) !== true) return true
+    // A node that has lost a row drops its watermark when the scrub finds the loss.
+    return node.trees.keysIn(partition) > rowsIn(replica, partition).length
   })
   return unaware.length <= 1
 }
