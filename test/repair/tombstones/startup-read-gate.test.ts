@@ -29,6 +29,12 @@ function openGate(): Opened {
 }
 
 describe('the startup read gate', () => {
+  it('does not delay the reads of an isolated node', () => {
+    const { startupGate, timers } = openGate()
+    assert.equal(startupGate.opened(0), null)
+    assert.deepEqual(timers, [])
+  })
+
   it('waits only for reachable replicas', () => {
     const { startupGate, reachable } = openGate()
     assert.equal(startupGate.isClosed(0), false, 'no peer is reachable')

@@ -290,7 +290,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'startup-read-gate-open',
     rule: 'A restarted node serves no reads until it has the watermarks of its reachable peers.',
-    situation: oldDisks,
+    test: 'test/repair/tombstones/startup-read-gate.test.ts',
     edits: [
       {
         file: 'repair/tombstones/startup-read-gate.ts',
