@@ -156,6 +156,8 @@ test('a copy does not capture the empty replacement of a member of the original 
   await run(cluster, copyOf(cluster).nodes[0] ?? assert.fail())
   for (const node of cluster.nodes) await cluster.settle(node.stop())
   third(cluster).replaceDisk(new Map())
+  // The copy knows this seed as a member, so the seeds alone do not keep it away.
+  third(cluster).changeSettings([`seeds=${cluster.nodes[1]?.address}`])
   await run(cluster, third(cluster))
   assert.ok(await cluster.start())
   assertMembers(cluster)

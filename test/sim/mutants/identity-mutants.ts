@@ -1,4 +1,4 @@
-import { copiedDirectories, twoClusters } from '../situations.ts'
+import { copiedDirectories } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const clusterIdentity = 'ring/cluster-identity.ts'
@@ -9,7 +9,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'clusters-merge',
     rule: 'Nodes with data of different clusters refuse each other.',
-    situation: twoClusters,
+    test: 'test/server/cluster/cluster-identity.test.ts',
     edits: [
       {
         file: clusterIdentity,
