@@ -16,6 +16,7 @@ export const operatorMutants: readonly Mutant[] = [
   {
     name: 'cancelled-repair-continues',
     rule: 'A cancelled repair writes no more rows.',
+    test: 'test/repair/schedule/repair-service.test.ts',
     edits: [
       {
         file: 'repair/schedule/repair-runs.ts',
