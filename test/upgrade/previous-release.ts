@@ -29,32 +29,39 @@ export async function programOf({ commit }: Release): Promise<string> {
   const cache = join(repository, 'node_modules', '.cache', 'releases', commit)
   const program = join(cache, 'package', 'bin', 'anneal.js')
   if (existsSync(program)) return program
+  // Test files run in parallel, so each builds in a folder of its own and publishes it by a rename.
+  const build = `${cache}-${process.pid}`
   const work = await mkdtemp(join(tmpdir(), 'anneal-release-'))
   try {
     const source = join(work, 'source')
     await mkdir(source)
+    await mkdir(build, { recursive: true })
     await run('git', ['archive', '-o', join(work, 'source.tar'), commit], {
       cwd: repository
     })
     await run('tar', ['xf', join(work, 'source.tar'), '-C', source])
-    await symlink(await libraries(source, cache), join(source, 'node_modules'))
-    await bundle(source, cache)
+    await symlink(await libraries(source, build), join(source, 'node_modules'))
+    await bundle(source, join(build, 'package'))
+    await rename(build, cache).catch((error: unknown) => {
+      if (!existsSync(program)) throw error
+    })
   } finally {
-    await rm(work, { recursive: true, force: true })
+    for (const folder of [work, build]) await rm(folder, { recursive: true, force: true })
   }
   return program
 }
 
 /** Returns the `node_modules` for a release, and installs it if the lock file has changed since. */
-async function libraries(source: string, cache: string): Promise<string> {
+async function libraries(source: string, build: string): Promise<string> {
   const [then, now] = await Promise.all([source, repository].map(lockedPackages))
   if (then === now) return join(repository, 'node_modules')
-  await mkdir(cache, { recursive: true })
   for (const name of ['package.json', 'package-lock.json']) {
-    await cp(join(source, name), join(cache, name))
+    await cp(join(source, name), join(build, name))
   }
-  await run('npm', ['ci', '--ignore-scripts', '--no-audit', '--prefix', cache], { cwd: cache })
-  return join(cache, 'node_modules')
+  // `npm run --silent` passes its log level on, which would hide the reason for a failure.
+  const flags = ['--ignore-scripts', '--no-audit', '--loglevel=error', '--prefix', build]
+  await run('npm', ['ci', ...flags], { cwd: build })
+  return join(build, 'node_modules')
 }
 
 /** Returns the locked dependencies, without the project itself. */
@@ -65,14 +72,10 @@ async function lockedPackages(folder: string): Promise<string> {
   return JSON.stringify({ ...lock.packages, '': null })
 }
 
-async function bundle(source: string, cache: string): Promise<void> {
-  const target = join(cache, `building-${process.pid}`)
-  await mkdir(target, { recursive: true })
+async function bundle(source: string, target: string): Promise<void> {
   for (const name of ['bin', 'package.json']) {
     await cp(join(source, name), join(target, name), { recursive: true })
   }
   const script = `import { bundleServer } from './deploy/bundle.ts'; await bundleServer(process.argv[1])`
   await run(process.execPath, ['--input-type=module', '-e', script, target], { cwd: source })
-  // Another test may have built it meanwhile.
-  await rename(target, join(cache, 'package')).catch(() => rm(target, { recursive: true }))
 }
