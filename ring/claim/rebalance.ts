@@ -1,0 +1,90 @@
+import type { Replication } from '../ring.ts'
+import type { Claimant } from './claimant.ts'
+import { place } from './placement.ts'
+import { type Share, ZoneRule } from './shares.ts'
+
+export type { Claimant }
+
+type Table = readonly (readonly string[])[]
+
+/**
+ * Returns the replicas of each partition after a change, the owner first. Moves as few copies as balance and zones
+ * allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
+ *
+ * `former` are the members of `previous`. A table does not show their weights, so without them an uneven founding ring
+ * looks like a change of weight and is evened out, and a change of weight beside a replacement goes unnoticed.
+ */
+export function rebalance(
+  previous: Table,
+  next: { members: readonly Claimant[]; replication: Replication },
+  replacements: ReadonlyMap<string, string> = new Map(),
+  former?: readonly Claimant[]
+): string[][] {
+  const members = next.members.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+  const successorOf = (id: string) => replacements.get(id) ?? id
+  const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
+  const holders = new Set(renamed.flat())
+  const successors = new Set(replacements.values())
+  const isAsBefore = (local: readonly Claimant[]) => {
+    if (former === undefined) {
+      return local.some(({ id }) => successors.has(id)) && local.every(({ id }) => holders.has(id))
+    }
+    return local.every(({ id, zone, region, weight }) => {
+      const was = former.find((member) => successorOf(member.id) === id)
+      if (was === undefined || was.region !== region) return false
+      return was.id !== id || (was.zone === zone && was.weight === weight)
+    })
+  }
+  const regions = regionsOf(members, next.replication).map(({ local, n }) => {
+    const rule = new ZoneRule(local, n)
+    return (isAsBefore(local) ? keep(renamed, rule) : null) ?? place(renamed, rule)
+  })
+  const table = renamed.map((before, partition) => {
+    const after = regions.flatMap((region) => region[partition] ?? [])
+    return [...new Set([...before.filter((id) => after.includes(id)), ...after])]
+  })
+  if (table.some((ids, partition) => ids.join() !== renamed[partition]?.join())) spreadOwners(table)
+  return table
+}
+
+function regionsOf(members: readonly Claimant[], replication: Replication) {
+  if ('n' in replication) return [{ local: members, n: replication.n }]
+  return [...Map.groupBy(members, ({ region }) => region)].flatMap(([region, local]) => {
+    const n = replication.regions.get(region)
+    return n === undefined ? [] : [{ local, n }]
+  })
+}
+
+/** Returns a region's part of the table, or null if it breaks the rule. */
+function keep(table: Table, rule: ZoneRule): Table | null {
+  const byId = new Map(rule.shares(table.length).map((share) => [share.id, share]))
+  const local = table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
+  const isValid = (replicas: readonly Share[]) =>
+    replicas.length === rule.copies &&
+    replicas.every((replica, at) => rule.admits(replicas.slice(0, at), replica))
+  return local.every(isValid) ? local.map((replicas) => replicas.map(({ id }) => id)) : null
+}
+
+/** Reorders replicas until each member owns about the same fraction of its copies, by Webster's method. */
+function spreadOwners(table: readonly string[][]): void {
+  const held = Map.groupBy(table.flat(), (id) => id)
+  const owned = new Map<string, number>()
+  const count = (id: string, step: number) => owned.set(id, (owned.get(id) ?? 0) + step)
+  const fraction = (id: string, step: number) =>
+    ((owned.get(id) ?? 0) + step / 2) / (held.get(id)?.length ?? 1)
+  for (const [owner = ''] of table) count(owner, 1)
+  for (let changed = true; changed; ) {
+    changed = false
+    for (const ids of table) {
+      for (const [at, id] of ids.entries()) {
+        const [owner = id] = ids
+        if (fraction(id, 1) >= fraction(owner, -1)) continue
+        count(owner, -1)
+        count(id, 1)
+        ids[at] = owner
+        ids[0] = id
+        changed = true
+      }
+    }
+  }
+}
