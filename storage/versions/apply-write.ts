@@ -41,6 +41,8 @@ export interface Write {
   readonly context: VersionVector
   /** See `CausalContext`. */
   readonly headsOnly?: boolean
+  /** The row has just merged the heads, or they are collected. It holds nothing that they superseded. */
+  readonly headsFetched?: boolean
   readonly contextTimeMs: number
   /** A delete without a context supersedes all versions that the coordinator holds. */
   readonly coversAllHeld: boolean
@@ -143,9 +145,10 @@ export function applyWrite(
 }
 
 /** On a row that does not know the heads, the versions that they superseded would survive. */
-function checkHeads(known: VersionVector, { context, headsOnly }: Write, mode: ConflictMode): void {
-  if (headsOnly !== true || mode === 'lww' || descends(known, context)) return
-  throw staleContext()
+function checkHeads(known: VersionVector, write: Write, mode: ConflictMode): void {
+  const { context, headsOnly, headsFetched } = write
+  if (headsOnly !== true || headsFetched === true || mode === 'lww') return
+  if (!descends(known, context)) throw staleContext()
 }
 
 export function staleContext(): AnnealError {

@@ -261,6 +261,23 @@ export const failedSeeds: readonly FailedSeed[] = [
       conditional: 0.1
     },
     found: 'the checker expected silence before the scrub had found a lost row'
+  },
+  {
+    seed: 100992,
+    override: {
+      partitions: 8,
+      durationMs: 120_000,
+      rowCacheBytes: 16_384,
+      returnReads: 6,
+      bucketChangesPerMinute: 6,
+      listers: 2,
+      conditional: 0.1,
+      returning: 0.5,
+      hasty: 0.2,
+      scarcePerMinute: 1
+    },
+    found:
+      'a shortened context was stale on a replica that had collected a tombstone before the others'
   }
 ]
 

@@ -2,8 +2,6 @@ import { objectBytesOf } from '../../../config/object-bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
-import { contextOf } from '../../../storage/versions/version.ts'
-import { descends } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { CoordinateRequest, Response } from '../../../wire/frames.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
@@ -151,8 +149,8 @@ export class WriteCoordinator {
       const { versions } = await this.#reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast })
       const received = versions.length === 0 ? null : await local.receive(key, versions, null)
       if (received?.kind === 'refused') throw staleContext()
-      // If all replicas have collected the heads, the versions they superseded are gone too.
-      return { ...write, headsOnly: descends(contextOf(versions), write.context) }
+      // The row may still not know a head: it does not take back a tombstone that it has collected.
+      return { ...write, headsFetched: true }
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'stale' ? staleContext() : notStored(thrown)
     }

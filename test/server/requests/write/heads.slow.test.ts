@@ -130,4 +130,21 @@ describe('a write whose context is shortened to its heads', () => {
     await cluster.settle(data.put('b', 'k', put('again', context)))
     assert.deepEqual(await valuesOf(cluster, first, 'all'), ['again'])
   })
+
+  it('is accepted by a coordinator that has collected a head before the others', async (t) => {
+    const settings = ['tombstones.graceMs=0', 'repair.intervalMs=2000']
+    const { cluster, replicas } = await oldCluster(3, settings)
+    const [first, , late] = replicas
+    assert.ok(first && late)
+    t.mock.method(running(late).repair.collection, 'collectSome', async () => true)
+    const { data } = running(first)
+    const deleted = await cluster.settle(data.put('b', 'k', put('deleted')))
+    await cluster.settle(data.put('b', 'k', put('seen')))
+    await cluster.settle(data.delete('b', 'k', { context: deleted.context, w: 'all' }))
+    assert.ok(await cluster.time.runUntil(() => heldBy(first).length === 1, 600_000))
+    assert.equal(heldBy(late).length, 2, 'one replica still holds the tombstone')
+    const { context } = await cluster.settle(data.get('b', 'k', { r: 'all' }))
+    await cluster.settle(data.put('b', 'k', put('next', context ?? assert.fail())))
+    assert.deepEqual(await valuesOf(cluster, first, 'all'), ['next'])
+  })
 })
