@@ -5,6 +5,8 @@ export interface MemberStatus {
   readonly zone: string
   readonly region: string
   readonly state: string
+  /** The node is in no layout and waits for a join. Older releases omit the field. */
+  readonly waiting?: boolean
   /** Whether the answering node considers the member up. */
   readonly up: boolean
 }
@@ -45,6 +47,7 @@ export interface RingStatus {
     readonly id: number
     /** Node ids, the owner first. */
     readonly replicas: readonly string[]
+    /** Nodes that are being filled to become replicas. */
     readonly pending: readonly string[]
   }[]
 }

@@ -12,6 +12,7 @@ import type {
 } from './admin-types.ts'
 import { AnnealClientError } from './client-error.ts'
 import { type Answer, type Call, HttpCaller } from './http-caller.ts'
+import type { ChangePlan, ChangeRequest, ChangeStep, TopologyStatus } from './topology-types.ts'
 import type {
   BatchOperation,
   BatchResult,
@@ -169,6 +170,49 @@ export class AnnealClient {
   async ring(): Promise<RingStatus> {
     const answer = await this.#caller.call({ method: 'GET', path: '/admin/ring' })
     return answer.json<RingStatus>('epoch', 'partitions')
+  }
+
+  /** Returns the members, the staged steps, the running change and the history. */
+  async topology(): Promise<TopologyStatus> {
+    const answer = await this.#caller.call({ method: 'GET', path: '/admin/topology' })
+    return answer.json<TopologyStatus>('layout', 'members', 'change')
+  }
+
+  /** Stages steps of a change of the members, and returns all staged steps. Nothing moves before the commit. */
+  async stageChange(request: ChangeRequest): Promise<readonly ChangeStep[]> {
+    const path = '/admin/topology/stage'
+    const answer = await this.#caller.call({ method: 'POST', path, ...jsonBody(request) })
+    return answer.json<{ readonly staged: readonly ChangeStep[] }>('staged').staged
+  }
+
+  /** Forgets all staged steps. */
+  async discardChange(): Promise<void> {
+    await this.#caller.call({ method: 'DELETE', path: '/admin/topology/stage' })
+  }
+
+  async planChange(): Promise<ChangePlan> {
+    const answer = await this.#caller.call({ method: 'GET', path: '/admin/topology/plan' })
+    return answer.json<ChangePlan>('digest', 'changes', 'warnings')
+  }
+
+  /**
+   * Starts the change that a plan described, and returns the number of its layout. Rejects with `plan_changed` if the
+   * digest is outdated, and with `plan_has_warnings` unless `force` accepts them.
+   */
+  async commitChange(digest: string, options: { force?: boolean } = {}): Promise<number> {
+    const body = jsonBody({ digest, force: options.force })
+    const answer = await this.#caller.call({
+      method: 'POST',
+      path: '/admin/topology/commit',
+      ...body
+    })
+    return answer.json<{ readonly layout: number }>('layout').layout
+  }
+
+  /** Returns to the members before the running change. Returns the number of the new layout; null if no change runs. */
+  async cancelChange(): Promise<number | null> {
+    const answer = await this.#caller.call({ method: 'POST', path: '/admin/topology/cancel' })
+    return answer.json<{ readonly layout: number | null }>('layout').layout
   }
 
   /** Starts a repair on the node and returns its id. */

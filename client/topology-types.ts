@@ -1,0 +1,119 @@
+/** Steps to stage. They are added to the steps that are staged already. */
+export interface ChangeRequest {
+  /** Running nodes that wait to join. */
+  readonly join?: readonly string[]
+  /** Running members that hand over their rows. */
+  readonly leave?: readonly string[]
+  /** Dead nodes. Their ids can never be used again. */
+  readonly remove?: readonly string[]
+  /** Maps a member to the waiting node that takes its place. */
+  readonly replace?: Readonly<Record<string, string>>
+  readonly set?: Readonly<Record<string, { readonly zone?: string; readonly weight?: number }>>
+  /** Copies of each key; with regions, in each region. */
+  readonly replicas?: number
+  /** Accepts the warnings of the plan in advance, so that the commit needs no `force`. */
+  readonly force?: boolean
+}
+
+export interface ChangeStep {
+  readonly action: 'join' | 'leave' | 'remove' | 'replace' | 'set' | 'replicas' | 'cancel'
+  readonly node?: string
+  /** For `replace`: the new node. */
+  readonly by?: string
+  readonly zone?: string
+  readonly weight?: number
+  readonly replicas?: number
+}
+
+export interface TopologyMember {
+  readonly id: string
+  readonly state: 'joining' | 'normal' | 'leaving'
+  /** The node is in no layout and waits for a join. */
+  readonly waiting: boolean
+  /** Whether the answering node considers the member up. */
+  readonly up: boolean
+  readonly zone: string
+  readonly region: string
+  readonly weight: number
+  /** Its fraction of all copies, from 0 to 1. */
+  readonly share: number
+}
+
+export interface RunningChange {
+  readonly changes: readonly ChangeStep[]
+  readonly started: string
+  readonly phase: 'filling' | 'joint' | 'handover'
+  /** The partitions whose replicas change, and how many have finished this phase. */
+  readonly partitions: {
+    readonly done: number
+    readonly total: number
+    readonly waiting: readonly number[]
+  }
+  readonly rowsMoved: number
+  readonly bytesMoved: number
+  readonly etaSeconds: number | null
+  readonly waitingFor: readonly {
+    readonly node: string
+    readonly partitions: number
+    readonly reason: string
+  }[]
+}
+
+export interface PastChange {
+  readonly layout: number
+  readonly changes: readonly ChangeStep[]
+  readonly started: string
+  readonly finished: string | null
+  readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
+}
+
+export interface TopologyStatus {
+  /** The number of the newest layout; 0 until the first change. */
+  readonly layout: number
+  readonly state: 'settled' | 'filling' | 'joint'
+  /** Copies of each key in the newest layout, over all regions. */
+  readonly replicas: number
+  readonly members: readonly TopologyMember[]
+  readonly staged: readonly ChangeStep[]
+  /** Null once the change has ended. In its handover phase, `state` is settled already. */
+  readonly change: RunningChange | null
+  /** The latest changes, the oldest first. */
+  readonly history: readonly PastChange[]
+}
+
+/** What a commit of the staged steps would do. */
+export interface ChangePlan {
+  /** Identifies this plan in a commit. */
+  readonly digest: string
+  readonly changes: readonly ChangeStep[]
+  readonly moves: readonly {
+    /** Null if no replica of these partitions is left. */
+    readonly from: string | null
+    readonly to: string
+    readonly partitions: number
+    readonly rows: number
+    readonly bytes: number
+  }[]
+  readonly nodes: readonly {
+    readonly id: string
+    readonly zone: string
+    readonly partitionsBefore: number
+    readonly partitionsAfter: number
+    readonly rowsIn: number
+    readonly bytesIn: number
+    /** Rows that the node deletes afterwards. */
+    readonly rowsOut: number
+    readonly bytesOut: number
+    /** Free disk space now; null if unknown. */
+    readonly freeBytes: number | null
+  }[]
+  /** The partitions whose replicas change. */
+  readonly partitions: readonly {
+    readonly id: number
+    readonly before: readonly string[]
+    readonly after: readonly string[]
+  }[]
+  readonly etaSeconds: number
+  /** Dangers. A commit needs `force` if there is one. */
+  readonly warnings: readonly string[]
+}
