@@ -10,6 +10,7 @@ import { registerDoctor } from './doctor/doctor.ts'
 import { registerGet } from './get.ts'
 import { registerHints } from './hints.ts'
 import { registerKey } from './key.ts'
+import { registerNode } from './node/node.ts'
 import { registerDelete, registerPut } from './put-delete.ts'
 import { registerQuarantine } from './quarantine.ts'
 import { registerRepair } from './repair/repair.ts'
@@ -40,6 +41,7 @@ export function createProgram(terminal: Terminal): Command {
   registerDelete(program, terminal)
   registerStatus(program, terminal)
   registerRing(program, terminal)
+  registerNode(program, terminal)
   registerKey(program, terminal)
   registerBuckets(program, terminal)
   registerBucket(program, terminal)

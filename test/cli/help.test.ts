@@ -46,7 +46,7 @@ async function parse(args: readonly string[]): Promise<readonly string[]> {
 
 /** Groups such as `anneal bench` do nothing by themselves. */
 function isRunnable(place: readonly string[]): boolean {
-  return place.length > 0 && place.join(' ') !== 'bench'
+  return place.length > 0 && !['bench', 'node'].includes(place.join(' '))
 }
 
 test('the tests below cover more than 20 commands', () => {

@@ -21,6 +21,7 @@ const commands = [
   'delete',
   'status',
   'ring',
+  'node',
   'key',
   'buckets',
   'bucket',

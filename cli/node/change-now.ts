@@ -1,0 +1,98 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { ChangeRequest, TopologyStatus } from '../../client/index.ts'
+import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { count, printable } from '../common/format.ts'
+import { painter } from '../common/terminal.ts'
+import { hasCode, refusal } from './commit.ts'
+import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
+import { planSummary } from './plan.ts'
+import { isTransient, readTopology, watchTopology } from './watch.ts'
+import { nodeCommand, showWarnings } from './wording.ts'
+
+type Now = Invocation<{ readonly force?: boolean }>
+
+const attemptsMax = 20
+/** Each attempt may pause this much longer than the last, so that rivals stop colliding. */
+const backoffMs = 200
+
+/**
+ * Stages and commits a request, and waits until it is carried out. Several commands may do this at once: one may
+ * commit the steps of another, or supersede its change. So each round starts from what the cluster reports.
+ */
+export async function changeNow(invocation: Now, request: ChangeRequest): Promise<void> {
+  const first = await invocation.client.topology()
+  if (first.members.every(({ waiting }) => waiting)) {
+    throw new CliExit(
+      exitCodes.degraded,
+      'the node knows no member yet; retry, or ask another node'
+    )
+  }
+  let topology = first
+  for (let attempt = 0; ; attempt++) {
+    topology = await watchTopology(
+      invocation,
+      topology,
+      (now) => !isCommitted(request, now) || isFinished(request, now)
+    )
+    if (isCommitted(request, topology)) break
+    if (isCancelledSince(first.layout, topology)) {
+      throw new CliExit(exitCodes.failed, 'the change was cancelled')
+    }
+    if (attempt === attemptsMax) {
+      const advice = `see ${nodeCommand('status', invocation.options)}`
+      throw new CliExit(exitCodes.failed, `no commit held in ${attemptsMax} attempts; ${advice}`)
+    }
+    const hasCommitted = await tryCommit(invocation, request, topology)
+    if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))
+    topology = await readTopology(invocation)
+  }
+  await invocation.print(topology, () => outcome(request, first, topology))
+}
+
+/** Returns false if the attempt should be repeated. */
+async function tryCommit(invocation: Now, request: ChangeRequest, before: TopologyStatus) {
+  try {
+    await invocation.client.stageChange(withoutDeparted(request, before))
+    return await commitStaged(invocation, before)
+  } catch (thrown) {
+    if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
+    if (!hasCode(thrown, 'bad_parameter')) throw thrown
+    // The step is no mistake if a rival has committed it meanwhile.
+    if ((await readTopology(invocation)).layout === before.layout) throw thrown
+    return false
+  }
+}
+
+function withoutDeparted(request: ChangeRequest, topology: TopologyStatus): ChangeRequest {
+  if (request.leave === undefined) return request
+  return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, topology)) }
+}
+
+async function commitStaged({ client, options, terminal }: Now, before: TopologyStatus) {
+  const plan = await client.planChange()
+  if (plan.changes.length === 0) return false
+  try {
+    const layout = await client.commitChange(plan.digest, { force: options.force === true })
+    const text = planSummary(plan) + showWarnings(plan.warnings, painter(terminal))
+    if (!options.json) await terminal.out(`${text}committed as layout ${layout}\n`)
+    return true
+  } catch (thrown) {
+    if (!hasCode(thrown, 'plan_has_warnings')) throw thrown
+    if (before.staged.length > 0) throw refusal(thrown, plan, '; the steps are still staged')
+    // Otherwise the next commit would carry out the refused steps.
+    await client.discardChange()
+    throw refusal(thrown, plan)
+  }
+}
+
+function outcome({ leave }: ChangeRequest, first: TopologyStatus, last: TopologyStatus): string {
+  if (leave === undefined) {
+    const members = count(last.members.filter(({ waiting }) => !waiting).length, 'member')
+    return `done: layout ${last.layout} is settled, with ${members}\n`
+  }
+  const lines = leave.map((id) =>
+    isFinished({ leave: [id] }, first) ? `${id} is not a member` : `${id} has left; you can stop it`
+  )
+  return lines.map((line) => `${printable(line)}\n`).join('')
+}

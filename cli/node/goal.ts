@@ -1,0 +1,47 @@
+import type { ChangeRequest, TopologyStatus } from '../../client/index.ts'
+
+/** Whether the newest layout has all requested steps, no matter which command committed them. */
+export function isCommitted(request: ChangeRequest, topology: TopologyStatus): boolean {
+  const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas } = request
+  const staying = topology.members.filter(({ waiting, state }) => !waiting && state !== 'leaving')
+  const find = (id: string) => staying.find((member) => member.id === id)
+  const stays = (id: string) => find(id) !== undefined
+  const regions = new Set(staying.map(({ region }) => region)).size
+  return (
+    join.every(stays) &&
+    !leave.some(stays) &&
+    remove.every((id) => !stays(id) && wasRemoved(id, topology)) &&
+    Object.entries(replace).every(([old, by]) => !stays(old) && stays(by)) &&
+    Object.entries(set).every(([id, { zone, weight }]) => {
+      const member = find(id)
+      return (
+        member &&
+        member.zone === (zone ?? member.zone) &&
+        member.weight === (weight ?? member.weight)
+      )
+    }) &&
+    (replicas === undefined || [replicas, replicas * regions].includes(topology.replicas))
+  )
+}
+
+/** A member that leaves looks like one that is being removed, so the history decides. */
+function wasRemoved(id: string, { history }: TopologyStatus): boolean {
+  return history.some(
+    ({ outcome, changes }) =>
+      outcome !== 'cancelled' &&
+      changes.some(({ action, node }) => action === 'remove' && node === id)
+  )
+}
+
+/** Whether a committed request is carried out. A node that leaves need not wait for the rest of the change. */
+export function isFinished({ leave }: ChangeRequest, topology: TopologyStatus): boolean {
+  if (leave === undefined) return topology.change === null
+  return !topology.members.some(({ id, waiting }) => !waiting && leave.includes(id))
+}
+
+/** Whether a cancel was committed after this layout. */
+export function isCancelledSince(layout: number, { history }: TopologyStatus): boolean {
+  return history.some(
+    (past) => past.layout > layout && past.changes.some(({ action }) => action === 'cancel')
+  )
+}

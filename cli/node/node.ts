@@ -1,0 +1,22 @@
+import type { Command } from 'commander'
+import { addCommand } from '../common/command.ts'
+import type { Terminal } from '../common/terminal.ts'
+import { registerCancel, registerCommit, registerDiscard } from './commit.ts'
+import { registerPlan } from './plan.ts'
+import { registerStaging } from './stage.ts'
+import { registerNodeStatus } from './status.ts'
+
+export function registerNode(program: Command, terminal: Terminal): void {
+  const node = addCommand(program, 'node', {
+    summary: 'add, remove or replace members',
+    details:
+      'Stage one or more steps, check the plan, and commit them as one change. The cluster serves requests throughout. All nodes share the staged steps.',
+    examples: ['node join n4 n5', 'node plan', 'node commit', 'node status --watch']
+  }).helpCommand(false)
+  registerStaging(node, terminal)
+  registerPlan(node, terminal)
+  registerCommit(node, terminal)
+  registerDiscard(node, terminal)
+  registerNodeStatus(node, terminal)
+  registerCancel(node, terminal)
+}

@@ -1,0 +1,112 @@
+import type { Command } from 'commander'
+import type { ChangeRequest } from '../../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { wholeNumber } from '../common/options.ts'
+import type { Terminal } from '../common/terminal.ts'
+import { changeNow } from './change-now.ts'
+import { nodeCommand, showSteps, showWarnings } from './wording.ts'
+
+interface StagingOptions {
+  readonly now?: boolean
+  readonly force?: boolean
+  readonly zone?: string
+  readonly weight?: number
+}
+
+type Help = Parameters<typeof addCommand>[2]
+type ToRequest = (args: readonly string[], options: StagingOptions) => ChangeRequest
+
+const helps = {
+  join: {
+    summary: 'stage new members',
+    details: 'Start each node first, with the seeds and the secret of the cluster.',
+    examples: ['node join n4 n5', 'node join n4 --now']
+  },
+  leave: {
+    summary: 'stage the departure of running members',
+    details:
+      'A member hands over its rows. Keep it running until `anneal node status` no longer lists it; --now waits for that. It can join again later.',
+    examples: ['node leave n2', 'node leave n2 --now']
+  },
+  remove: {
+    summary: 'stage the removal of dead members',
+    details:
+      'The other replicas restore the copies. The id of a removed node can never be used again. If too few replicas are left, the removal needs --force and can lose data.',
+    examples: ['node remove n3', 'node remove n2 n3 --force']
+  },
+  replace: {
+    summary: 'stage a new node in the place of a member',
+    details:
+      'The new node takes exactly the partitions of the old one. The old node is removed for good if it is down at the commit; otherwise it leaves.',
+    examples: ['node replace n1 n6']
+  },
+  set: {
+    summary: 'stage another zone or weight for a member',
+    examples: ['node set n5 --zone b --weight 2']
+  },
+  replicas: {
+    summary: 'stage another number of replicas',
+    examples: ['node replicas 5']
+  }
+} satisfies Record<string, Help>
+
+/** Adds the commands that stage a step: `join`, `leave`, `remove`, `replace`, `set` and `replicas`. */
+export function registerStaging(node: Command, terminal: Terminal): void {
+  const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
+  const stages = (command: Command, toRequest: ToRequest): void => {
+    const force = command.name() === 'remove' ? 'even if data may be lost' : 'with --now'
+    command
+      .option('--now', 'commit all staged steps and wait for the end of the change')
+      .option('--force', `accept the warnings of the plan, ${force}`)
+    clusterAction<StagingOptions>(command, terminal, (invocation, ...args) =>
+      stage(invocation, toRequest(args, invocation.options))
+    )
+  }
+  stages(add('join').argument('<id...>', 'nodes that wait to join'), (join) => ({ join }))
+  stages(add('leave').argument('<id...>', 'running members'), (leave) => ({ leave }))
+  stages(add('remove').argument('<id...>', 'dead members'), (remove, { force }) => ({
+    remove,
+    ...(force && { force })
+  }))
+  const replace = add('replace')
+    .argument('<old>', 'a member, running or dead')
+    .argument('<new>', 'a node that waits to join')
+  stages(replace, ([old = '', by = '']) => ({ replace: { [old]: by } }))
+  const set = add('set')
+    .argument('<id>', 'a member')
+    .option('--zone <zone>', 'its zone')
+    .option('--weight <weight>', 'its capacity relative to the others', wholeNumber(1, 1000))
+  stages(set, setRequest)
+  const replicas = add('replicas').argument(
+    '<count>',
+    'copies of each key; with regions, in each region',
+    wholeNumber(1, 16)
+  )
+  stages(replicas, ([count]) => ({ replicas: Number(count) }))
+}
+
+function setRequest([id = '']: readonly string[], { zone, weight }: StagingOptions): ChangeRequest {
+  if (zone === undefined && weight === undefined) {
+    throw new CliExit(exitCodes.usage, 'there is nothing to set; add --zone or --weight')
+  }
+  return { set: { [id]: { ...(zone !== undefined && { zone }), ...(weight && { weight }) } } }
+}
+
+async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequest) {
+  const { client, options, print } = invocation
+  if (options.now) return changeNow(invocation, request)
+  if (options.force && !request.force) {
+    const advice = 'add --now, or pass it to `anneal node commit`'
+    throw new CliExit(exitCodes.usage, `--force applies to a commit; ${advice}`)
+  }
+  const staged = await client.stageChange(request)
+  const steps = `staged: ${showSteps(staged) || 'nothing'}\n`
+  if (!request.force) {
+    const next = `next: ${nodeCommand('plan', options)}, then ${nodeCommand('commit', options)}\n`
+    return print({ staged }, () => steps + (staged.length === 0 ? '' : next))
+  }
+  const { warnings } = await client.planChange()
+  const next = `next: ${nodeCommand('commit', options)}, or ${nodeCommand('discard', options)}\n`
+  await print({ staged, warnings }, (paint) => steps + showWarnings(warnings, paint) + next)
+}

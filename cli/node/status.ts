@@ -1,0 +1,79 @@
+import type { Command } from 'commander'
+import type { PastChange, TopologyMember, TopologyStatus } from '../../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { count, printable, showDuration, table } from '../common/format.ts'
+import type { Paint, Terminal } from '../common/terminal.ts'
+import { watchTopology } from './watch.ts'
+import { nodeCommand, showProgress, showSteps, showWaits } from './wording.ts'
+
+export function registerNodeStatus(node: Command, terminal: Terminal): void {
+  const command = addCommand(node, 'status', {
+    summary: 'show the members, the running change and the history',
+    details:
+      'With --watch, the command shows the progress until no change runs. It waits up to a minute for a node that stops answering. Ctrl-C does not stop the change.',
+    examples: ['node status', 'node status --watch']
+  }).option('--watch', 'wait until the running change has ended')
+  clusterAction<{ watch?: boolean }>(command, terminal, async (invocation) => {
+    const { client, options, print } = invocation
+    const topology = await watchTopology(
+      invocation,
+      await client.topology(),
+      ({ change }) => change === null || !options.watch
+    )
+    await print(topology, (paint) => formatTopology(topology, options, paint))
+  })
+}
+
+function formatTopology(topology: TopologyStatus, options: Invocation['options'], paint: Paint) {
+  const { layout, state, replicas, members, change, history } = topology
+  const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
+  const size = count(members.filter(({ waiting }) => !waiting).length, 'member')
+  const sections = [
+    [`layout ${layout}: ${phase}, ${size}, ${count(replicas, 'replica')} of each key\n`],
+    [memberTable(members, paint)],
+    change === null
+      ? []
+      : [`change: ${showSteps(change.changes)}`, showProgress(change), ...showWaits(change), ''],
+    nextSteps(topology, options),
+    history.length === 0 ? [] : [historyTable(history)]
+  ]
+  return sections
+    .filter((lines) => lines.length > 0)
+    .map((lines) => lines.join('\n'))
+    .join('\n')
+}
+
+function memberTable(members: readonly TopologyMember[], paint: Paint): string {
+  const rows = members.map(({ id, state, waiting, up, region, zone, weight, share }) => [
+    printable(id),
+    waiting ? 'waiting to join' : printable(state),
+    up ? paint('good', 'up') : paint('bad', 'down'),
+    printable([region, zone].filter((part) => part !== '').join('/') || '-'),
+    `${weight}`,
+    `${(share * 100).toFixed(1)}%`
+  ])
+  return table(['node', 'state', 'seen', 'zone', 'weight', 'share'], rows)
+}
+
+function nextSteps({ members, staged }: TopologyStatus, options: Invocation['options']): string[] {
+  const named = new Set(staged.flatMap(({ node, by }) => [node, by]))
+  const ids = members
+    .filter(({ id, waiting, up }) => waiting && up && !named.has(id))
+    .map(({ id }) => id)
+  const lines = []
+  if (ids.length > 0) lines.push(`to join: ${nodeCommand(`join ${ids.join(' ')}`, options)}`)
+  if (staged.length > 0) {
+    lines.push(`staged: ${showSteps(staged)}`, `next: ${nodeCommand('plan', options)}`)
+  }
+  return lines.length === 0 ? [] : [...lines, '']
+}
+
+function historyTable(history: readonly PastChange[]): string {
+  const rows = history.map(({ layout, changes, started, finished, outcome }) => {
+    const tookMs = finished === null ? null : Date.parse(finished) - Date.parse(started)
+    const took = tookMs === null ? '-' : showDuration(Math.max(0, tookMs) / 1000)
+    const start = started.replace(/\.\d+Z$/, 'Z')
+    return [`${layout}`, start, took, outcome, showSteps(changes)].map(printable)
+  })
+  return table(['layout', 'started', 'took', 'outcome', 'change'], rows)
+}

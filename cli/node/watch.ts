@@ -1,0 +1,76 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { AnnealClientError, type TopologyStatus } from '../../client/index.ts'
+import type { Invocation } from '../common/command.ts'
+import { printable } from '../common/format.ts'
+import { isStyled } from '../common/terminal.ts'
+import { showProgress, showWaits } from './wording.ts'
+
+/** The pause between polls doubles from the first value to the second. */
+const pauseMs = { first: 100, max: 1000 }
+/** Long enough for a node to restart. */
+const outageMsMax = 60_000
+/** The cursor cannot return to lines that have scrolled off the screen. */
+const redrawnLinesMax = 12
+
+/** Whether a call may succeed if it is repeated. */
+export function isTransient(thrown: unknown): thrown is AnnealClientError {
+  if (!(thrown instanceof AnnealClientError)) return false
+  return thrown.code === 'unreachable' || [429, 502, 503, 504].includes(thrown.status)
+}
+
+/** Polls the topology and shows the progress of its change until `isOver`. Returns the last status. */
+export async function watchTopology(
+  invocation: Invocation,
+  first: TopologyStatus,
+  isOver: (topology: TopologyStatus) => boolean
+): Promise<TopologyStatus> {
+  const show = progressDisplay(invocation)
+  let topology = first
+  try {
+    for (let ms = pauseMs.first; !isOver(topology); ms = Math.min(2 * ms, pauseMs.max)) {
+      const { change } = topology
+      if (change !== null) show([showProgress(change), ...showWaits(change)])
+      await sleep(ms)
+      topology = await readTopology(invocation, (line) => show([line]))
+    }
+    return topology
+  } finally {
+    show([])
+  }
+}
+
+/** Reads the topology, and retries while the node does not answer. */
+export async function readTopology(
+  { client }: Invocation,
+  onOutage: (line: string) => void = () => {}
+): Promise<TopologyStatus> {
+  const deadlineMs = performance.now() + outageMsMax
+  for (let ms = pauseMs.first; ; ms = Math.min(2 * ms, pauseMs.max)) {
+    try {
+      return await client.topology()
+    } catch (thrown) {
+      if (!isTransient(thrown) || performance.now() > deadlineMs) throw thrown
+      onOutage(`${printable(thrown.message)}; retrying`)
+      await sleep(ms)
+    }
+  }
+}
+
+/**
+ * Returns a function that shows the current lines. It redraws them on a terminal. Otherwise it writes the new ones to
+ * stderr, so that stdout has only the result.
+ */
+function progressDisplay({ terminal, options }: Invocation): (lines: readonly string[]) => void {
+  let shown: readonly string[] = []
+  const redraw = (lines: readonly string[]): void => {
+    const erase = '\u001b[A\u001b[K'.repeat(shown.length)
+    shown = lines.slice(0, redrawnLinesMax)
+    const fitted = shown.map((line) => `${line.slice(0, Math.max(terminal.columns - 1, 1))}\n`)
+    void terminal.out(erase + fitted.join(''))
+  }
+  const append = (lines: readonly string[]): void => {
+    for (const line of lines) if (!shown.includes(line)) terminal.err(`${line}\n`)
+    shown = lines
+  }
+  return isStyled(terminal) && !options.json ? redraw : append
+}

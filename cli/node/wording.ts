@@ -1,0 +1,50 @@
+import type { ChangeStep, RunningChange } from '../../client/index.ts'
+import { showSize } from '../../core/show-size.ts'
+import type { Invocation } from '../common/command.ts'
+import { count, printable, showDuration } from '../common/format.ts'
+import type { Paint } from '../common/terminal.ts'
+
+/** Formats steps as "join n4, leave n2". */
+export function showSteps(steps: readonly ChangeStep[]): string {
+  return printable(steps.map(showStep).join(', '))
+}
+
+function showStep({ action, node, by, zone, weight, replicas }: ChangeStep): string {
+  const words = [
+    action,
+    node,
+    by === undefined ? undefined : `by ${by}`,
+    zone === undefined ? undefined : `zone ${zone || '""'}`,
+    weight === undefined ? undefined : `weight ${weight}`,
+    replicas
+  ]
+  return words.filter((word) => word !== undefined).join(' ')
+}
+
+/** Returns an `anneal node` command that asks the same node as the running command. */
+export function nodeCommand(words: string, options: Invocation['options']): string {
+  const node = options.node === undefined ? '' : ` --node ${options.node}`
+  return printable(`\`anneal node ${words}${node}\``)
+}
+
+export function showWarnings(warnings: readonly string[], paint: Paint): string {
+  return warnings.map((text) => `${paint('warning', `warning: ${printable(text)}`)}\n`).join('')
+}
+
+/** The most useful figures come first, because a narrow terminal cuts off the end. */
+export function showProgress(change: RunningChange): string {
+  const { phase, partitions, etaSeconds, rowsMoved, bytesMoved } = change
+  const parts = [
+    `${phase}: ${partitions.done} of ${count(partitions.total, 'partition')}`,
+    ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
+    `${count(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
+  ]
+  return printable(parts.join(', '))
+}
+
+export function showWaits({ waitingFor }: RunningChange): string[] {
+  return waitingFor.map(({ node, partitions, reason }) => {
+    const extent = partitions === 0 ? '' : ` (${count(partitions, 'partition')})`
+    return printable(`waiting for ${node}${extent}: ${reason}`)
+  })
+}

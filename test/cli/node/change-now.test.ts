@@ -1,0 +1,97 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { filling, joinN4, past, problem, runNode, topology } from './fake-topology.ts'
+
+const stage = 'POST stage {"join":["n4"]}'
+const commit = 'POST commit {"digest":"d1","force":false}'
+const waiting = topology('waiting')
+const joining = topology('joining', { change: filling, history: [past(1, 'running')] })
+const joined = topology('normal', { history: [past(1, 'completed')] })
+
+test('--now stages, commits and waits for the end of the change', async (t) => {
+  const handover = { ...joined, change: { ...filling, phase: 'handover' } }
+  const script = { topology: [waiting, joining, handover, joined] }
+  const { exitCode, stdout, stderr, writes } = await runNode(t, 'join n4 --now', script)
+  assert.deepEqual([exitCode, writes], [0, [stage, commit]])
+  assert.match(stdout, /^plan: join n4\n.*\ncommitted as layout 1\ndone: .* 4 members\n$/)
+  assert.match(stderr, /^filling: .*\nhandover: .*\n$/)
+})
+
+test('--now tries again if the plan has changed', async (t) => {
+  const { exitCode, stdout, writes } = await runNode(t, 'join n4 --now --json', {
+    topology: [waiting, waiting, joined],
+    commit: [problem(409, 'plan_changed'), { layout: 1 }]
+  })
+  assert.deepEqual([exitCode, writes], [0, [stage, commit, stage, commit]])
+  assert.deepEqual(JSON.parse(stdout), joined)
+})
+
+test('--now only waits if a rival has committed its step', async (t) => {
+  const { exitCode, writes } = await runNode(t, 'join n4 --now', {
+    topology: [waiting, joining, joining, joined],
+    commit: [problem(400, 'bad_parameter')]
+  })
+  assert.deepEqual([exitCode, writes], [0, [stage, commit]])
+})
+
+test('--now commits again if a rival has superseded its change', async (t) => {
+  const rival = topology('waiting', { history: [past(1, 'superseded'), past(2, 'running', [])] })
+  const script = { topology: [waiting, joining, rival, joined] }
+  const { exitCode, writes } = await runNode(t, 'join n4 --now', script)
+  assert.deepEqual([exitCode, writes], [0, [stage, commit, stage, commit]])
+})
+
+test('--now fails if an operator cancels its change', async (t) => {
+  const history = [past(1, 'cancelled'), past(2, 'completed', [{ action: 'cancel' }])]
+  const script = { topology: [waiting, joining, topology('waiting', { history })] }
+  const { exitCode, stderr, writes } = await runNode(t, 'join n4 --now', script)
+  assert.deepEqual([exitCode, writes], [1, [stage, commit]])
+  assert.match(stderr, /the change was cancelled/)
+})
+
+test('--now reports an impossible step without retrying', async (t) => {
+  const script = { topology: [waiting], stage: [problem(400, 'bad_parameter')] }
+  for (const line of ['join n9 --now', 'remove n9 --now']) {
+    const { exitCode, writes } = await runNode(t, line, script)
+    assert.deepEqual([exitCode, writes.length], [2, 1])
+  }
+})
+
+test('--now discards a refused step, unless other steps were staged before', async (t) => {
+  const refused = [problem(409, 'plan_has_warnings', { warnings: ['a disk is too small'] })]
+  const alone = await runNode(t, 'join n4 --now', { topology: [waiting], commit: refused })
+  assert.deepEqual([alone.exitCode, alone.writes], [1, [stage, commit, 'DELETE stage']])
+  assert.match(alone.stderr, /a disk is too small\n.*--force/)
+  const shared = await runNode(t, 'join n4 --now', {
+    topology: [{ ...waiting, staged: joinN4 }],
+    commit: refused
+  })
+  assert.deepEqual(shared.writes, [stage, commit])
+  assert.match(shared.stderr, /still staged/)
+})
+
+test('leave --now ends when the node is gone, although the change goes on', async (t) => {
+  const states = [topology('normal'), topology('leaving'), topology('gone', { change: filling })]
+  const { exitCode, stdout } = await runNode(t, 'leave n4 n9 --now', { topology: states })
+  assert.equal(exitCode, 0)
+  assert.match(stdout, /\nn4 has left; you can stop it\nn9 is not a member\n$/)
+})
+
+test('leave --now succeeds at once for a node that is no member', async (t) => {
+  for (const state of ['gone', 'waiting'] as const) {
+    const { exitCode, writes } = await runNode(t, 'leave n4 --now', { topology: [topology(state)] })
+    assert.deepEqual([exitCode, writes], [0, []])
+  }
+})
+
+test('leave --now does not trust a node that knows no members', async (t) => {
+  const script = { topology: [topology('gone', { members: [] })] }
+  assert.equal((await runNode(t, 'leave n4 --now', script)).exitCode, 3)
+})
+
+test('remove --now removes a node that died while it was leaving', async (t) => {
+  const history = [past(2, 'completed', [{ action: 'remove', node: 'n4' }])]
+  const script = { topology: [topology('leaving'), topology('gone', { history })] }
+  const { exitCode, writes } = await runNode(t, 'remove n4 --now', script)
+  assert.deepEqual([exitCode, writes], [0, ['POST stage {"remove":["n4"]}', commit]])
+})
