@@ -16,11 +16,13 @@ export function registerRing(program: Command, terminal: Terminal): void {
 }
 
 function balanceOf({ partitions }: RingStatus) {
-  const nodes = new Set(partitions.flatMap(({ replicas }) => replicas))
+  const nodes = new Set(partitions.flatMap(({ replicas, pending }) => [...replicas, ...pending]))
   return [...nodes].sort().map((node) => {
     const owned = partitions.filter(({ replicas }) => replicas[0] === node).length
     const held = partitions.filter(({ replicas }) => replicas.includes(node)).length
-    return { node, owned, held, ownedPercent: Math.round((owned / partitions.length) * 1000) / 10 }
+    const pending = partitions.filter((partition) => partition.pending.includes(node)).length
+    const ownedPercent = Math.round((owned / partitions.length) * 1000) / 10
+    return { node, owned, held, pending, ownedPercent }
   })
 }
 
@@ -29,12 +31,12 @@ function formatRing(ring: RingStatus): string {
     const [owner = '-', ...others] = replicas
     return [`${id}`, owner, others.join(' ') || '-', pending.join(' ')].map(printable)
   })
-  const nodes = balanceOf(ring).map(({ node, owned, held, ownedPercent }) =>
-    [node, `${owned}`, `${ownedPercent}%`, `${held}`].map(printable)
+  const nodes = balanceOf(ring).map(({ node, owned, held, pending, ownedPercent }) =>
+    [node, `${owned}`, `${ownedPercent}%`, `${held}`, `${pending || ''}`].map(printable)
   )
   return [
     table(['partition', 'owner', 'further replicas', 'moving to'], partitions),
     `\nring ${ring.epoch}, ${ring.partitions.length} partitions\n\n`,
-    table(['node', 'owns', 'share', 'holds'], nodes)
+    table(['node', 'owns', 'share', 'holds', 'receiving'], nodes)
   ].join('')
 }

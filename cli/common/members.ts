@@ -13,6 +13,11 @@ export function memberClient({ http }: { readonly http: string }, timeoutMs = 50
   return new AnnealClient({ nodes: [http], timeoutMs })
 }
 
+/** Whether the node is outside the ring and holds no data. Older releases call such a node `joining`. */
+export function isWaiting({ waiting, state }: MemberStatus): boolean {
+  return waiting ?? state === 'joining'
+}
+
 /** Asks all members in parallel, except removed ones. */
 export function askMembers<T>(
   members: readonly MemberStatus[],
@@ -30,14 +35,14 @@ export function askMembers<T>(
   return Promise.all(members.filter(({ state }) => state !== 'removed').map(askOne))
 }
 
-/** Asks the members that may hold data. An unreachable member that never entered the ring holds none and is omitted. */
+/** Asks the members that may hold data. An unreachable node that waits to join holds none and is omitted. */
 export async function askDataHolders<T>(
   entry: AnnealClient,
   ask: (client: AnnealClient) => Promise<T>
 ): Promise<Reply<T>[]> {
   const { cluster } = await entry.status()
   const replies = await askMembers(cluster.members, (member) => ask(memberClient(member)))
-  return replies.filter(({ member, failure }) => failure === null || member.state !== 'joining')
+  return replies.filter(({ member, failure }) => failure === null || !isWaiting(member))
 }
 
 /** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */

@@ -1,10 +1,12 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import {
+  changeNotes,
   foreignNodes,
   type Survey,
   statusReport,
   surveyCluster,
-  versionNotes
+  versionNotes,
+  waitingNotes
 } from '../status/report.ts'
 import { type Check, checkFrom, clusterCheck, machineCheck } from './check.ts'
 import { checkClocks } from './clocks.ts'
@@ -21,7 +23,8 @@ export async function checkCluster(client: AnnealClient): Promise<Check[]> {
     const advice = 'start a node, or name one with --node'
     return [machineCheck('reachability', 'fail', thrown.message, advice)]
   }
-  const { cluster, id, members, problems } = statusReport(survey)
+  const { cluster, id, members: known, problems } = statusReport(survey)
+  const members = known.filter(({ waiting }) => !waiting)
   const nodes = members
     .filter((member) => member.reachable)
     .map(({ id, http }) => ({ id, url: /^https?:\/\//.test(http) ? http : `http://${http}` }))
@@ -35,6 +38,7 @@ export async function checkCluster(client: AnnealClient): Promise<Check[]> {
       [`${nodes.length} of ${members.length} members answer`, ...failures].join('; '),
       'check the logs of these nodes and the network between them'
     ),
+    checkMembers(survey),
     checkFrom('identity', {
       warn: foreignNodes(survey),
       ok: `${cluster}, ${id === null ? 'without an id until all members are upgraded' : `id ${id}`}`,
@@ -42,7 +46,7 @@ export async function checkCluster(client: AnnealClient): Promise<Check[]> {
         'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
     }),
     checkFrom('versions', {
-      warn: versionNotes(members),
+      warn: versionNotes(known),
       ok: `${survey.entry.node.version} everywhere`,
       advice: 'finish the upgrade; run mixed versions only briefly'
     }),
@@ -50,4 +54,17 @@ export async function checkCluster(client: AnnealClient): Promise<Check[]> {
     ...(await checkNodes(nodes)),
     ...(await checkRepair(members))
   ]
+}
+
+/** Waiting nodes and a running change are normal, unless the change waits for a node that does not answer. */
+function checkMembers(survey: Survey): Check {
+  const { change, replies } = survey
+  const answers = (id: string) => replies.some(({ member, answer }) => member.id === id && answer)
+  const isStalled = change?.waitingFor.some(({ node }) => !answers(node)) === true
+  return clusterCheck(
+    'members',
+    isStalled ? 'warn' : 'ok',
+    [...changeNotes(change), ...waitingNotes(survey)].join('; ') || 'no change is running',
+    'start the node that the change waits for; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
+  )
 }

@@ -1,6 +1,7 @@
-import type { AnnealClient, ClusterStatus, RingStatus } from '../../client/index.ts'
+import type { AnnealClient, ClusterStatus, RingStatus, RunningChange } from '../../client/index.ts'
 import { count } from '../common/format.ts'
-import { askMembers, memberClient, type Reply } from '../common/members.ts'
+import { askMembers, isWaiting, memberClient, type Reply } from '../common/members.ts'
+import { showProgress, showSteps, showWaits } from '../node/wording.ts'
 
 const memberTimeoutMs = 2000
 
@@ -10,6 +11,8 @@ export interface Survey {
   readonly replies: readonly Reply<ClusterStatus>[]
   /** Null if the entry node did not return the ring. */
   readonly ring: RingStatus | null
+  /** The running change of the members. Null if there is none, or the entry node did not report it. */
+  readonly change: RunningChange | null
 }
 
 export type StatusReport = ReturnType<typeof statusReport>
@@ -19,34 +22,61 @@ export type MemberReport = ReturnType<typeof memberReport>
 export async function surveyCluster(client: AnnealClient): Promise<Survey> {
   const entry = await client.status()
   const ring = client.ring().catch(() => null)
+  const topology = client.topology().catch(() => null)
   const replies = await askMembers(entry.cluster.members, async (member) =>
     member.id === entry.node.id ? entry : memberClient(member, memberTimeoutMs).status()
   )
-  return { entry, replies, ring: await ring }
+  return { entry, replies, ring: await ring, change: (await topology)?.change ?? null }
 }
 
 /** Combines the views of all members. `problems` make the cluster degraded; `notes` do not. */
 export function statusReport(survey: Survey) {
   const members = survey.replies.map((reply) => memberReport(reply, survey))
-  // A joining member holds no data, so its absence is only a note.
-  const isJoining = ({ membership }: MemberReport) => membership === 'joining'
+  const { change } = survey
+  const inRing = members.filter(({ waiting }) => !waiting)
   const problems = [
-    ...members.filter((member) => !isJoining(member)).flatMap(reachabilityProblems),
-    ...survey.replies.flatMap(reportedProblems),
+    ...inRing.flatMap(reachabilityProblems),
+    ...survey.replies.filter(({ member }) => !isWaiting(member)).flatMap(reportedProblems),
+    // A change passes through several epochs, and the members do not answer at the same moment.
+    ...(change === null ? epochMismatch(inRing) : []),
     ...ringProblems(survey, members)
   ]
   const notes = [
-    ...members.filter(isJoining).flatMap(reachabilityProblems),
+    ...changeNotes(change),
+    ...(change === null ? [] : epochMismatch(inRing)),
+    ...waitingNotes(survey),
     ...versionNotes(members),
     ...foreignNodes(survey)
   ]
   const { name, id = null, epoch } = survey.entry.cluster
-  return { cluster: name, id, epoch, degraded: problems.length > 0, problems, notes, members }
+  const degraded = problems.length > 0
+  return { cluster: name, id, epoch, degraded, problems, notes, members, change }
+}
+
+export function changeNotes(change: RunningChange | null): string[] {
+  if (change === null) return []
+  return [
+    `a change is running (${showSteps(change.changes)}), ${showProgress(change)}`,
+    ...showWaits(change)
+  ]
+}
+
+/** A node that waits to join holds no data, so its problems do not degrade the cluster. */
+export function waitingNotes({ replies }: Survey): string[] {
+  return replies
+    .filter(({ member }) => isWaiting(member))
+    .flatMap((reply) => {
+      const { id } = reply.member
+      return reply.answer === null
+        ? [`${id} does not answer and was waiting to join: ${reply.failure}`]
+        : [`${id} is waiting to join: \`anneal node join ${id}\``, ...reportedProblems(reply)]
+    })
 }
 
 function memberReport({ member, answer, failure }: Reply<ClusterStatus>, survey: Survey) {
   const { id, http, peer, zone, region } = member
-  const views = survey.replies.flatMap((other) => {
+  const witnesses = survey.replies.filter((other) => !isWaiting(other.member))
+  const views = witnesses.flatMap((other) => {
     const isUp = other.answer?.cluster.members.some((seen) => seen.id === id && seen.up)
     return isUp === undefined ? [] : [[other.member.id, isUp] as const]
   })
@@ -59,6 +89,7 @@ function memberReport({ member, answer, failure }: Reply<ClusterStatus>, survey:
     region,
     state: answer?.node.state ?? null,
     membership: member.state,
+    waiting: isWaiting(member),
     reachable: answer !== null,
     failure,
     version: answer?.node.version ?? null,
@@ -100,12 +131,15 @@ function reportedProblems({ member: { id }, answer }: Reply<ClusterStatus>): str
   return problems
 }
 
-function ringProblems({ entry, ring }: Survey, members: readonly MemberReport[]): string[] {
-  const problems = []
+function epochMismatch(members: readonly MemberReport[]): string[] {
   const views = [...Map.groupBy(members, ({ epoch }) => epoch)]
     .filter(([epoch]) => epoch !== null)
     .map(([epoch, group]) => `${epoch} (${group.map(({ id }) => id).join(', ')})`)
-  if (views.length > 1) problems.push(`ring epoch mismatch: ${views.join(', ')}`)
+  return views.length > 1 ? [`ring epoch mismatch: ${views.join(', ')}`] : []
+}
+
+function ringProblems({ entry, ring }: Survey, members: readonly MemberReport[]): string[] {
+  const problems = []
   if (entry.cluster.shortage) problems.push(entry.cluster.shortage)
   const unplaced = ring?.partitions.filter(({ replicas }) => replicas.length === 0).length
   if (members.length === 0) {

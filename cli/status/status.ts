@@ -30,7 +30,7 @@ function formatStatus(report: StatusReport, paint: Paint): string {
   const versions = new Set(report.members.flatMap(({ version }) => version ?? []))
   const isMixed = versions.size > 1
   const oneVersion = versions.size === 1 ? `, ${[...versions].map(printable).join('')}` : ''
-  const members = count(report.members.length, 'member')
+  const members = count(report.members.filter(({ waiting }) => !waiting).length, 'member')
   const id = report.id === null ? '' : ` (id ${printable(report.id)})`
   const heading = `cluster ${printable(report.cluster)}${id}: ${health}, ${members}${oneVersion}, ring ${report.epoch}\n\n`
   const places = ['node', 'state', 'zone', 'seen by', ...(isMixed ? ['version'] : [])]
@@ -56,6 +56,7 @@ function formatStatus(report: StatusReport, paint: Paint): string {
 
 function state(member: MemberReport): string {
   const current = member.state ?? 'unreachable'
+  if (member.waiting) return member.reachable ? 'waiting to join' : current
   return printable(member.membership === 'normal' ? current : `${current}, ${member.membership}`)
 }
 
@@ -67,7 +68,8 @@ function seenBy(member: MemberReport): string {
 }
 
 /** Returns the age of the member's least recently verified partition. */
-function lastVerified({ repair }: MemberReport): string {
+function lastVerified({ repair, waiting }: MemberReport): string {
+  if (waiting) return '-'
   const never = repair?.['neverEqual']
   if (typeof never === 'number' && never > 0) return 'not yet'
   const seconds = repair?.['oldestEqualSeconds']

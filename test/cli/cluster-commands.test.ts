@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { type FakeCluster, startCluster } from './fake-cluster.ts'
 import { deadAddress, sendJson, startFakeNode } from './fake-node.ts'
 import { type Outcome, run } from './fake-terminal.ts'
+import { filling } from './node/fake-topology.ts'
 
 function status(cluster: FakeCluster, ...more: readonly string[]): Promise<Outcome> {
   return run(['status', '--node', cluster.urls[0] ?? '', ...more])
@@ -68,6 +69,37 @@ test('status only notes an unreachable joining member', async (t) => {
   assert.match(stdout, /note: gone does not answer/)
 })
 
+test('status and doctor show a waiting node as waiting to join, and not as a fault', async (t) => {
+  const waiting = { place: { state: 'joining', waiting: true }, epoch: 'e0', doubts: ['n1'] }
+  const cluster = await startCluster(t, [{}, waiting])
+  const { exitCode, stdout } = await status(cluster)
+  assert.equal(exitCode, 0)
+  assert.match(stdout, /^cluster c: healthy, 1 member,/)
+  assert.match(stdout, /\nn2 +waiting to join /)
+  assert.match(stdout, /note: n2 is waiting to join: `anneal node join n2`/)
+  const doctor = await run(['doctor', '--node', cluster.urls[0] ?? ''])
+  assert.match(doctor.stdout, /\nok +reachability +1 of 1 members answer\n/)
+  assert.match(doctor.stdout, /\nok +members +n2 is waiting to join/)
+})
+
+test('status notes a running change, in which epochs may differ', async (t) => {
+  const joining = { place: { state: 'joining', waiting: false }, epoch: 'e2' }
+  const { exitCode, stdout } = await status(await startCluster(t, [{ change: filling }, joining]))
+  assert.equal(exitCode, 0)
+  assert.match(stdout, /\nn2 +ready, joining /)
+  assert.match(stdout, /note: a change is running \(join n4\), filling: 3 of 12 partitions/)
+})
+
+test('a node that is down while it joins degrades the cluster and stalls the change', async (t) => {
+  const change = { ...filling, waitingFor: [{ node: 'n2', partitions: 9, reason: 'it is down' }] }
+  const joining = { place: { state: 'joining', waiting: false }, isBroken: true }
+  const cluster = await startCluster(t, [{ change }, joining])
+  assert.equal((await status(cluster)).exitCode, 3)
+  const { stdout } = await run(['doctor', '--node', cluster.urls[0] ?? ''])
+  assert.match(stdout, /\nwarn +members .*waiting for n2 \(9 partitions\): it is down/)
+  assert.match(stdout, /members: .*`anneal node cancel`/)
+})
+
 test('hints and quarantine ignore an unreachable joining member', async (t) => {
   const cluster = await startCluster(t, [{}], [deadAddress], 'joining')
   const { exitCode, stdout } = await run(['hints', '--node', cluster.urls[0] ?? ''])
@@ -118,7 +150,14 @@ test('ring lists partitions and sums up the balance', async (t) => {
     (await run(['ring', '--json', '--node', cluster.urls[0] ?? ''])).stdout
   )
   assert.equal(document.partitions.length, 3)
-  assert.deepEqual(document.balance[1], { node: 'n2', owned: 1, held: 3, ownedPercent: 33.3 })
+  assert.deepEqual(document.balance[1], {
+    node: 'n2',
+    owned: 1,
+    held: 3,
+    pending: 0,
+    ownedPercent: 33.3
+  })
+  assert.match(plain.stdout, /\nn3 +0 +0% +0 +1\n/, 'a node that is being filled is listed')
 })
 
 test('key shows the replicas side by side, and exits with 3 if one is unreachable', async (t) => {

@@ -27,6 +27,10 @@ export interface FakeMember {
   readonly uptimeSeconds?: number
   /** The member's ring has a single partition, without replicas. */
   readonly homeless?: boolean
+  /** How all members list this one. Default: a normal member. */
+  readonly place?: { readonly state: string; readonly waiting: boolean }
+  /** The running change in /admin/topology. */
+  readonly change?: object
 }
 
 /** Starts fake members of one cluster. The `absent` ones are unreachable. */
@@ -42,7 +46,8 @@ export async function startCluster(
       const id = `n${index + 1}`
       const up = member.doubts?.includes(id) !== true
       const http = url.replace('http://', '')
-      return { id, http, peer: `p${index}:1`, zone: `z${index}`, region: '', state: 'normal', up }
+      const place = members[index]?.place ?? { state: 'normal' }
+      return { id, http, peer: `p${index}:1`, zone: `z${index}`, region: '', ...place, up }
     }),
     ...absent.map((http) => ({
       id: 'gone',
@@ -66,6 +71,9 @@ export async function startCluster(
         return sendJson(response, 200, { peers: [], ...member.repair, partitions: [] })
       }
       if (request.url === '/admin/hints') return sendJson(response, 200, member.hints ?? [])
+      if (request.url === '/admin/topology') {
+        return sendJson(response, 200, { layout: 0, members: [], change: member.change ?? null })
+      }
       if (request.url === '/livez') return sendJson(response, 200, {})
       if (request.url === '/admin/ring') {
         return sendJson(response, 200, ringOf(member))

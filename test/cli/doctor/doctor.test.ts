@@ -69,6 +69,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
       ...['Node.js', 'open files', 'free disk', 'fsync'],
       ...[
         'reachability',
+        'members',
         'identity',
         'versions',
         'clocks',
