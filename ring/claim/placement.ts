@@ -7,6 +7,8 @@ interface Holder extends Share {
   readonly held: Set<Partition>
   /** The floor or the ceiling of the share. The quotas add up to the number of all copies. */
   quota: number
+  /** The cheapest path to it that the current search has found. */
+  path: Path | null
 }
 
 interface Partition {
@@ -32,9 +34,15 @@ interface Path {
  * Any other order can leave a cycle of negative cost, on which the search would not end.
  */
 export function place(previous: readonly (readonly string[])[], rule: ZoneRule): string[][] {
-  const holders = rule
-    .shares(previous.length)
-    .map((share): Holder => ({ ...share, seed: seedOf(share.id), held: new Set(), quota: 0 }))
+  const holders = rule.shares(previous.length).map(
+    (share): Holder => ({
+      ...share,
+      seed: seedOf(share.id),
+      held: new Set(),
+      quota: 0,
+      path: null
+    })
+  )
   const byId = new Map(holders.map((holder) => [holder.id, holder]))
   const partitions = previous.map((ids, index): Partition => {
     const before = ids.flatMap((id) => byId.get(id) ?? [])
@@ -62,6 +70,7 @@ export function place(previous: readonly (readonly string[])[], rule: ZoneRule):
 }
 
 const surplusOf = ({ held, quota }: Holder) => held.size - quota
+const costTo = ({ path }: Holder) => path?.cost ?? Number.POSITIVE_INFINITY
 const hasSurplus = (holder: Holder) => surplusOf(holder) > 0
 const costOf = ({ before }: Partition, holder: Holder) => (before.includes(holder) ? 0 : 1)
 const movesOf = (partition: Partition) => sum(partition.replicas, (one) => costOf(partition, one))
@@ -139,30 +148,42 @@ function moveDirectly(
 
 /** Bellman-Ford from the members above their quota to one below. No path costs less than `costMin`. */
 function cheapestPath(holders: readonly Holder[], rule: ZoneRule, costMin: number): Path {
-  const paths = new Map<Holder, Path>()
+  for (const holder of holders) holder.path = null
   const queue = new Set<Path>()
-  const costTo = (end: Holder) => paths.get(end)?.cost ?? Number.POSITIVE_INFINITY
   const found: Path[] = []
   const reach = (path: Path) => {
-    paths.set(path.end, path)
+    path.end.path = path
     queue.add(path)
-    if (surplusOf(path.end) < 0 && path.cost < (found[0]?.cost ?? Infinity)) found.unshift(path)
+    if (surplusOf(path.end) < 0 && path.cost < (found[0]?.cost ?? Number.POSITIVE_INFINITY))
+      found.unshift(path)
   }
   for (const end of holders.filter(hasSurplus)) reach({ end, cost: 0, rest: null, partition: null })
   for (const rest of queue) {
     const giver = rest.end
-    if (paths.get(giver) !== rest) continue
+    if (giver.path !== rest) continue
     for (const end of giver.quota < giver.share ? holders : []) {
       if (end.quota > end.share && rest.cost < costTo(end))
         reach({ end, cost: rest.cost, rest, partition: null })
     }
+    // Only these members gain by a copy that adds no move, or one. Listing them once makes the search fast.
+    const zonesAbove = (cost: number) => [
+      ...Map.groupBy(
+        holders.filter((end) => costTo(end) > cost),
+        ({ zone }) => zone
+      )
+    ]
+    const [ifNew, ifOld] = [zonesAbove(rest.cost), zonesAbove(rest.cost + 1)]
     for (const partition of giver.held) {
       if (found[0]?.cost === costMin) return found[0]
       const others = without(partition, giver)
       const released = rest.cost - costOf(partition, giver)
-      for (const end of holders) {
+      const offer = (end: Holder) => {
         const cost = released + costOf(partition, end)
         if (cost < costTo(end) && rule.admits(others, end)) reach({ end, cost, rest, partition })
+      }
+      partition.before.forEach(offer)
+      for (const [zone, ends] of released < rest.cost ? ifNew : ifOld) {
+        if (rule.hasRoom(others, zone)) ends.forEach(offer)
       }
     }
   }

@@ -31,11 +31,14 @@ export class ZoneRule {
 
   /** Whether `member` can be added to these replicas of one partition. */
   admits(replicas: readonly Share[], member: Share): boolean {
-    if (replicas.includes(member)) return false
-    const inZone = countIn(replicas, member.zone)
+    return !replicas.includes(member) && this.hasRoom(replicas, member.zone)
+  }
+
+  hasRoom(replicas: readonly Share[], zone: number): boolean {
+    const inZone = countIn(replicas, zone)
     if (inZone !== this.#base) return inZone < this.#base
     let inFullZones = 0
-    for (const { zone } of replicas) if (countIn(replicas, zone) > this.#base) inFullZones++
+    for (const one of replicas) if (countIn(replicas, one.zone) > this.#base) inFullZones++
     return inFullZones < this.#extra * (this.#base + 1)
   }
 

@@ -1,0 +1,241 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import fc from 'fast-check'
+import { type Claimant, rebalance } from '../../ring/claim/rebalance.ts'
+import { ZoneRule } from '../../ring/claim/shares.ts'
+import { buildRing, type Replication } from '../../ring/ring.ts'
+import { foundersOf, memberOf } from './arbitraries.ts'
+
+type Table = readonly (readonly string[])[]
+
+const three = { n: 3 }
+
+function found(members: readonly Claimant[], replication: Replication = three, partitions = 256) {
+  const records = members.map((member) => memberOf(member.id, member))
+  const ring = buildRing(records, { partitions, replication })
+  return Array.from({ length: partitions }, (_, partition) => ring.replicas(partition))
+}
+
+function change(table: Table, members: readonly Claimant[], n = 3): Table {
+  return rebalance(table, { members, replication: { n } })
+}
+
+const loadOf = (table: Table, id: string) => table.filter((ids) => ids.includes(id)).length
+
+/** The new replicas of each partition. */
+function added(before: Table, after: Table): string[][] {
+  return after.map((ids, partition) => ids.filter((id) => !before[partition]?.includes(id)))
+}
+
+function assertValid(table: Table, members: readonly Claimant[], n: number): void {
+  const zones = [...Map.groupBy(members, ({ zone }) => zone).values()]
+  for (const ids of table) {
+    assert.equal(ids.length, Math.min(n, members.length))
+    assert.equal(members.filter(({ id }) => ids.includes(id)).length, ids.length)
+    const held = zones.map((zone) => zone.filter(({ id }) => ids.includes(id)).length)
+    const withRoom = held.filter((count, at) => count !== zones[at]?.length)
+    assert.ok(
+      Math.max(...held) - Math.min(...withRoom) <= 1,
+      `${ids} are not spread over the zones`
+    )
+  }
+}
+
+/** Every member holds its share, rounded up or down. */
+function assertBalanced(table: Table, members: readonly Claimant[]): void {
+  for (const { id, share } of new ZoneRule(members, table[0]?.length ?? 0).shares(table.length)) {
+    const load = loadOf(table, id)
+    assert.ok(Math.abs(load - share) < 1, `${id} holds ${load}, its share is ${share}`)
+  }
+}
+
+const clusters = fc.uniqueArray(
+  fc.record({
+    id: fc.constantFrom(...'abcdefghijkl'),
+    zone: fc.constantFrom('w', 'x', 'y', 'z'),
+    region: fc.constant(''),
+    weight: fc.constantFrom(1, 1, 1, 2, 3, 20)
+  }),
+  { minLength: 1, selector: ({ id }) => id }
+)
+const counts = fc.integer({ min: 1, max: 5 })
+const founded = fc
+  .tuple(clusters, counts, fc.constantFrom(8, 16, 64))
+  .map(([members, n, partitions]) => ({ members, n, table: found(members, { n }, partitions) }))
+
+describe('shares of 120 partitions', () => {
+  const cases: [string, number, string, number[], number[]][] = [
+    ['follow the weights', 2, 'aaaa', [1, 1, 2, 2], [40, 40, 80, 80]],
+    ['stop at one copy of each partition', 2, 'aaaa', [1, 1, 2, 50], [30, 30, 60, 120]],
+    ['are equal for as many zones as replicas', 2, 'abbb', [1, 1, 1, 2], [120, 30, 30, 60]],
+    ['limit a large zone among more zones', 2, 'aaabc', [2, 2, 2, 1, 2], [40, 40, 40, 40, 80]],
+    ['raise a small zone among fewer zones', 3, 'aabbb', [1, 1, 9, 9, 9], [60, 60, 80, 80, 80]],
+    ['ignore zones that do not bind', 2, 'aabbc', [1, 1, 1, 1, 1], [48, 48, 48, 48, 48]]
+  ]
+  for (const [name, n, zones, weights, expected] of cases) {
+    it(name, () => {
+      const members = weights.map((weight, at) =>
+        memberOf(`n${at}`, { weight, zone: zones.charAt(at) })
+      )
+      assert.deepEqual(
+        new ZoneRule(members, n).shares(120).map(({ share }) => share),
+        expected
+      )
+    })
+  }
+})
+
+describe('rebalance, for any change', () => {
+  it('spreads over the zones, balances by weight, and then has nothing more to do', () => {
+    fc.assert(
+      fc.property(founded, clusters, counts, ({ table }, members, n) => {
+        const after = change(table, members, n)
+        assertValid(after, members, n)
+        assertBalanced(after, members)
+        assert.deepEqual(change(table, members.toReversed(), n), after)
+        assert.deepEqual(change(after, members, n), after)
+      })
+    )
+  })
+
+  it('leaves an uneven table alone if the members are the same', () => {
+    fc.assert(
+      fc.property(founded, ({ table, members, n }) => {
+        assert.deepEqual(
+          rebalance(table, { members, replication: { n } }, new Map(), members),
+          table
+        )
+      }),
+      { numRuns: 30 }
+    )
+  })
+
+  it("gives a replacement exactly its predecessor's copies", () => {
+    fc.assert(
+      fc.property(founded, ({ table, members, n }) => {
+        const old = members[0]?.id ?? ''
+        const rename = (id: string) => (id === old ? 'new' : id)
+        const next = {
+          members: members.map((one) => ({ ...one, id: rename(one.id) })),
+          replication: { n }
+        }
+        const expected = table.map((ids) => ids.map(rename))
+        assert.deepEqual(rebalance(table, next, new Map([[old, 'new']]), members), expected)
+        if (members.every(({ id }) => loadOf(table, id) > 0)) {
+          assert.deepEqual(rebalance(table, next, new Map([[old, 'new']])), expected)
+        }
+      }),
+      { numRuns: 30 }
+    )
+  })
+})
+
+for (const zones of [1, 3]) {
+  describe(`rebalance in ${zones} zone(s)`, () => {
+    it('grows from 3 to 64 by copies to the joiner, and shrinks by copies of the leaver', () => {
+      let table: Table = found(foundersOf(3, zones))
+      const step = (count: number) => {
+        const before = table
+        table = change(before, foundersOf(count, zones))
+        assertBalanced(table, foundersOf(count, zones))
+        return before
+      }
+      for (const [index, { id }] of [...foundersOf(64).entries()].slice(3)) {
+        assert.deepEqual([...new Set(added(step(index + 1), table).flat())], [id])
+      }
+      for (const [index, { id }] of [...foundersOf(64).entries()].slice(3).reverse()) {
+        const before = step(index)
+        assert.equal(added(before, table).flat().length, loadOf(before, id))
+      }
+    })
+
+    it('moves at most 1.25 fair shares in the first join to equal zones', () => {
+      for (let count = 3; count <= 24; count += 3) {
+        const before = found(foundersOf(count, zones))
+        const after = change(before, foundersOf(count + 1, zones))
+        assert.ok(added(before, after).flat().length <= (1.25 * 768) / (count + 1))
+      }
+    })
+
+    it('doubles 12 members: a replica of every partition stays, peers vary, owners are even', () => {
+      const before = found(foundersOf(12, zones))
+      const members = foundersOf(24, zones)
+      const after = change(before, members)
+      assertValid(after, members, 3)
+      assert.equal(added(before, after).flat().length, 384)
+      assert.ok(added(before, after).every(({ length }) => length <= 2))
+      for (const { id } of members) {
+        assert.equal(loadOf(after, id), 32)
+        assert.ok(new Set(after.filter((ids) => ids.includes(id)).flat()).size > 12)
+        assert.ok(Math.abs(after.filter(([owner]) => owner === id).length - 256 / 24) < 2)
+      }
+    })
+
+    it('moves at most 1.1 shares of the member that comes or goes, through 60 changes', () => {
+      let members = foundersOf(12, zones)
+      let table = change(found(members), members)
+      for (let turn = 0; turn < 30; turn++) {
+        const leaver = members[(turn * 5) % 12] ?? memberOf('')
+        const joiner = { ...leaver, id: `j${turn}` }
+        const rest = members.filter((member) => member !== leaver)
+        members = [...rest, joiner]
+        for (const next of [rest, members]) {
+          const after = change(table, next)
+          assertBalanced(after, next)
+          assert.ok(added(table, after).flat().length <= 1.1 * 64)
+          table = after
+        }
+      }
+    })
+
+    it('only adds copies for a higher count, and only drops copies for a lower one', () => {
+      const members = foundersOf(12, zones)
+      const before = change(found(members), members)
+      assert.deepEqual(added(change(before, members, 5), before).flat(), [])
+      assert.deepEqual(added(before, change(before, members, 2)).flat(), [])
+    })
+  })
+}
+
+describe('rebalance', () => {
+  it('follows a new weight, also beside a replacement', () => {
+    const former = foundersOf(8)
+    const members = former.map((one, at) => ({
+      ...one,
+      id: at === 7 ? 'new' : one.id,
+      weight: at === 0 ? 2 : 1
+    }))
+    const replacements = new Map([['n007', 'new']])
+    const after = rebalance(found(former), { members, replication: three }, replacements, former)
+    assertBalanced(after, members)
+    assert.equal(loadOf(after, 'n000'), 170)
+  })
+
+  it('restores the zone rule after a replacement in another zone', () => {
+    const former = foundersOf(6, 3)
+    const members = [...former.slice(1), memberOf('new', { zone: 'z1' })]
+    const next = { members, replication: three }
+    assertValid(rebalance(found(former), next, new Map([['n000', 'new']]), former), members, 3)
+  })
+
+  it('solves each region on its own, and gives nothing to a region without a count', () => {
+    const inRegion = (region: string, count: number) =>
+      foundersOf(count).map((one, at) => ({
+        ...one,
+        id: region + at,
+        region,
+        weight: 1 + (at % 3)
+      }))
+    const part = (table: Table, region: string) =>
+      table.map((ids) => ids.filter((id) => id.startsWith(region)).sort())
+    const replication = { regions: new Map(Object.entries({ eu: 3, us: 2 })) }
+    const former = [...inRegion('eu', 7), ...inRegion('us', 3)]
+    const members = [...inRegion('eu', 7), ...inRegion('us', 5), ...inRegion('moon', 1)]
+    const before = found(former, replication)
+    const after = rebalance(before, { members, replication }, new Map(), former)
+    assert.deepEqual(part(after, 'eu'), part(before, 'eu'))
+    assertValid(part(after, 'us'), inRegion('us', 5), 2)
+    assertBalanced(part(after, 'us'), inRegion('us', 5))
+    assert.equal(loadOf(after, 'moon0'), 0)
+  })
+})
