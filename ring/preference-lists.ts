@@ -1,10 +1,13 @@
-import type { Member } from './member.ts'
+import type { Claimant } from './claim/claimant.ts'
 
 /**
  * Returns Dynamo's preference list for each partition: the members clockwise from its owner, each
  * zone once before any zone twice. The first N are replicas, the rest fallbacks.
  */
-export function preferenceLists(owners: readonly string[], members: readonly Member[]): string[][] {
+export function preferenceLists(
+  owners: readonly string[],
+  members: readonly Claimant[]
+): string[][] {
   const clockwise = [...members]
   const stepBackTo = (owner: string) => {
     const at = clockwise.findIndex(({ id }) => id === owner)
@@ -18,7 +21,7 @@ export function preferenceLists(owners: readonly string[], members: readonly Mem
 }
 
 /** Lists the first member of each zone, then the second of each, and so on. */
-function interleaveZones(members: readonly Member[]): string[] {
+function interleaveZones(members: readonly Claimant[]): string[] {
   const rounds: string[][] = []
   const seen = new Map<string, number>()
   for (const { id, zone } of members) {

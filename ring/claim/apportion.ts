@@ -10,8 +10,8 @@ interface Move {
 
 /**
  * How many partitions ("seats") each claimant gains or loses, by Webster's method. The method is
- * coherent (Balinski and Young, "Fair Representation"): in a join the other members only lose, and
- * in a removal they only gain. The caller chooses among claimants that tie for the last seats.
+ * coherent (Balinski and Young, "Fair Representation"): when a claimant is added, the others only
+ * lose. The caller chooses among claimants that tie for the last seats.
  */
 export class Apportionment {
   readonly total: number

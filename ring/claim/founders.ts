@@ -44,8 +44,8 @@ function spacingOf(members: number, zones: number): number {
 }
 
 /**
- * Swaps neighbours within a zone, keeping the partitions of one owner `spacing` apart. In a strict stripe, every
- * recipient of a leaver's partition would already own one close to it.
+ * Swaps neighbours within a zone, keeping the partitions of one owner `spacing` apart. In a strict stripe, a
+ * member would share all its partitions with the same few peers.
  */
 function shuffle(layout: PartitionLayout, zones: number, spacing: number): void {
   const partitions = layout.owners.length

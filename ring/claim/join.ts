@@ -1,7 +1,7 @@
 import { Apportionment } from './apportion.ts'
 import { type PartitionLayout, unowned } from './partition-layout.ts'
 
-/** Moves a fair share of the partitions to a joiner, greedily by the least added crowding. */
+/** Moves a fair share of the partitions to a founder that was not striped, greedily by the least added crowding. */
 export function takeShare(
   layout: PartitionLayout,
   present: readonly number[],

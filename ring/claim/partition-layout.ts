@@ -1,5 +1,4 @@
-import { hash64 } from '../../core/hash.ts'
-import type { Member } from '../member.ts'
+import { type Claimant, seedOf, tieBreaker } from './claimant.ts'
 
 export const unowned = -1
 
@@ -20,7 +19,7 @@ const crowdingAtDistance = Float64Array.from({ length: spacingWanted + 1 }, (_, 
  * Invariant: counts[c] is the number of partitions whose owner is c.
  */
 export class PartitionLayout {
-  readonly claimants: readonly Member[]
+  readonly claimants: readonly Claimant[]
   readonly owners: Int32Array
   readonly counts: Int32Array
   readonly #zones: Int32Array
@@ -29,15 +28,13 @@ export class PartitionLayout {
   /** Partitions of one zone should be as far apart as there are zones. */
   #zoneReach = 0
 
-  constructor(claimants: readonly Member[], partitions: number) {
+  constructor(claimants: readonly Claimant[], partitions: number) {
     this.claimants = claimants
     this.owners = new Int32Array(partitions).fill(unowned)
     this.counts = new Int32Array(claimants.length)
     const zones = claimants.map(({ zone }) => zone)
     this.#zones = Int32Array.from(zones, (zone) => zones.indexOf(zone))
-    this.#seeds = Int32Array.from(claimants, ({ id }) =>
-      Buffer.from(hash64(Buffer.from(id))).readInt32BE()
-    )
+    this.#seeds = Int32Array.from(claimants, ({ id }) => seedOf(id))
     this.#reach = Math.min(spacingWanted, Math.floor((partitions - 1) / 2))
   }
 
@@ -66,7 +63,7 @@ export class PartitionLayout {
   assign(partition: number, claimant: number): void {
     const before = this.ownerOf(partition)
     if (before !== unowned) this.counts[before] = (this.counts[before] ?? 0) - 1
-    if (claimant !== unowned) this.counts[claimant] = (this.counts[claimant] ?? 0) + 1
+    this.counts[claimant] = (this.counts[claimant] ?? 0) + 1
     this.owners[partition] = claimant
   }
 
@@ -107,10 +104,6 @@ export class PartitionLayout {
 
   /** A pseudo-random number that is the same on every node. */
   tieBreaker(partition: number, claimant: number): number {
-    // The finalizer of MurmurHash3.
-    let mixed = (this.#seeds[claimant] ?? 0) ^ Math.imul(partition + 1, 0x9e3779b1)
-    mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85ebca6b)
-    mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
-    return (mixed ^ (mixed >>> 16)) >>> 0
+    return tieBreaker(partition, this.#seeds[claimant] ?? 0)
   }
 }

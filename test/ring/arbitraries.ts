@@ -45,13 +45,11 @@ const memberRecords: fc.Arbitrary<Member> = fc
       peer: fc.constantFrom('p1', 'p2'),
       zone: fc.constantFrom('', 'z1', 'z2'),
       region: fc.constantFrom('', 'eu', 'us'),
-      weight: fc.integer({ min: 1, max: 4 }),
-      joinedAt: fc.integer({ min: 0, max: 3 }),
-      removedAt: fc.integer({ min: 4, max: 6 })
+      weight: fc.integer({ min: 1, max: 4 })
     },
     plain
   )
-  .map((member) => ({ ...member, removedAt: member.state === 'removed' ? member.removedAt : 0 }))
+  .map((member) => memberOf(member.id, member))
 
 const quorums = fc.constantFrom<QuorumSpec | null>(null, 1, 2, 'one', 'quorum', 'each_quorum')
 
@@ -95,43 +93,3 @@ export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
   },
   plain
 )
-
-/** A random topology change: the number selects a join or the member that leaves. */
-export type Step = number
-
-export const steps: fc.Arbitrary<readonly Step[]> = fc.array(fc.nat({ max: 9999 }), {
-  minLength: 1,
-  maxLength: 25
-})
-
-/**
- * Returns the member records after each step, starting with the founders. The ring keeps between `least` and `most`
- * members.
- */
-export function historyOf(
-  founders: readonly Member[],
-  changes: readonly Step[],
-  bounds: { readonly least: number; readonly most: number; readonly zones: number }
-): readonly (readonly Member[])[] {
-  const records: Member[][] = [[...founders]]
-  for (const [index, step] of changes.entries()) {
-    const before = records.at(-1) ?? []
-    const present = before.filter(({ state }) => state === 'normal')
-    const joins = present.length <= bounds.least || (present.length < bounds.most && step % 2 === 0)
-    const sequence = index + 1
-    if (joins) {
-      const zone = `z${before.length % bounds.zones}`
-      records.push([...before, memberOf(`j${sequence}`, { joinedAt: sequence, zone })])
-    } else {
-      const leaver = present[(step >> 1) % present.length]?.id
-      records.push(
-        before.map((member) =>
-          member.id === leaver
-            ? { ...member, state: 'removed', version: 2, removedAt: sequence }
-            : member
-        )
-      )
-    }
-  }
-  return records
-}

@@ -5,7 +5,7 @@ import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { Member } from '../../ring/cluster-metadata.ts'
 import { buildRing, type Ring } from '../../ring/ring.ts'
-import { documents, foundersOf, historyOf, memberOf, steps } from './arbitraries.ts'
+import { documents, foundersOf, memberOf } from './arbitraries.ts'
 
 const partitions = 256
 
@@ -31,22 +31,34 @@ function contentOf(ring: Ring): unknown {
   return { epoch, owners, memberIds, walks, replicas: replicaSets(ring) }
 }
 
+/** Up to 10 founders in up to 5 zones of any sizes. */
+const founderSets = fc
+  .array(fc.nat({ max: 4 }), { minLength: 1, maxLength: 10 })
+  .map((zones) => zones.map((zone, index) => memberOf(`n${index}`, { zone: `z${zone}` })))
+
 describe('ring', () => {
   it('is the same from release to release, since nodes of both must agree on it', () => {
-    const members = historyOf(foundersOf(4, 2), [2, 4, 1, 6, 3], { least: 3, most: 9, zones: 2 })
-    const ring = ringOf(members.at(-1) ?? [])
-    const walks = Array.from({ length: partitions }, (_, partition) =>
-      ring.preferenceList(partition)
-    )
-    assert.equal(ring.epoch, 'd9cbb8a08987cb2f')
-    assert.equal(toHex(hash64(Buffer.from(walks.join(' ')))), '28d8ed403d7c2bfc')
+    const weighted = foundersOf(8, 3).map((member, at) => ({ ...member, weight: 1 + (at % 4) }))
+    const spread = foundersOf(7, 3).map((member, at) => ({
+      ...member,
+      region: at < 4 ? 'eu' : 'us'
+    }))
+    const pinned = [
+      [ringOf(foundersOf(3)), 'f904214eefc94f63', 'b18db0653beb35f1'],
+      [ringOf(foundersOf(12, 3)), '377c57887fc2ed75', 'd67f4b5db6d6b831'],
+      [ringOf(weighted), '9f45b4a8d98785bd', '6c01eae901285f75'],
+      [regionalRingOf(spread, { eu: 3, us: 2 }), '1d7b7c38ef0f479c', '77e2531fb0bb3ac0']
+    ] as const
+    for (const [ring, epoch, digest] of pinned) {
+      const lists = Array.from({ length: partitions }, (_, at) => ring.preferenceList(at))
+      assert.equal(toHex(hash64(Buffer.from(lists.join(' ')))), digest)
+      assert.equal(ring.epoch, epoch)
+    }
   })
 
   it('depends on the records, not on their order', () => {
-    const bounds = { least: 2, most: 9, zones: 3 }
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 5 }), steps, fc.nat(), (founders, changes, turn) => {
-        const members = historyOf(foundersOf(founders, 2), changes, bounds).at(-1) ?? []
+      fc.property(founderSets, fc.nat(), (members, turn) => {
         const turned = members.toSorted((a, b) => order(a, turn) - order(b, turn))
         assert.deepEqual(contentOf(ringOf(turned)), contentOf(ringOf(members)))
       }),
@@ -102,17 +114,13 @@ describe('ring', () => {
     }
   })
 
-  it('puts replicas into as many zones as there are, over any history', () => {
-    const zoneCounts = fc.integer({ min: 1, max: 5 })
+  it('puts replicas into as many zones as there are', () => {
     fc.assert(
-      fc.property(zoneCounts, zoneCounts, steps, (zones, n, changes) => {
-        const records = historyOf(foundersOf(4, zones), changes, { least: 2, most: 10, zones })
-        const members = records.at(-1) ?? []
-        const present = members.filter(({ state }) => state === 'normal')
-        const zoneById = new Map(present.map(({ id, zone }) => [id, zone]))
+      fc.property(founderSets, fc.integer({ min: 1, max: 5 }), (members, n) => {
+        const zoneById = new Map(members.map(({ id, zone }) => [id, zone]))
         const zoneCount = new Set(zoneById.values()).size
         for (const replicas of replicaSets(ringOf(members, n))) {
-          assert.equal(new Set(replicas).size, Math.min(n, present.length))
+          assert.equal(new Set(replicas).size, Math.min(n, members.length))
           const held = new Set(replicas.map((id) => zoneById.get(id)))
           assert.equal(held.size, Math.min(n, zoneCount))
         }
@@ -138,7 +146,7 @@ describe('ring', () => {
 
   it('ignores a removed member that was never in the ring', () => {
     const founders = foundersOf(4)
-    const never = memberOf('x', { state: 'removed', joinedAt: 0, removedAt: 0 })
+    const never = memberOf('x', { state: 'removed' })
     assert.deepEqual(contentOf(ringOf([...founders, never])), contentOf(ringOf(founders)))
   })
 })
@@ -168,10 +176,7 @@ describe('the epoch of a ring', () => {
       ringOf(changed({ id: 'other' })),
       ringOf(changed({ zone: 'other' })),
       ringOf(changed({ weight: 2 })),
-      ringOf(changed({ joinedAt: 1 })),
-      ringOf(changed({ state: 'joining' })),
-      ringOf(changed({ state: 'removed', removedAt: 1 })),
-      ringOf(changed({ state: 'removed', removedAt: 2 }))
+      ringOf(changed({ state: 'joining' }))
     ]
     assert.equal(new Set(rings.map(({ epoch }) => epoch)).size, rings.length)
   })
@@ -195,8 +200,8 @@ describe('a ring over several regions', () => {
 
   it('moves nothing in one region when another changes', () => {
     const before = regionalRingOf([...eu, ...us], quotas)
-    const joined = memberOf('u4', { region: 'us', joinedAt: 1 })
-    const after = regionalRingOf([...eu, ...us, joined], quotas)
+    const added = memberOf('u4', { region: 'us' })
+    const after = regionalRingOf([...eu, ...us, added], quotas)
     const inEurope = (ring: Ring): unknown =>
       replicaSets(ring).map((replicas) => replicas.filter((id) => id.startsWith('e')))
     assert.deepEqual(inEurope(after), inEurope(before))
