@@ -9,6 +9,7 @@ const member = Type.Object({
   region: Type.String(),
   weight: Type.Number(),
   state: Type.String(),
+  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
   up: Type.Boolean({ description: 'As this node sees it' })
 })
 

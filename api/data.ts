@@ -1,7 +1,6 @@
 import { type Static, Type } from 'typebox'
-import { replicaTotal } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
-import { batchOperationsMax } from '../core/limits.ts'
+import { batchOperationsMax, replicasMax } from '../core/limits.ts'
 import { quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
 import {
   count,
@@ -20,18 +19,23 @@ export const keyParams = Type.Object({
   key: text('Percent-encoded UTF-8; %2F for a slash')
 })
 
-/** The schema keywords of a quorum in text form. */
-export function quorumText({ replication }: Config) {
-  const replicas = replicaTotal(replication)
+/** The most replicas that a key can be given while the node runs. */
+export function replicasCeiling({ replication }: Config): number {
+  return replicasMax * Math.max(1, Object.keys(replication.regions ?? {}).length)
+}
+
+/** The schema keywords of a quorum in text form. Requests check the number against the replicas of the moment. */
+export function quorumText(replicas: number) {
   const counts = Array.from({ length: replicas }, (_, index) => index + 1)
   return {
     pattern: `^(${[...counts, ...quorumNames].join('|')})$`,
-    'x-takes': `a number of the ${replicas} replicas of a key, 1 to ${replicas}, or one, quorum, all, local_quorum or each_quorum`
+    'x-takes':
+      'a number from 1 to the number of replicas, or one, quorum, all, local_quorum or each_quorum'
   }
 }
 
 function dataQuery(config: Config) {
-  const quorum = quorumText(config)
+  const quorum = quorumText(replicasCeiling(config))
   return {
     r: Type.String({ ...quorum, description: `The read quorum: ${quorum['x-takes']}` }),
     w: Type.String({ ...quorum, description: `The write quorum: ${quorum['x-takes']}` }),

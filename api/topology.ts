@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { membersMax } from '../core/limits.ts'
+import { membersMax, replicasMax } from '../core/limits.ts'
 import { count, dateTime, nullable, optionalFields, text } from './common.ts'
 
 const nodeId = Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$' })
@@ -20,7 +20,12 @@ export const stageSchema = optionalFields({
     description: 'Maps a member to the waiting node that takes its place'
   }),
   set: Type.Record(Type.String(), attributes, byNode),
-  replicas: Type.Integer({ minimum: 1, maximum: 16, description: 'With regions: in each region' })
+  replicas: Type.Integer({
+    minimum: 1,
+    maximum: replicasMax,
+    description: 'With regions: in each region'
+  }),
+  force: Type.Boolean({ description: 'With remove: the commit goes ahead despite warnings' })
 })
 
 const step = Type.Object({
@@ -29,7 +34,8 @@ const step = Type.Object({
   by: Type.Optional(text('For replace: the new node')),
   zone: Type.Optional(Type.String()),
   weight: Type.Optional(Type.Integer()),
-  replicas: Type.Optional(Type.Integer())
+  replicas: Type.Optional(Type.Integer()),
+  force: Type.Optional(Type.Boolean())
 })
 
 const steps = Type.Array(step)
@@ -74,6 +80,8 @@ const pastChange = Type.Object({
   changes: steps,
   started: dateTime,
   finished: nullable(dateTime),
+  rowsMoved: Type.Integer(),
+  bytesMoved: Type.Integer(),
   outcome: Type.Enum(['running', 'completed', 'cancelled', 'superseded'])
 })
 

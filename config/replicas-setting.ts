@@ -1,18 +1,24 @@
-import type { Replication } from '../ring/ring.ts'
+import { type Replication, replicaCount } from '../ring/replication.ts'
 import type { Config } from './schema.ts'
 
-/** The replica counts as canonical text. It must be the same on all nodes and never change. */
-export function replicasSetting({ n, regions }: Config['replication']): string {
-  if (regions === null) return `replication.n ${n}`
-  const counts = Object.entries(regions).map(([region, count]) => `${region}=${count}`)
-  return `replication.regions ${counts.sort().join(',')}`
-}
+type Setting = Config['replication']
 
-export function replicationOf({ n, regions }: Config['replication']): Replication {
+export function replicationOf({ n, regions }: Setting): Replication {
   return regions === null ? { n } : { regions: new Map(Object.entries(regions)) }
 }
 
+/** The replica counts as canonical text. All founders must have the same. */
+export function describeReplication(replication: Replication): string {
+  if ('n' in replication) return `replication.n ${replication.n}`
+  const counts = [...replication.regions].map(([region, count]) => `${region}=${count}`)
+  return `replication.regions ${counts.sort().join(',')}`
+}
+
+export function replicasSetting(setting: Setting): string {
+  return describeReplication(replicationOf(setting))
+}
+
 /** The number of replicas of a key, over all regions. */
-export function replicaTotal({ n, regions }: Config['replication']): number {
-  return regions === null ? n : Object.values(regions).reduce((sum, count) => sum + count)
+export function replicaTotal(setting: Setting): number {
+  return replicaCount(replicationOf(setting))
 }

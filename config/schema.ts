@@ -73,11 +73,20 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The node becomes ready once it knows this many members. 0: it becomes ready alone.'
+      'The node becomes ready once it knows this many members. 0: it becomes ready alone. Applies until the members are first changed.'
+    ),
+    autoJoin: setting(
+      flag,
+      false,
+      'A new node joins a cluster with data by itself, together with others that start at the same time.'
     )
   },
   replication: {
-    n: setting(replicas, 3, 'Replicas of each key.'),
+    n: setting(
+      replicas,
+      3,
+      'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later.'
+    ),
     regions: optional(replicasByRegion, 'Replicas in each region, instead of `n`.'),
     r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
     w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),

@@ -1,3 +1,4 @@
+import { replicasMax } from '../core/limits.ts'
 import { type QuorumSpec, quorumNames } from '../ring/bucket-record.ts'
 import { byteSizePattern, formatByteSize } from './byte-size.ts'
 
@@ -115,7 +116,7 @@ export function bytes(minimum: number, maximum: number): ValueType<number> {
   return { kind: 'bytes', allowed, jsonSchema: { anyOf } }
 }
 
-export const replicas = integer(1, 16)
+export const replicas = integer(1, replicasMax)
 
 export const quorum: ValueType<QuorumSpec> = {
   kind: 'number',

@@ -12,6 +12,8 @@ export const errorStatus = {
   method_not_allowed: 405,
   request_timeout: 408,
   too_many_siblings: 409,
+  plan_changed: 409,
+  plan_has_warnings: 409,
   precondition_failed: 412,
   value_too_large: 413,
   expectation_failed: 417,

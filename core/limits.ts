@@ -48,6 +48,12 @@ export const leavesPerMark = 16
 /** Includes removed members. */
 export const membersMax = 1024
 
+/** Replicas of a key, in total or in one region. */
+export const replicasMax = 16
+
+/** Changes of the members that have not ended. */
+export const layoutsMax = 128
+
 /** Buckets with their own properties. */
 export const bucketsMax = 16_384
 

@@ -5,8 +5,10 @@ import { metadataBucketsMax, metadataMembersMax } from '../core/limits.ts'
 import { validateBucketRecord, writeBucketRecord } from './bucket-record.ts'
 import { BucketTable } from './bucket-table.ts'
 import { type ClusterIdentity, mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
+import { type Layout, mergeLayouts, mergeStaged, nothingStaged, type Staged } from './layout.ts'
 import { compareMembers, type Member, validateMember, writeMember } from './member.ts'
 import { mergeRecords } from './merge-records.ts'
+import type { Replication } from './replication.ts'
 
 export type { BucketProperties, BucketRecord, QuorumSpec } from './bucket-record.ts'
 export type { Member, MemberState } from './member.ts'
@@ -16,17 +18,25 @@ export type { Member, MemberState } from './member.ts'
  * the same updates agree, whatever the order.
  */
 export interface ClusterMetadata extends ClusterIdentity {
-  /** By id. Removed members stay: the ring depends on them, and their ids must not return. */
+  /** By id. Removed members stay, because their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
   /** A gossip message may carry only some of the records. */
   readonly buckets: BucketTable
+  /** The founders' number of replicas. Null until there is data, and from earlier releases. */
+  readonly replication: Replication | null
+  /** Sorted by `compareLayouts`. Empty until the first change of the members. */
+  readonly layouts: readonly Layout[]
+  readonly staged: Staged
 }
 
 export const emptyMetadata: ClusterMetadata = {
   members: new Map(),
   buckets: BucketTable.empty,
   sealed: false,
-  ids: []
+  ids: [],
+  replication: null,
+  layouts: [],
+  staged: nothingStaged
 }
 
 /**
@@ -36,11 +46,17 @@ export const emptyMetadata: ClusterMetadata = {
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
   let room = metadataMembersMax - a.members.size
   const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
-  const buckets = a.buckets.merge(b.buckets)
-  const sealed = a.sealed || b.sealed
-  const ids = mergeClusterIds(a.ids, b.ids)
-  const isSame = members === a.members && buckets === a.buckets && ids === a.ids
-  return isSame && sealed === a.sealed ? a : { members, buckets, sealed, ids }
+  const merged: ClusterMetadata = {
+    members,
+    buckets: a.buckets.merge(b.buckets),
+    sealed: a.sealed || b.sealed,
+    ids: mergeClusterIds(a.ids, b.ids),
+    replication: a.replication ?? b.replication,
+    layouts: mergeLayouts(a.layouts, b.layouts),
+    staged: mergeStaged(a.staged, b.staged)
+  }
+  const isSame = Object.entries(merged).every(([name, part]) => part === a[name as keyof typeof a])
+  return isSame ? a : merged
 }
 
 /** Hashes the canonical encoding. */
@@ -54,6 +70,12 @@ export function metadataDigest(metadata: ClusterMetadata): string {
   }
   // No count, so that metadata without ids has the digest that release 0.1 computes.
   for (const id of metadata.ids) writer.string(id)
+  // Likewise, these add nothing until an operator changes the members.
+  for (const { id, state, finishedMs, rowsMoved, bytesMoved } of metadata.layouts) {
+    writer.string([id, state, finishedMs, rowsMoved, bytesMoved].join())
+  }
+  const { version, writer: stager, steps } = metadata.staged
+  if (version > 0) writer.varint(version).string(stager).string(JSON.stringify(steps))
   return toHex(hash128(writer.finish()))
 }
 

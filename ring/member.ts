@@ -1,31 +1,21 @@
 import { ByteWriter, compareBytes } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
+import type { Claimant } from './claim/claimant.ts'
 
-/** In life-cycle order. */
-const memberStates = ['joining', 'normal', 'leaving', 'removed'] as const
+/** The position of a state is part of the metadata digest. */
+const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as const
 
+/** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
 export type MemberState = (typeof memberStates)[number]
 
-/**
- * The record of one node. Normal and leaving members are in the ring. Changing the zone, region, weight, joinedAt or
- * removedAt of a member rewrites the ring's history and can move any partition.
- */
-export interface Member {
-  readonly id: string
+/** The record of one node. Until the first change of the members, the `normal` ones are the ring. */
+export interface Member extends Claimant {
   readonly version: number
   readonly state: MemberState
   /** Address for clients. */
   readonly http: string
   /** Address for the other nodes. */
   readonly peer: string
-  readonly zone: string
-  readonly region: string
-  /** A member of weight 2 owns twice as many partitions as one of weight 1. */
-  readonly weight: number
-  /** The sequence number of its join; 0 for founders and joining members. */
-  readonly joinedAt: number
-  /** The sequence number of its removal; 0 if it is in the ring or never was. */
-  readonly removedAt: number
 }
 
 const memberWeightMax = 1000
@@ -58,7 +48,8 @@ export function nextVersion(version: number): number {
 export function writeMember(writer: ByteWriter, member: Member): void {
   writer.string(member.id).varint(member.version).varint(memberStates.indexOf(member.state))
   writer.string(member.http).string(member.peer).string(member.zone).string(member.region)
-  writer.varint(member.weight).varint(member.joinedAt).varint(member.removedAt)
+  // Earlier releases hash two more numbers, which are always 0.
+  writer.varint(member.weight).varint(0).varint(0)
 }
 
 function memberBytes(member: Member): Uint8Array {
@@ -69,35 +60,40 @@ function memberBytes(member: Member): Uint8Array {
 
 /** Errors: DecodeError. */
 export function validateMember(member: Member): void {
-  const { id, state, weight, joinedAt, removedAt } = member
+  const { state, version } = member
+  validateClaimant(member)
+  if (!memberStates.includes(state)) refuse(member, `there is no state ${JSON.stringify(state)}`)
+  if (!isCount(version)) refuse(member, `its version, ${version}, is not a whole number`)
+  checkTexts(member, ['http', 'peer'])
+}
+
+/** Errors: DecodeError. */
+export function validateClaimant(claimant: Claimant): void {
+  const { id, weight } = claimant
   if (typeof id !== 'string' || !isMemberId(id)) {
     throw new DecodeError(
       `the member id ${JSON.stringify(id)} is not 1 to 64 characters of A-Z a-z 0-9 . _ -`
     )
   }
-  const refuse = (problem: string): never => {
-    throw new DecodeError(`member ${id}: ${problem}`)
-  }
-  if (!memberStates.includes(state)) refuse(`there is no state ${JSON.stringify(state)}`)
-  for (const name of ['http', 'peer', 'zone', 'region'] as const) {
-    if (!isPlainText(member[name])) {
-      refuse(`its ${name} is not printable text of at most ${memberTextBytesMax} bytes`)
-    }
-  }
-  for (const name of ['version', 'joinedAt', 'removedAt'] as const) {
-    if (!isCount(member[name])) refuse(`its ${name}, ${member[name]}, is not a whole number`)
-  }
+  checkTexts(claimant, ['zone', 'region'])
   if (!isCount(weight) || weight < 1 || weight > memberWeightMax) {
-    refuse(`its weight, ${weight}, is not a whole number from 1 to ${memberWeightMax}`)
-  }
-  if (state !== 'removed' && removedAt !== 0) refuse(`it is ${state}, yet removed at ${removedAt}`)
-  if (removedAt !== 0 && removedAt <= joinedAt) {
-    refuse(`it was removed at ${removedAt}, before it joined at ${joinedAt}`)
+    refuse(claimant, `its weight, ${weight}, is not a whole number from 1 to ${memberWeightMax}`)
   }
 }
 
+function checkTexts<Node extends Claimant>(node: Node, names: readonly (keyof Node & string)[]) {
+  for (const name of names) {
+    if (isPlainText(node[name])) continue
+    refuse(node, `its ${name} is not printable text of at most ${memberTextBytesMax} bytes`)
+  }
+}
+
+function refuse({ id }: Claimant, problem: string): never {
+  throw new DecodeError(`member ${id}: ${problem}`)
+}
+
 /** Whether the text survives encoding and is safe to print. */
-function isPlainText(text: unknown): boolean {
+export function isPlainText(text: unknown): boolean {
   return (
     typeof text === 'string' &&
     text.isWellFormed() &&

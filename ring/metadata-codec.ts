@@ -8,17 +8,32 @@ import {
 } from './bucket-record.ts'
 import { BucketTable } from './bucket-table.ts'
 import { type ClusterMetadata, type Member, validateMetadata } from './cluster-metadata.ts'
+import { nothingStaged } from './layout.ts'
+import {
+  decodeLayouts,
+  decodeReplication,
+  decodeStaged,
+  encodeLayout,
+  encodeReplication,
+  encodeStaged
+} from './layout-codec.ts'
 
 export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadata {
   const members = [...metadata.members.values()].map((member) => ({
     ...member,
-    version: BigInt(member.version),
-    joinedAt: BigInt(member.joinedAt),
-    removedAt: BigInt(member.removedAt)
+    version: BigInt(member.version)
   }))
   const buckets = [...metadata.buckets].map(encodeBucket)
-  const { sealed, ids } = metadata
-  return create(schema.ClusterMetadataSchema, { members, buckets, sealed, ids: [...ids] })
+  const { sealed, ids, replication, layouts, staged } = metadata
+  return create(schema.ClusterMetadataSchema, {
+    members,
+    buckets,
+    sealed,
+    ids: [...ids],
+    layouts: layouts.map(encodeLayout),
+    ...(replication && { replication: encodeReplication(replication) }),
+    ...(staged.version > 0 && { staged: encodeStaged(staged) })
+  })
 }
 
 /** Errors: DecodeError. */
@@ -27,7 +42,10 @@ export function decodeMetadata(wire: schema.ClusterMetadata): ClusterMetadata {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
     buckets: BucketTable.of(wire.buckets.map(bucketFrom)),
     sealed: wire.sealed,
-    ids: wire.ids
+    ids: wire.ids,
+    replication: wire.replication ? decodeReplication(wire.replication) : null,
+    layouts: decodeLayouts(wire.layouts),
+    staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
   }
   validateMetadata(metadata)
   return metadata
@@ -52,13 +70,7 @@ function bucketFrom({ name, version, writer, properties }: schema.Bucket): [stri
 
 // Validation follows the casts below and refuses unknown states, modes and quorums.
 function memberFrom({ $typeName, $unknown, ...wire }: schema.Member): Member {
-  return {
-    ...wire,
-    state: wire.state as Member['state'],
-    version: Number(wire.version),
-    joinedAt: Number(wire.joinedAt),
-    removedAt: Number(wire.removedAt)
-  }
+  return { ...wire, state: wire.state as Member['state'], version: Number(wire.version) }
 }
 
 function propertiesToWire({ conflict, ttlSeconds, r, w }: BucketProperties) {

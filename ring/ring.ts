@@ -2,12 +2,12 @@ import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { claimPartitions } from './claim/claim-partitions.ts'
+import type { Claimant } from './claim/claimant.ts'
+import type { Placement } from './layout.ts'
 import type { Member } from './member.ts'
 import { preferenceLists } from './preference-lists.ts'
+import { quotasOf, type Replication } from './replication.ts'
 import { partitionsMax } from './token.ts'
-
-/** The number of replicas of each key, in total or per region. */
-export type Replication = { readonly n: number } | { readonly regions: ReadonlyMap<string, number> }
 
 export interface RingOptions {
   /** A power of two up to 65536, fixed for the life of a cluster. */
@@ -15,71 +15,78 @@ export interface RingOptions {
   readonly replication: Replication
 }
 
-/** An immutable assignment of partitions to members. */
+/** Where the partitions are in one epoch. Immutable. */
 export interface Ring {
   /** A digest of the ring's inputs: equal epochs mean equal rings. */
   readonly epoch: string
   readonly partitions: number
+  /** How far the newest layout has come. See `LayoutState`. */
+  readonly phase: 'filling' | 'joint' | 'handover' | 'settled'
+  /** The layouts in which a request needs its quorum, the oldest first. */
+  readonly inForce: readonly Placement[]
+  readonly filling: Placement | null
+  /** That of the newest layout in force. */
+  readonly replication: Replication
+  /** The members of these layouts that were declared dead. No list below has them. */
+  readonly dead: ReadonlySet<string>
   /** The first replica of each partition; empty if no member can hold data. */
   readonly owners: readonly string[]
-  /** Sorted. */
+  /** Sorted. Includes the members of the layout that is being filled. */
   readonly memberIds: readonly string[]
-  /** The owner first. Shorter than the replication factor if there are too few members. */
+  /** The replicas in all layouts in force, the owner first. Too few members give a shorter list. */
   replicas(partition: number): readonly string[]
-  /** All members: the replicas, then the fallbacks in order. */
+  /** The further replicas in the layout that is being filled. They get writes, but do not count. */
+  pending(partition: number): readonly string[]
+  /** Whether the node is a replica or a pending one. */
+  holds(partition: number, id: string): boolean
+  /** The members of the layouts in force: the replicas, then the fallbacks in order. */
   preferenceList(partition: number): readonly string[]
 }
 
+const noNodes: readonly string[] = []
+
 /**
- * Computes the ring from all member records, including removed ones. Each region claims all partitions separately, so a
- * change in one region moves nothing in another. Returns `previous` if the inputs are unchanged.
+ * Computes the ring of the founders. Each region claims all partitions separately. Returns `previous` if the inputs are
+ * unchanged.
  */
 export function buildRing(
-  members: Iterable<Member>,
+  records: Iterable<Member>,
   options: RingOptions,
   previous: Ring | null = null
 ): Ring {
   const { partitions, replication } = options
   const isPowerOfTwo = partitions >= 1 && Math.log2(partitions) % 1 === 0
   assert(isPowerOfTwo && partitions <= partitionsMax, 'the number of partitions is a power of two')
-  const history = [...members]
-    .filter((member) => isInRing(member) || wasInRing(member))
+  const members = [...records]
+    .filter(({ state }) => state === 'normal')
+    .map(({ id, zone, region, weight }) => ({ id, zone, region, weight }))
     .sort((a, b) => (a.id < b.id ? -1 : 1))
-  const epoch = epochOf(history, options)
+  const epoch = epochOf(members, options)
   if (previous?.epoch === epoch) return previous
-  const memberIds = history.filter(isInRing).map(({ id }) => id)
+  const memberIds = members.map(({ id }) => id)
   const rings = quotasOf(replication).map(({ region, copies }) => {
-    const local = region === null ? history : history.filter((member) => member.region === region)
+    const local = region === null ? members : members.filter((member) => member.region === region)
     assert(Number.isSafeInteger(copies) && copies >= 1, 'there is at least one replica')
-    const present = local.filter(isInRing)
-    const weights = new Map(present.map(({ id, weight }) => [id, weight]))
-    return { copies, weights, lists: preferenceLists(claimPartitions(local, partitions), present) }
+    const weights = new Map(local.map(({ id, weight }) => [id, weight]))
+    return { copies, weights, lists: preferenceLists(claimPartitions(local, partitions), local) }
   })
   const preferences = preferencesOf(rings, memberIds, partitions)
+  const replicas = preferences.map((preference) => preference.replicas)
   return {
     epoch,
     partitions,
-    owners: preferences.flatMap(({ replicas }) => replicas.slice(0, 1)),
+    phase: 'settled',
+    inForce: [{ members, replication, replicas }],
+    filling: null,
+    replication,
+    dead: new Set(),
+    owners: replicas.flatMap((ids) => ids.slice(0, 1)),
     memberIds,
-    replicas: (partition) => preferences[partition]?.replicas ?? [],
+    replicas: (partition) => replicas[partition] ?? [],
+    pending: () => noNodes,
+    holds: (partition, id) => replicas[partition]?.includes(id) === true,
     preferenceList: (partition) => preferences[partition]?.all ?? memberIds
   }
-}
-
-function isInRing({ state }: Member): boolean {
-  return state === 'normal' || state === 'leaving'
-}
-
-function wasInRing({ state, joinedAt, removedAt }: Member): boolean {
-  return state === 'removed' && removedAt > joinedAt
-}
-
-/** A null region stands for the whole cluster. */
-function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
-  if ('n' in replication) return [{ region: null, copies: replication.n }]
-  return [...replication.regions]
-    .map(([region, copies]) => ({ region, copies }))
-    .sort((a, b) => (a.region < b.region ? -1 : 1))
 }
 
 /** The preference lists of one region. The first `copies` of a list are replicas. */
@@ -114,21 +121,21 @@ function preferencesOf(rings: RegionalRing[], memberIds: readonly string[], part
 const claimVersion = 1
 
 /** Hashes only the ring's inputs, so a member's new address or version keeps the epoch. */
-function epochOf(history: readonly Member[], { partitions, replication }: RingOptions): string {
+function epochOf(members: readonly Claimant[], { partitions, replication }: RingOptions): string {
   const quotas = quotasOf(replication)
   const writer = new ByteWriter().uint8(claimVersion).varint(partitions).varint(quotas.length)
   for (const { region, copies } of quotas) {
     writer.uint8(region === null ? 0 : 1).string(region ?? '')
     writer.varint(copies)
   }
-  for (const { id, zone, region, weight, joinedAt, removedAt } of history) {
+  for (const { id, zone, region, weight } of members) {
     const known = quotas.find((quota) => quota.region === null || quota.region === region)
     // A member outside all regions holds no data, so only its presence matters.
-    if (known === undefined && removedAt > 0) continue
     writer.string(id).uint8(known === undefined ? 0 : 1)
     if (known === undefined) continue
     writer.string(known.region ?? '').string(zone)
-    writer.varint(weight).varint(joinedAt).varint(removedAt)
+    // The zeros keep the epoch that earlier releases compute.
+    writer.varint(weight).varint(0).varint(0)
   }
   return toHex(hash64(writer.finish()))
 }

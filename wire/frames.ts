@@ -28,6 +28,8 @@ export type Request =
   | ReportRequest
   | Body<'survey'>
   | Body<'fetchBuckets'>
+  | Body<'askProgress'>
+  | Body<'compareLeaves'>
 
 export type Response =
   | Pong
@@ -41,6 +43,8 @@ export type Response =
   | Body<'peerCheckReply'>
   | Reported
   | Surveyed
+  | Progress
+  | Body<'leavesCompared'>
   | Body<'bucketsFetched', { buckets: BucketTable }>
   | Failure
 
@@ -70,6 +74,7 @@ export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type Surveyed = Body<'surveyed'>
+export type Progress = Body<'progress'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 
 export type ListedKey = Plain<schema.ListedKey>

@@ -34,14 +34,14 @@ export class PeerFacts {
   }
 
   get watermarks(): readonly FactOffer[] {
-    return this.#offers.filter(({ kind }) => kind === 'watermark')
+    return this.#offers.filter(({ kind }) => kind === 'watermark' || kind === 'floor')
   }
 
   /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
   opened(open: OpenRequest | OpenResponse, nowMs: number): void {
     check(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
     this.#offers = mergeOffers(this.#offers, decodeOffers(open.offers))
-    for (const { name, partitions } of this.watermarks) {
+    for (const { name, partitions } of this.#offers.filter(({ kind }) => kind === 'watermark')) {
       for (const partition of partitions) this.#watermarkOf.set(partition, name)
     }
     this.#replica.heardClock(this.#peer, Number(open.nowMs))
@@ -139,8 +139,13 @@ function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   })
 }
 
-const kinds = ['table', 'watermark', 'proofs'] as const
-const wireKinds = { table: FactKind.TABLE, watermark: FactKind.WATERMARK, proofs: FactKind.PROOFS }
+const kinds = ['table', 'watermark', 'proofs', 'floor'] as const
+const wireKinds = {
+  table: FactKind.TABLE,
+  watermark: FactKind.WATERMARK,
+  proofs: FactKind.PROOFS,
+  floor: FactKind.FLOOR
+}
 
 function encodeId({ kind, name }: FactId) {
   return { kind: wireKinds[kind], name: Buffer.from(name, 'hex') }

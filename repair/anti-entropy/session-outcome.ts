@@ -84,6 +84,9 @@ export interface SessionOutcome {
   readonly counters: SessionCounters
 }
 
+/** The reason of a partition that the peer cannot compare, because it is a new replica. */
+export const peerIsUnfilled = 'the peer is still being filled'
+
 /** Returns the reason why no session runs with a node that speaks an older protocol version. */
 export function awaitsUpgrade(nodeId: string): string {
   return `${nodeId} runs an older release; upgrade it to resume anti-entropy`

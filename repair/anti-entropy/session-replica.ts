@@ -6,10 +6,10 @@ import type { Dot } from '../../storage/versions/version-vector.ts'
 export type FactName = string
 
 /**
- * `table` is the report table that the session proves, `watermark` is the sender's watermark, and `proofs` are the
+ * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, and `proofs` are the
  * proofs of other replica pairs.
  */
-export type FactKind = 'table' | 'watermark' | 'proofs'
+export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor'
 
 /** The name of a fact and the partitions to which it applies. */
 export interface FactOffer {
@@ -100,7 +100,7 @@ export interface PreparedProof {
 
 /** A proof for which both sides have synced. */
 export interface ProofNote extends PreparedProof {
-  /** The watermarks that the peer offered when the partitions were opened. */
+  /** The watermarks and floors that the peer offered when the partitions were opened. */
   readonly watermarks: readonly FactOffer[]
 }
 
@@ -112,6 +112,10 @@ export interface SessionReplica {
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
+  /** Whether this node is a new replica that has not received the partition's rows yet. */
+  isUnfilled(partition: number): boolean
+  /** Whether this node serves no reads of the partition. */
+  isBehind(partition: number): boolean
   /** Recomputes trees from the rows, for `full` mode. */
   verify(partitions: readonly number[]): Promise<void>
 

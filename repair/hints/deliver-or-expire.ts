@@ -1,10 +1,10 @@
-import { majority } from '../../ring/bucket-record.ts'
-
 export interface HintFacts {
   readonly target: string
   readonly selfId: string
-  /** The key's replicas on the current ring. */
+  /** The key's replicas in the layouts in force. */
   readonly replicas: readonly string[]
+  /** Whether these nodes are a majority in each of those layouts. */
+  readonly isMajority: (ids: readonly string[]) => boolean
   readonly canTake: (id: string) => boolean
   readonly isExpired: boolean
   /** Whether this node's own row already covers the hint. */
@@ -19,10 +19,10 @@ export type HintRoute =
   /** Too few nodes can take it. `overdue`: it has expired. `isForTarget`: the target is a replica. */
   | { readonly kind: 'wait'; readonly overdue: boolean; readonly isForTarget: boolean }
 
-/** The hint may be deleted once `needed` of these nodes have it on disk. */
 interface HintReceivers {
   readonly to: readonly string[]
-  readonly needed: number
+  /** Whether the hint may be deleted once these of them have it on disk. */
+  readonly isEnough: (acknowledged: readonly string[]) => boolean
 }
 
 /**
@@ -31,18 +31,20 @@ interface HintReceivers {
  * lose that write.
  */
 export function routeHint(facts: HintFacts): HintRoute {
-  const { target, selfId, replicas, canTake, isExpired, isHeldHere } = facts
+  const { target, selfId, replicas, isMajority, canTake, isExpired, isHeldHere } = facts
   const isForTarget = replicas.includes(target)
-  if (isForTarget && canTake(target)) return { kind: 'deliver', to: [target], needed: 1 }
+  if (isForTarget && canTake(target)) {
+    return { kind: 'deliver', to: [target], isEnough: (ids) => ids.includes(target) }
+  }
   if (isForTarget && !isExpired) return { kind: 'wait', overdue: false, isForTarget }
   const able = replicas.filter(canTake)
-  const enough = majority(replicas.length)
-  if (able.length < enough) return { kind: 'wait', overdue: isExpired, isForTarget }
+  if (able.length === 0 || !isMajority(able))
+    return { kind: 'wait', overdue: isExpired, isForTarget }
   const isHere = able.includes(selfId) && isHeldHere()
   return {
     kind: isForTarget ? 'handOver' : 'deliver',
     to: isHere ? able.filter((id) => id !== selfId) : able,
-    needed: isHere ? enough - 1 : enough
+    isEnough: (ids) => isMajority(isHere ? [selfId, ...ids] : ids)
   }
 }
 

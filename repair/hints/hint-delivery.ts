@@ -27,6 +27,8 @@ export interface HintDeliveryOptions {
   readonly maxAgeMs: number
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
+  /** See `HintFacts`. */
+  readonly isMajority: (key: ObjectKey, ids: readonly string[]) => boolean
   readonly ringEpoch: () => string
   /** Whether a node, including this one, accepts writes of this kind now. */
   readonly canTake: (id: string, kind: WriteKind) => boolean
@@ -60,7 +62,7 @@ class TargetQueue {
   wake = () => {}
 }
 
-/** The hints that a pass left. `stranded`: the target is no longer a replica, and too few are up. */
+/** The hints that a pass left. `stranded`: the target is no longer a replica, and too few have taken it. */
 type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
 
 const expiryCheckEveryMs = 30_000
@@ -189,13 +191,15 @@ export class HintDelivery {
   }
 
   async #deliver(hint: Hint, queue: TargetQueue, left: Leftovers): Promise<void> {
-    const { selfId, replicasOf, canTake, clock, maxAgeMs, isHeldHere } = this.#options
+    const { selfId, replicasOf, canTake, clock, maxAgeMs, isHeldHere, ringEpoch } = this.#options
+    const epoch = ringEpoch()
     const kind = kindOfObject(hint.versions)
     const isExpired = hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs
     const route = routeHint({
       target: hint.target,
       selfId,
       replicas: replicasOf(hint.key),
+      isMajority: (ids) => this.#options.isMajority(hint.key, ids),
       canTake: (id) => canTake(id, kind),
       isExpired,
       isHeldHere: () => isHeldHere(hint.key, hint.versions)
@@ -207,13 +211,18 @@ export class HintDelivery {
       return
     }
     const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
-    let missing = route.needed
-    if (missing === 0) return this.#delete(hint, route.kind, reliesOnOwnRow)
+    const acknowledged: string[] = []
+    if (route.isEnough(acknowledged)) return this.#delete(hint, route.kind, reliesOnOwnRow)
     for (const to of route.to) {
       await this.#send(hint, to, queue, (verdict) => {
         if (verdict === 'refused') left.refused++
-        if (verdict !== 'acknowledged' || this.#closed) return
-        if (--missing === 0) this.#delete(hint, route.kind, reliesOnOwnRow)
+        if (verdict !== 'acknowledged' && to !== hint.target && route.kind === 'deliver')
+          left.stranded++
+        // In another ring epoch, the receivers may no longer be replicas.
+        if (verdict !== 'acknowledged' || this.#closed || epoch !== ringEpoch()) return
+        if (route.isEnough(acknowledged)) return
+        acknowledged.push(to)
+        if (route.isEnough(acknowledged)) this.#delete(hint, route.kind, reliesOnOwnRow)
       })
     }
   }

@@ -17,8 +17,10 @@ import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/
  * - `damaged`: it holds the version, and its floor is lower only because of damage.
  * - `lacks`: it once had the version and no longer does.
  * - `unsure`: it may have lost the version in a crash, or superseded it with an unproven write.
+ * - `unfilled`: it is a new replica, and no witness even of a version that it holds. That may have come from an old
+ *   disk, which would then have two votes.
  */
-export type Vote = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unknown'
+export type Vote = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unfilled' | 'unknown'
 
 export interface Votes {
   readonly votes: readonly Vote[]
@@ -141,13 +143,15 @@ export function voteOn(
  *
  * The receiver's absence alone never quarantines, or one lost row would destroy the other copies.
  * Unsure replicas abstain, or two that lost a row in one crash would destroy the third copy. A
- * version that all peers claim is taken: two old disks would have had to return at once.
+ * claim does not outweigh a replica that lacks the version, or two new replicas with a deleted value would block
+ * each other for ever. A version that all peers claim is taken: two old disks would have had to return at once.
  */
 export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   if (votes.includes('has')) return 'take'
   const sure = votes.filter((vote) => vote !== 'unsure')
   if (sure.length === 0) return concludeAlone(sender, votes.length > 0)
-  if (sure.every((vote) => vote === 'lacks')) return 'quarantine'
+  const isDenied = sure.every((vote) => vote === 'lacks' || vote === 'claims')
+  if (isDenied && sure.includes('lacks')) return 'quarantine'
   const isHeldBySender = sender === null || sender === 'has' || isClaim(sender)
   return sure.every(isClaim) && isHeldBySender ? 'take' : 'refuse'
 }

@@ -15,6 +15,7 @@ import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { type ConflictMode, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
+import type { Role } from '../moves/filled-partitions.ts'
 import type { StartupReadGate } from '../tombstones/startup-read-gate.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
@@ -45,6 +46,7 @@ interface IngestOptions {
   readonly graceMs: number
   readonly log: Log
   readonly partitions: number
+  readonly roleIn: (partition: number) => Role
   readonly watermarks: Watermarks
   readonly startupGate: StartupReadGate
   readonly quarantine: QuarantineStore
@@ -62,6 +64,7 @@ const peerChecksMax = 3
 const reason = 'all other replicas have deleted or superseded this version'
 const undecided =
   'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry'
+const notReplica = 'this node is no longer a replica of the key; retry'
 const full =
   'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'
 
@@ -85,6 +88,7 @@ export class Ingest {
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
+    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
     const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)
     if (result.kind === 'take') return durable.then(isTaken)
@@ -108,9 +112,13 @@ export class Ingest {
     return this.#askPeers(key, arriving, sender, result.suspects, watermark, isWanted)
   }
 
-  /** Whether this node must not serve reads of the key, because its disk may be an old copy. */
+  /** Whether this node must not serve reads of the key, because it is not filled or its disk may be an old copy. */
   isBehind(key: ObjectKey, asking: string | null = null): boolean {
-    return this.#isBehind(this.#partitionOf(key), asking)
+    return this.isBehindIn(this.#partitionOf(key), asking)
+  }
+
+  isUnfilled(key: ObjectKey): boolean {
+    return this.#roleFor(key) === 'unfilled'
   }
 
   /** Whether the key's partition is damaged but not behind. */
@@ -126,11 +134,12 @@ export class Ingest {
   /** Waits for the startup gate, then resolves with whether the partition may be read. */
   async answersFor(partition: number, asking: string | null): Promise<boolean> {
     await this.#options.startupGate.opened(partition, asking)
-    return !this.#isBehind(partition, asking)
+    return !this.isBehindIn(partition, asking)
   }
 
-  #isBehind(partition: number, asking: string | null): boolean {
-    const { watermarks, startupGate } = this.#options
+  isBehindIn(partition: number, asking: string | null): boolean {
+    const { watermarks, startupGate, roleIn } = this.#options
+    if (roleIn(partition) !== 'filled') return true
     return watermarks.isBehind(partition) || startupGate.isClosed(partition, asking)
   }
 
@@ -156,10 +165,11 @@ export class Ingest {
     const { store, watermarks, modeOf } = this.#options
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
+    if (this.isUnfilled(key)) return { floor, votes: dots.map(() => 'unfilled') }
     const watermark = watermarks.vector(partition)
     try {
       const held = store.read(key)?.versions ?? []
-      const behind = this.#isBehind(partition, null)
+      const behind = this.isBehindIn(partition, null)
       const mode = modeOf(key)
       return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode)) }
     } catch (thrown) {
@@ -214,6 +224,7 @@ export class Ingest {
         if (isUnsure) continue
       }
       if (!isWanted()) return this.#refuse('the anti-entropy session has ended')
+      if (this.#roleFor(key) === 'none') return this.#refuse(notReplica)
       const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
       watermark = this.#watermarkOf(key)
       // If the watermark has risen, a version that a voter held may have been deleted since.
@@ -300,6 +311,10 @@ export class Ingest {
   #watermarkOf(key: ObjectKey): WatermarkVector {
     const partition = this.#partitionOf(key)
     return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
+  }
+
+  #roleFor(key: ObjectKey): Role {
+    return this.#options.roleIn(this.#partitionOf(key))
   }
 
   #isInDoubt(key: ObjectKey): boolean {

@@ -25,7 +25,14 @@ interface PeerCheckOptions {
 }
 
 /** The votes, indexed by their code on the wire. */
-export const voteCodes: readonly Vote[] = ['unknown', 'has', 'lacks', 'unsure', 'damaged']
+export const voteCodes: readonly Vote[] = [
+  'unknown',
+  'has',
+  'lacks',
+  'unsure',
+  'damaged',
+  'unfilled'
+]
 const inFlightMax = 256
 
 /** Asks the other replicas whether versions were lost on one replica or deleted on all. */
@@ -67,11 +74,10 @@ export class PeerCheck {
     const outsider = peers.length === 0 ? 'lacks' : null
     return new Map(
       dots.map((dot, i) => {
-        const voteOf = (votes: readonly Vote[]) => votes[i] ?? 'unknown'
-        return [
-          formatDot(dot),
-          decide(ofOthers.map(voteOf), ofSender ? voteOf(ofSender) : outsider)
-        ]
+        const voteOf = (votes: readonly Vote[], ifUnfilled: Vote) =>
+          votes[i] === 'unfilled' ? ifUnfilled : (votes[i] ?? 'unknown')
+        const others = ofOthers.map((votes) => voteOf(votes, 'unsure'))
+        return [formatDot(dot), decide(others, ofSender ? voteOf(ofSender, 'lacks') : outsider)]
       })
     )
   }

@@ -111,6 +111,17 @@ export class Ledger {
     if ([...outcomes.values()].some(({ verdict }) => verdict === 'equal')) void this.#write(peer)
   }
 
+  /** Forgets the partitions that this node no longer shares with the peer. If they return, they are unverified. */
+  keepOnly(peer: string, shared: readonly number[]): void {
+    const { entries, marks } = this.#of(peer)
+    const gone = new Set(entries.keys()).difference(new Set(shared))
+    for (const partition of gone) {
+      entries.delete(partition)
+      marks.delete(partition)
+    }
+    if (gone.size > 0) void this.#write(peer)
+  }
+
   forget(peer: string): void {
     this.#peers.set(peer, { entries: new Map(), marks: new Map() })
     void this.#write(peer)

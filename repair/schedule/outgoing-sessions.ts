@@ -10,6 +10,8 @@ export interface SessionRequest {
   /** The partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
   readonly dryRun?: boolean
+  /** See `SessionSpec`. */
+  readonly catchesUp?: boolean
   /** Reports finished partitions while the session continues with the others. */
   readonly onSettled?: (outcomes: SessionOutcome['partitions']) => void
 }

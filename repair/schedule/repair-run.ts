@@ -137,6 +137,12 @@ export class PeerWork {
     return addCounters(this.#finished, this.session?.counters ?? noCounters)
   }
 
+  /** Drops the partitions that the two nodes no longer share after a change of the members. */
+  keepOnly(shared: readonly number[]): void {
+    for (const partition of this.remaining.difference(new Set(shared)))
+      this.remaining.delete(partition)
+  }
+
   /** Gives up on a peer that stays down. */
   observe(isUp: boolean): void {
     const nowMs = this.#options.clock.monotonic()

@@ -97,6 +97,7 @@ export class RepairRuns {
         const live = inFlight.find(({ peer }) => peer === work.peer)
         if (work.session !== null && live !== undefined) work.session.counters = live.counters
         const peer = peers.find(({ id }) => id === work.peer)
+        work.keepOnly(peer?.partitions ?? [])
         work.observe(peer?.up === true)
         if (peer?.needsUpgrade) work.giveUp(awaitsUpgrade(peer.id))
         else if (work.isDue) void this.#trySession(run, work)

@@ -1,6 +1,7 @@
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
+import { CatchUp, type CatchUpOptions } from '../moves/catch-up.ts'
 import type { Pace } from '../pacing/rate-control.ts'
 import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessions.ts'
 import { Ledger, type LedgerStorage } from './ledger.ts'
@@ -12,6 +13,7 @@ import { SessionTotals } from './session-totals.ts'
 
 interface RepairServiceOptions
   extends SchedulerOptions,
+    CatchUpOptions,
     OutgoingSessionsOptions,
     IncomingSessionsOptions {
   readonly enabled: boolean
@@ -19,8 +21,6 @@ interface RepairServiceOptions
   readonly pollMs: number
   readonly timers: Timers
   readonly log: Log
-  readonly ring: () => Ring
-  readonly isUp: (peer: string) => boolean
   readonly needsUpgrade: (peer: string) => boolean
   readonly isFar: (peer: string) => boolean
   /** See `PeerFacts.hints`. */
@@ -38,13 +38,14 @@ const pausedSessionMsMax = 10_000
 /** The responder does not count rows per partition. */
 const equal: PartitionOutcome = { verdict: 'equal', reason: '', ...nothingShipped }
 
-/** Drives a node's anti-entropy: starts the sessions that the scheduler and repair runs ask for. */
+/** Drives a node's anti-entropy: starts the sessions that changes of the members, repair runs and the scheduler ask for. */
 export class RepairService {
   readonly ledger: Ledger
   readonly outgoing: OutgoingSessions
   readonly incoming: IncomingSessions
   readonly totals: SessionTotals
   readonly runs: RepairRuns
+  readonly catchUp: CatchUp
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
   #reasons: ReadonlyMap<string, string> = new Map()
@@ -74,6 +75,7 @@ export class RepairService {
     const { outgoing, incoming } = this
     this.totals = new SessionTotals({ outgoing, incoming, keysIn: options.keysIn })
     this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.#wake })
+    this.catchUp = new CatchUp(options, outgoing)
   }
 
   get intervalMs(): number {
@@ -117,6 +119,7 @@ export class RepairService {
   }
 
   start(): void {
+    this.#followRing()
     this.#stepIn(0)
   }
 
@@ -149,6 +152,12 @@ export class RepairService {
     this.#wake()
   }
 
+  /** Call it at once: a session that outlived its ring epoch would record a proof in the next one. */
+  ringChanged(): void {
+    this.#followRing()
+    this.#wake()
+  }
+
   cameUp(peer: string): void {
     this.#scheduler.cameUp(peer)
     this.#wake()
@@ -173,7 +182,7 @@ export class RepairService {
     if (this.#timer !== null) timers.clear(this.#timer)
     this.#timer = timers.set(() => {
       this.#followRing()
-      const waitMs = Math.min(pollMs, this.runs.step(), this.#stepBackground())
+      const waitMs = Math.min(pollMs, this.catchUp.step(), this.runs.step(), this.#stepBackground())
       this.#stepIn(Math.max(stepMsMin, waitMs))
     }, delayMs)
   }
@@ -203,6 +212,7 @@ export class RepairService {
     this.#ring = ring
     if (before === null || before.epoch === ring.epoch) return
     this.#cancelAll('the ring has changed')
+    for (const { id, partitions } of this.peers) this.ledger.keepOnly(id, partitions)
     for (const id of before.memberIds) {
       if (ring.memberIds.includes(id)) continue
       this.#scheduler.forget(id)

@@ -68,6 +68,13 @@ export class PairProofs {
     if (this.#lists.get(list)?.delete(partition)) this.#save({ list, partition, content: null })
   }
 
+  dropAll(): void {
+    for (const [list, tables] of this.#lists) {
+      for (const partition of tables.keys()) this.#save({ list, partition, content: null })
+    }
+    this.#lists.clear()
+  }
+
   /** Loads the stored lists of this kind. */
   restore(lists: ReadonlyMap<string, Map<number, ReportTable>>): void {
     for (const [list, tables] of lists)

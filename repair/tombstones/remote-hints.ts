@@ -38,6 +38,10 @@ export class RemoteHints {
     this.#inFlight.get(incarnationOf(actor))?.delete(counter)
   }
 
+  get hasWritesInFlight(): boolean {
+    return this.#inFlight.values().some((counters) => counters.size > 0)
+  }
+
   /** The counter just below the oldest write in flight, or `last` if there is none. */
   settledUpTo(id: Incarnation, last: number): number {
     const [oldest = last + 1] = this.#inFlight.get(id) ?? []

@@ -14,6 +14,7 @@ export interface ReporterOptions {
   /** The least counters in this node's hints; null until the hints are indexed. */
   readonly hinted: (incarnations: ReadonlySet<Incarnation>) => HintedDots | null
   readonly remoteHints: RemoteHints
+  /** `others` may hold hints. `removed` are the nodes that are dead or have left. */
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
   /** Whether the peer is connected and its release supports archives. */
   readonly isUpgraded: (peer: string) => boolean

@@ -18,6 +18,7 @@ import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
 import {
   coversVersion,
   decodeWatermark,
+  descendsWatermark,
   encodeWatermark,
   isAtOrBelow,
   joinWatermarks,
@@ -61,6 +62,11 @@ export class WatermarkFacts {
       if (vector.size === 0) continue
       offers.push({ kind: 'watermark', name: nameOfWatermark(vector), partitions: group })
     }
+    for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.keptFloor(one))) {
+      const ahead = group.filter((one) => !descendsWatermark(watermarks.vector(one), vector))
+      if (ahead.length > 0)
+        offers.push({ kind: 'floor', name: nameOfWatermark(vector), partitions: ahead })
+    }
     return [...offers, ...this.#proofOffers(partitions, peer)]
   }
 
@@ -79,7 +85,7 @@ export class WatermarkFacts {
 
   fact(kind: FactKind, name: string): Uint8Array | null {
     if (kind === 'proofs') return this.#relayed.get(name) ?? null
-    if (kind === 'watermark') {
+    if (kind !== 'table') {
       const vector = this.#watermarks.vectorNamed(name)
       return vector && encodeWatermark(vector)
     }
@@ -96,7 +102,8 @@ export class WatermarkFacts {
       if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
       watermarks.reports.learn(table)
       keep(this.#tables, name, table)
-    } else if (kind === 'watermark') {
+    } else if (kind === 'floor') watermarks.remember(decodeWatermark(content))
+    else if (kind === 'watermark') {
       const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
       for (const partition of partitions) watermarks.hear(partition, vector)
     } else {
@@ -149,9 +156,11 @@ export class WatermarkFacts {
     const equal = new Set(this.#undamaged(partitions, peer))
     this.#watermarks.noteProof([...equal], peer, table)
     for (const offer of watermarks) {
-      const vector = offer.kind === 'watermark' ? this.#watermarks.vectorNamed(offer.name) : null
+      const vector = this.#watermarks.vectorNamed(offer.name)
       for (const partition of offer.partitions) {
-        if (vector !== null && equal.has(partition)) this.#watermarks.join(partition, vector, table)
+        if (vector === null || !equal.has(partition)) continue
+        if (offer.kind === 'floor') this.#watermarks.joinFloor(partition, vector, table)
+        else this.#watermarks.join(partition, vector, table)
       }
     }
   }

@@ -24,6 +24,12 @@ export interface WatermarksOptions {
   readonly replicasOf: (partition: number) => readonly string[]
   /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
   readonly isRingProvisional?: () => boolean
+  /**
+   * Whether a change of the members is under way. Proofs then conclude nothing, because a reported write may lie only
+   * in the rows of a former replica.
+   */
+  readonly isChanging?: () => boolean
+  readonly isFilled?: (partition: number) => boolean
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */
@@ -33,6 +39,8 @@ export interface WatermarksOptions {
 }
 
 export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
+
+type VectorList = 'watermark' | 'doubt' | 'floor'
 
 /** Values by list name and partition. */
 type Lists<T> = ReadonlyMap<string, Map<number, T>>
@@ -55,6 +63,9 @@ export class Watermarks {
   readonly #vectors = new Map<number, WatermarkVector>()
   /** For each damaged partition, the floor that it would have without the damage. */
   readonly #doubts = new Map<number, WatermarkVector>()
+  /** The floors of earlier ring epochs, whose proofs are gone. */
+  readonly #floors = new Map<number, WatermarkVector>()
+  readonly #lists = { watermark: this.#vectors, doubt: this.#doubts, floor: this.#floors }
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
   readonly #damageCount = new Map<number, number>()
@@ -81,9 +92,9 @@ export class Watermarks {
   /** Loads the stored state. Call it before any other method. */
   restore(tables: Lists<ReportTable>, vectors: Lists<WatermarkVector>): void {
     for (const proofs of [this.#proofs, this.#prepared, this.#voided]) proofs.restore(tables)
-    for (const [list, stored] of vectors) {
-      const target = list === 'doubt' ? this.#doubts : this.#vectors
-      for (const [partition, vector] of stored) target.set(partition, this.#intern(vector))
+    for (const [list, target] of Object.entries(this.#lists)) {
+      for (const [partition, vector] of vectors.get(list) ?? [])
+        target.set(partition, this.#intern(vector))
     }
   }
 
@@ -115,7 +126,12 @@ export class Watermarks {
    */
   floor(partition: number): WatermarkVector {
     const proven = this.#provenBy(this.#ownPairs(partition), partition, this.#prepared)
-    return joinWatermarks(this.vector(partition), proven)
+    return joinWatermarks(joinWatermarks(this.vector(partition), proven), this.keptFloor(partition))
+  }
+
+  /** The part of the floor that dates from before the last change of the members. */
+  keptFloor(partition: number): WatermarkVector {
+    return this.#floors.get(partition) ?? noWatermark
   }
 
   /** The floor that a damaged partition would have without the damage; null if it is undamaged. */
@@ -169,6 +185,36 @@ export class Watermarks {
     this.#raise(partition, meetWatermarks(this.#intern(vector), proven))
   }
 
+  /** Like `join`, for the peer's floor. Without it, a new replica would be behind every watermark that its source lags. */
+  joinFloor(partition: number, vector: WatermarkVector, table: ReportTable): void {
+    if (this.#doubts.has(partition)) return
+    const proven = meetWatermarks(this.#intern(vector), this.reports.vectorAt(table, partition))
+    this.#set('floor', partition, this.#intern(joinWatermarks(this.keptFloor(partition), proven)))
+    this.#catchUp(partition)
+  }
+
+  /** Makes a peer's vector available to `vectorNamed`. */
+  remember(vector: WatermarkVector): void {
+    this.#intern(vector)
+  }
+
+  /**
+   * Drops all proofs before a layout changes the ring. An old proof may predate a row that a former replica hands over.
+   * A partition that this node gives up loses its watermark too: if it returns, its absences prove nothing.
+   */
+  endEpoch(isKept: (partition: number) => boolean): void {
+    for (let partition = 0; partition < this.#options.partitions; partition++) {
+      const floor = isKept(partition) ? this.#intern(this.floor(partition)) : noWatermark
+      this.#set('floor', partition, floor.size === 0 ? null : floor)
+      if (isKept(partition)) continue
+      this.#set('watermark', partition, null)
+      this.#set('doubt', partition, null)
+      this.#equalWith.delete(partition)
+    }
+    for (const proofs of [this.#proofs, this.#prepared, this.#voided]) proofs.dropAll()
+    this.flush()
+  }
+
   /** Notes a peer's watermark, to detect that this node is behind. */
   hear(partition: number, vector: WatermarkVector): void {
     const heard = this.#intern(vector)
@@ -197,6 +243,7 @@ export class Watermarks {
       }
     }
     this.#set('watermark', partition, null)
+    this.#set('floor', partition, null)
   }
 
   /** A session during which this number changes proves nothing. */
@@ -214,11 +261,13 @@ export class Watermarks {
   }
 
   get isBehindAnywhere(): boolean {
-    return [...this.#ahead.keys()].some((partition) => this.isBehind(partition))
+    return this.partitionsBehind > 0
   }
 
+  /** Leaves out the partitions that are being filled, which are expected to lack writes. */
   get partitionsBehind(): number {
-    return [...this.#ahead.keys()].filter((partition) => this.isBehind(partition)).length
+    const { isFilled = () => true } = this.#options
+    return [...this.#ahead.keys()].filter((one) => this.isBehind(one) && isFilled(one)).length
   }
 
   /** The pairs that keep the watermark below the reports. */
@@ -257,7 +306,7 @@ export class Watermarks {
   /** A sole replica needs no proofs: every reported write is in its rows. */
   #concludeAlone(): void {
     // A false watermark would collect unreplicated tombstones, and mark healthy peers as behind.
-    if (this.#options.isRingProvisional?.()) return
+    if (this.#options.isRingProvisional?.() || this.#options.isChanging?.()) return
     const { selfId, partitions, replicasOf, onInSync } = this.#options
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)
@@ -288,8 +337,8 @@ export class Watermarks {
     for (const pair of own) this.#voided.drop(pair, partition)
   }
 
-  #set(list: 'watermark' | 'doubt', partition: number, vector: WatermarkVector | null): void {
-    const vectors = list === 'doubt' ? this.#doubts : this.#vectors
+  #set(list: VectorList, partition: number, vector: WatermarkVector | null): void {
+    const vectors = this.#lists[list]
     if (vector === (vectors.get(partition) ?? null)) return
     if (vector === null) vectors.delete(partition)
     else vectors.set(partition, vector)
@@ -308,6 +357,7 @@ export class Watermarks {
 
   /** The minimum that the pairs have proven, counting the proofs in `others` too. */
   #provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
+    if (this.#options.isChanging?.()) return noWatermark
     const vectors = pairs.map((pair) =>
       [this.#proofs, ...others]
         .map((proofs) => this.reports.vectorAt(proofs.tableOf(pair, partition), partition))
@@ -323,9 +373,9 @@ export class Watermarks {
     const known = this.#byName.get(name) ?? makeWatermark(vector, this.reports.archives)
     this.#byName.delete(name)
     this.#byName.set(name, known)
-    // Each partition may have an own vector and those of two peers.
-    if (this.#byName.size > 3 * this.#options.partitions + 2 * evictedAtOnce) {
-      const own = new Set(this.#vectors.values())
+    // Each partition may have two own vectors and those of two peers.
+    if (this.#byName.size > 4 * this.#options.partitions + 2 * evictedAtOnce) {
+      const own = new Set([...this.#vectors.values(), ...this.#floors.values()])
       const unused = [...this.#byName].filter(([, other]) => !own.has(other))
       for (const [oldest] of unused.slice(0, evictedAtOnce)) this.#byName.delete(oldest)
     }

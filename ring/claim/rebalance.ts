@@ -1,9 +1,7 @@
-import type { Replication } from '../ring.ts'
+import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { place } from './placement.ts'
 import { type Share, ZoneRule } from './shares.ts'
-
-export type { Claimant }
 
 type Table = readonly (readonly string[])[]
 

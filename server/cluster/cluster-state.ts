@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { bucketRecordsMax, bucketsMax, membersMax } from '../../core/limits.ts'
+import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
 import { type ClusterIdentity, mergeClusterIds } from '../../ring/cluster-identity.ts'
@@ -12,13 +12,17 @@ import {
   metadataDigest
 } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
-import { compareMembers, nextVersion } from '../../ring/member.ts'
-import { buildRing, type Ring, type RingOptions } from '../../ring/ring.ts'
+import { nextVersion } from '../../ring/member.ts'
+import type { Replication } from '../../ring/replication.ts'
+import type { Ring, RingOptions } from '../../ring/ring.ts'
+import { memberIn, ringOf } from '../../ring/topology.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import type { ClusterChange } from './cluster-rows.ts'
+import { OwnRecord } from './own-record.ts'
 
 interface ClusterStateOptions {
-  readonly self: Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'>
+  readonly self: Omit<Member, 'version' | 'state'>
+  /** The settings of this node. The replication counts only until the cluster has data. */
   readonly ring: RingOptions
   /** The cluster id that this node contributes if it is a founder. */
   readonly newId: string
@@ -41,8 +45,11 @@ export class ClusterState {
   #digest: string
   #release01Digest: string | null = null
   #ring: Ring
+  /** The records as `memberIn` describes them. */
+  #members: ReadonlyMap<string, Member>
+  readonly #ownRecord: OwnRecord
   readonly #listeners: (() => void)[] = []
-  #warned = false
+  readonly #epochListeners: ((next: Ring) => void)[] = []
   #lastBucket = new Uint8Array()
   #lastMode: ConflictMode | null = null
   #persisted: Promise<void> = Promise.resolve()
@@ -50,14 +57,24 @@ export class ClusterState {
   constructor(options: ClusterStateOptions, stored: ClusterMetadata) {
     this.#options = options
     const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
-    this.#metadata = isNew ? { ...stored, ids: [options.newId] } : stored
+    this.#metadata = this.#completed(isNew ? { ...stored, ids: [options.newId] } : stored)
     this.#digest = digestWithoutBuckets(this.#metadata)
-    this.#ring = buildRing(this.#metadata.members.values(), options.ring)
+    this.#ring = ringOf(this.#metadata, options.ring)
+    this.#members = this.#describeMembers()
+    this.#ownRecord = new OwnRecord(options, this)
   }
 
   /** Calls the listener after every change, except one that affects only buckets. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
+  }
+
+  /**
+   * Calls the listener before a layout changes the ring, while `ring` is still the old one. Rows that it stages reach
+   * the disk before the new metadata.
+   */
+  beforeNewLayout(listener: (next: Ring) => void): void {
+    this.#epochListeners.push(listener)
   }
 
   get metadata(): ClusterMetadata {
@@ -87,19 +104,37 @@ export class ClusterState {
     return !this.#metadata.sealed && this.others.length === 0
   }
 
+  /** Whether the members have ever been changed. Until then, the ring is that of the founders. */
+  get hasLayouts(): boolean {
+    return this.#metadata.layouts.length > 0
+  }
+
+  get foundingReplication(): Replication {
+    return this.#metadata.replication ?? this.#options.ring.replication
+  }
+
   get identity(): ClusterIdentity {
     return this.#metadata
   }
 
   get self(): Member | undefined {
-    return this.#metadata.members.get(this.#options.self.id)
+    return this.#members.get(this.#options.self.id)
   }
 
-  /** The other members, except removed ones. */
+  /** All nodes that were ever known, sorted by id. */
+  get members(): readonly Member[] {
+    return [...this.#members.values()]
+  }
+
+  /** The other nodes, except those that have left or were removed. */
   get others(): readonly Member[] {
     const { id: ownId } = this.#options.self
-    const members = [...this.#metadata.members.values()]
-    return members.filter(({ id, state }) => id !== ownId && state !== 'removed')
+    return this.members.filter((member) => member.id !== ownId && isPresent(member))
+  }
+
+  /** Whether the node is in no layout and waits for a join. */
+  isWaiting(id: string): boolean {
+    return this.member(id)?.state === 'joining' && !this.#ring.memberIds.includes(id)
   }
 
   /** Resolves once the current metadata is durable. */
@@ -108,7 +143,7 @@ export class ClusterState {
   }
 
   member(id: string): Member | undefined {
-    return this.#metadata.members.get(id)
+    return this.#members.get(id)
   }
 
   /** Whether the member is in another region. */
@@ -146,30 +181,15 @@ export class ClusterState {
     return true
   }
 
-  /**
-   * Creates or updates this node's member record. A new node enters the ring at once if the cluster has no data;
-   * otherwise it waits for `admitNextMember`.
-   */
+  /** Applies a change that this node has made to the metadata. */
+  update(changed: ClusterMetadata): void {
+    this.#replace(changed)
+  }
+
+  /** Creates or updates this node's member record. */
   announceSelf(): void {
-    const { self, log } = this.#options
-    const { members, sealed } = this.#metadata
-    const known = this.self
-    const fields = { member: self.id, members: members.size }
-    if (known?.state === 'removed') {
-      return log.error(fields, 'this node was removed from the cluster: start it with a new id')
-    }
-    if (known !== undefined) return this.#updateSelf(known)
-    if (members.size >= membersMax) {
-      return log.error(fields, 'cannot join: too many members, counting removed ones')
-    }
-    if (sealed && !this.#hasRoomFor(self)) {
-      log.warn(
-        fields,
-        'the cluster has data and as many members as replicas: this node waits outside the ring and holds nothing. Members cannot be added yet, only replaced: stop it'
-      )
-    }
-    const state = sealed ? 'joining' : 'normal'
-    this.#putMember({ ...self, state, version: 0, joinedAt: 0, removedAt: 0 })
+    const record = this.#ownRecord.next()
+    if (record !== null) this.putMember(record)
   }
 
   /**
@@ -178,19 +198,19 @@ export class ClusterState {
    * have only empty replicas.
    */
   admitNextMember(isUp: (id: string) => boolean): void {
-    if (this.#ring.memberIds[0] !== this.#options.self.id) return
+    if (this.hasLayouts || this.#ring.memberIds[0] !== this.#options.self.id) return
     const waiting = this.others.filter(({ state }) => state === 'joining')
-    const next = waiting.find((member) => isUp(member.id) && this.#hasRoomFor(member))
+    const next = waiting.find((member) => isUp(member.id) && this.hasRoomFor(member))
     if (next === undefined) return
 
     this.#options.log.info({ member: next.id }, 'admitted a joining node to the ring')
-    this.#putMember({ ...next, state: 'normal' })
+    this.putMember({ ...next, state: 'normal' })
   }
 
   /** Whether every member (of the region) would still hold every key with one more member. */
-  #hasRoomFor({ region }: Pick<Member, 'region'>): boolean {
-    const { replication } = this.#options.ring
-    const { memberIds } = this.#ring
+  hasRoomFor({ region }: Pick<Member, 'region'>): boolean {
+    const { memberIds, replication } = this.#ring
+    if (this.hasLayouts) return false
     if ('n' in replication) return memberIds.length < replication.n
     const copies = replication.regions.get(region)
     // A region without replicas holds no data.
@@ -198,11 +218,11 @@ export class ClusterState {
     return memberIds.filter((id) => this.member(id)?.region === region).length < copies
   }
 
-  /** Whether the cluster has data and admits no more members. */
+  /** Whether the cluster has data and admits no more members without a join. */
   get isClosed(): boolean {
-    const { replication } = this.#options.ring
+    const { replication } = this.#ring
     const regions = 'n' in replication ? [''] : [...replication.regions.keys()]
-    return this.#metadata.sealed && !regions.some((region) => this.#hasRoomFor({ region }))
+    return this.#metadata.sealed && !regions.some((region) => this.hasRoomFor({ region }))
   }
 
   /**
@@ -249,30 +269,23 @@ export class ClusterState {
     }
   }
 
-  #updateSelf(known: Member): void {
-    const { zone, region, weight } = known
-    const wanted = { ...known, ...this.#options.self }
-    const allowed = this.#metadata.sealed ? { ...wanted, zone, region, weight } : wanted
-    if (!this.#warned && compareMembers(wanted, allowed) !== 0) {
-      this.#warned = true
-      const message = 'zone, region and weight stay unchanged, because a new ring would move data'
-      this.#options.log.warn({ zone, region, weight }, message)
-    }
-    if (compareMembers(known, allowed) !== 0) this.#putMember(allowed)
-  }
-
   /** Stores the next version of a member's record. */
-  #putMember(member: Member): void {
+  putMember(member: Member): void {
     const members = new Map(this.#metadata.members)
     members.set(member.id, { ...member, version: nextVersion(member.version) })
     this.#replace({ ...this.#metadata, members })
   }
 
-  #replace(metadata: ClusterMetadata): void {
+  #replace(changed: ClusterMetadata): void {
+    const metadata = this.#completed(changed)
     const digest = digestWithoutBuckets(metadata)
     const onlyBuckets = digest === this.#digest
     const buckets = metadata.buckets.changesSince(this.#metadata.buckets)
     if (onlyBuckets && buckets.size === 0) return
+    const ring = onlyBuckets ? this.#ring : ringOf(metadata, this.#options.ring, this.#ring)
+    if (ring !== this.#ring && metadata.layouts.length > 0) {
+      for (const listener of this.#epochListeners) listener(ring)
+    }
     this.#metadata = metadata
     this.#lastMode = null
     this.#release01Digest = null
@@ -281,9 +294,26 @@ export class ClusterState {
     // The store reports its own failure, which stops the node.
     this.#persisted.catch(() => {})
     if (onlyBuckets) return
-    this.#ring = buildRing(metadata.members.values(), this.#options.ring, this.#ring)
+    this.#ring = ring
+    this.#members = this.#describeMembers()
     for (const listener of this.#listeners) listener()
   }
+
+  /** The first write turns the replication setting into a fact. */
+  #completed(metadata: ClusterMetadata): ClusterMetadata {
+    if (!metadata.sealed || metadata.replication !== null) return metadata
+    return { ...metadata, replication: this.#options.ring.replication }
+  }
+
+  #describeMembers(): ReadonlyMap<string, Member> {
+    const { members, layouts } = this.#metadata
+    const sorted = [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
+    return new Map(sorted.map((record) => [record.id, memberIn(this.#ring, layouts, record)]))
+  }
+}
+
+export function isPresent({ state }: Member): boolean {
+  return state !== 'removed' && state !== 'left'
 }
 
 function digestWithoutBuckets(metadata: ClusterMetadata): string {

@@ -31,6 +31,7 @@ import { registerListRoutes } from './routes/list-keys.ts'
 import { registerOpenApi } from './routes/openapi.ts'
 import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
+import { registerTopologyRoutes } from './routes/topology.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
 
 export interface HttpServer {
@@ -148,12 +149,13 @@ function refuse(http: HttpContext, reply: FastifyReply, thrown: unknown): void {
 
 async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node, admission } = http
-  await registerOpenApi(app, node.release)
+  await registerOpenApi(app, node)
   await app.register(async (scope) => registerKeyRoutes(scope.withTypeProvider(), http))
   registerListRoutes(app, node, admission)
   registerBatchRoute(app, node, admission)
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)
+  registerTopologyRoutes(app, node)
   registerQuarantineRoutes(app, node)
   registerRepairRoutes(app, node)
   registerHintAndTreeRoutes(app, node)

@@ -6,6 +6,7 @@ import { peerMetrics } from './metrics/peer-metrics.ts'
 import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
+import { topologyMetrics } from './metrics/topology-metrics.ts'
 import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { type NodeCore, openCore } from './open-core.ts'
@@ -24,7 +25,8 @@ const metricTables = [
   ledgerMetrics,
   governorMetrics,
   tombstoneMetrics,
-  watermarkMetrics
+  watermarkMetrics,
+  topologyMetrics
 ]
 
 /**
@@ -65,6 +67,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     requests,
     repair,
     data: requests.data,
+    topology: repair.topology,
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({ ...core, ...replica, ...requests })
   }

@@ -6,27 +6,44 @@ import type { Store } from '../../storage/rows/store.ts'
 const identityRow = 'cluster-identity'
 
 /**
- * Records the settings that are fixed for the life of a data directory. Throws `ConfigError` if
- * one differs from its recorded value.
+ * Records the settings with which a data directory was first used. Throws `ConfigError` if one that is fixed differs
+ * from its recorded value.
  */
 export async function checkIdentity(store: Store, config: Config): Promise<void> {
-  const fixed = [
-    { field: 'id', setting: 'node.id', value: config.node.id },
-    { field: 'cluster', setting: 'cluster.name', value: config.cluster.name },
-    { field: 'partitions', setting: 'cluster.partitions', value: config.cluster.partitions },
-    { field: 'replicas', setting: 'replication', value: replicasSetting(config.replication) }
-  ]
+  const recorded = check(store, config, ['id', 'cluster', 'partitions'])
+  const settings = Object.entries(settingsOf(config))
+  if (settings.every(([field]) => field in recorded)) return
+  const identity = Object.fromEntries(settings.map(([field, { value }]) => [field, value]))
+  await store.writeMeta(identityRow, Buffer.from(JSON.stringify({ ...identity, ...recorded })))
+}
+
+/** Earlier releases kept the number of replicas only in the settings, so it must be unchanged at the upgrade. */
+export function checkFoundingReplicas(store: Store, config: Config): void {
+  check(store, config, ['replicas'])
+}
+
+function settingsOf({ node, cluster, replication }: Config) {
+  return {
+    id: { setting: 'node.id', value: node.id },
+    cluster: { setting: 'cluster.name', value: cluster.name },
+    partitions: { setting: 'cluster.partitions', value: cluster.partitions },
+    replicas: { setting: 'replication', value: replicasSetting(replication) }
+  }
+}
+
+function check(
+  store: Store,
+  config: Config,
+  fields: readonly (keyof ReturnType<typeof settingsOf>)[]
+) {
   const row = store.readMeta(identityRow)?.toString() ?? '{}'
   const recorded: Record<string, unknown> = Object(JSON.parse(row))
-  const problems = fixed
-    .filter(({ field, value }) => field in recorded && recorded[field] !== value)
-    .map(({ field, setting, value }) => ({
-      setting,
-      source: `data directory ${config.node.data}`,
-      message: `was ${JSON.stringify(recorded[field])} when the data was written and is now ${JSON.stringify(value)}; restore the old value, or give this node a directory of its own`
-    }))
+  const problems = fields.flatMap((field) => {
+    const { setting, value } = settingsOf(config)[field]
+    if (!(field in recorded) || recorded[field] === value) return []
+    const message = `was ${JSON.stringify(recorded[field])} when the data was written and is now ${JSON.stringify(value)}; restore the old value, or give this node a directory of its own`
+    return { setting, source: `data directory ${config.node.data}`, message }
+  })
   if (problems.length > 0) throw new ConfigError(problems)
-  if (fixed.every(({ field }) => field in recorded)) return
-  const identity = Object.fromEntries(fixed.map(({ field, value }) => [field, value]))
-  await store.writeMeta(identityRow, Buffer.from(JSON.stringify(identity)))
+  return recorded
 }

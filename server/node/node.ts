@@ -1,5 +1,6 @@
 import type { TimerHandle } from '../../core/ports.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
+import { removedNotice } from '../cluster/own-record.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
@@ -16,6 +17,7 @@ interface NodeParts extends Readonly<NodeCore> {
   readonly requests: Requests
   readonly data: Requests['data']
   readonly repair: NodeRepair
+  readonly topology: NodeRepair['topology']
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
 }
@@ -34,7 +36,6 @@ export class NodeLifecycle {
   readonly id: string
   readonly #parts: NodeParts
   readonly #startedMs: number
-  readonly #expectedMembers: number
   #announceTimer: TimerHandle | null = null
   #isStopping = false
 
@@ -42,7 +43,6 @@ export class NodeLifecycle {
     this.id = parts.selfId
     this.#parts = parts
     this.#startedMs = parts.clock.monotonic()
-    this.#expectedMembers = Math.max(1, parts.config.cluster.expectedNodes)
   }
 
   /** Dials the peers, joins the cluster and starts the background work. */
@@ -109,7 +109,7 @@ export class NodeLifecycle {
     const members = cluster.ring.memberIds.length
     const up = others.filter(({ id }) => peers.isUp(id)).length
     const advice = this.expectsTooMany
-      ? `, and none can be added to a cluster with data yet: set cluster.expectedNodes to ${members}`
+      ? `: add nodes with \`anneal node join\`, or set cluster.expectedNodes to ${members}`
       : ''
     return [
       { name: 'storage', ok: failure() === null, detail: failure()?.message ?? 'open' },
@@ -121,7 +121,7 @@ export class NodeLifecycle {
       {
         name: 'membership',
         ok: self !== undefined && self.state !== 'removed',
-        detail: self?.state ?? 'not announced yet'
+        detail: self?.state === 'removed' ? removedNotice : (self?.state ?? 'not announced yet')
       },
       {
         name: 'peers',
@@ -138,10 +138,10 @@ export class NodeLifecycle {
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
-  /** Whether the node waits for members that can no longer join. */
+  /** Whether the node waits for members that no longer join by themselves. */
   get expectsTooMany(): boolean {
-    const { cluster, config } = this.#parts
-    return cluster.isClosed && cluster.ring.memberIds.length < config.cluster.expectedNodes
+    const { cluster } = this.#parts
+    return cluster.isClosed && cluster.ring.memberIds.length < this.#expectedMembers
   }
 
   /** Why the cluster has too few members for its quorums; null if it has enough. */
@@ -162,6 +162,12 @@ export class NodeLifecycle {
   /** Waits for a write, but rejects with `disk_full` if the disk fills up first. */
   written<T>(work: Promise<T>): Promise<T> {
     return this.#parts.disk?.unlessFull(work) ?? work
+  }
+
+  /** The setting is for the founders. Later, the operator decides how many members there are. */
+  get #expectedMembers(): number {
+    const { cluster, config } = this.#parts
+    return cluster.hasLayouts ? 1 : Math.max(1, config.cluster.expectedNodes)
   }
 
   get #peerProblem(): string | null {

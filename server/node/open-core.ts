@@ -1,4 +1,4 @@
-import { replicasSetting, replicationOf } from '../../config/replicas-setting.ts'
+import { describeReplication, replicationOf } from '../../config/replicas-setting.ts'
 import type { Config } from '../../config/schema.ts'
 import { toHex } from '../../core/bytes.ts'
 import type { Member } from '../../ring/cluster-metadata.ts'
@@ -8,6 +8,7 @@ import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
+import { checkFoundingReplicas } from './directory-identity.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'
 
@@ -30,6 +31,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     directoryMark: ports.directoryMark,
     movedFrom: config.node.movedFrom ?? ''
   })
+  const stored = await directory.recognize(await readCluster(store), config.node.copiedFrom, log)
+  if (stored.sealed && stored.replication === null) checkFoundingReplicas(store, config)
   const cluster = new ClusterState(
     {
       self,
@@ -39,28 +42,9 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       // Async, so that a failed store rejects instead of throwing into a peer's request.
       persist: async (change) => writeCluster(store, change)
     },
-    await directory.recognize(await readCluster(store), config.node.copiedFrom, log)
+    stored
   )
-  const peers = new Peers(
-    {
-      ...ports,
-      self: {
-        ...spokenVersions,
-        clusterName: config.cluster.name,
-        partitions,
-        replicas: replicasSetting(config.replication),
-        nodeId: self.id,
-        release: ports.release,
-        process,
-        peerAddress: self.peer
-      },
-      listenAddress: config.node.peer,
-      seeds: config.seeds,
-      directory,
-      heartbeatMs
-    },
-    cluster
-  )
+  const peers = openPeers(ports, cluster, directory, process)
   return {
     ...ports,
     ...storage,
@@ -71,16 +55,38 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     /** How often background work checks for something to do. */
     pollMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
-    isReplica: (partition: number) => cluster.ring.replicas(partition).includes(config.node.id),
+    isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
     modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket),
     beforeWrite: () => cluster.seal()
   }
 }
 
-function describeSelf({
-  node,
-  replication
-}: Config): Omit<Member, 'version' | 'state' | 'joinedAt' | 'removedAt'> {
+function openPeers(
+  ports: NodePorts,
+  cluster: ClusterState,
+  directory: DataDirectory,
+  process: Uint8Array
+): Peers {
+  const { config, release } = ports
+  const { name: clusterName, partitions, heartbeatMs } = config.cluster
+  const { nodeId, peerAddress } = directory.placement
+  const self = {
+    ...spokenVersions,
+    clusterName,
+    partitions,
+    nodeId,
+    release,
+    process,
+    peerAddress,
+    get replicas() {
+      return describeReplication(cluster.foundingReplication)
+    }
+  }
+  const addresses = { listenAddress: config.node.peer, seeds: config.seeds }
+  return new Peers({ ...ports, ...addresses, self, directory, heartbeatMs }, cluster)
+}
+
+function describeSelf({ node, replication }: Config): Omit<Member, 'version' | 'state'> {
   return {
     id: node.id,
     http: node.advertiseHttp ?? node.http,

@@ -5,6 +5,7 @@ import type { DeliveryVerdict } from '../../repair/hints/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { partitionOf } from '../../ring/token.ts'
+import { isMajorityInForce } from '../../ring/topology.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { DamagedRowError } from '../../storage/rows/store.ts'
@@ -42,6 +43,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     budget,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
+    isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
     ringEpoch: () => cluster.ring.epoch,
     canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
     send: (...delivery) => send(core, replica, ...delivery),

@@ -3,6 +3,7 @@ import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
+import { Handover } from '../../repair/moves/handover.ts'
 import { Governor } from '../../repair/pacing/governor.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
@@ -12,9 +13,10 @@ import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
-import { protobufRepairVersion } from '../peers/protocol-versions.ts'
+import { layoutsVersion, protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
+import { TopologyAdmin } from '../topology/topology-admin.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { Replica } from './open-replica.ts'
@@ -26,6 +28,8 @@ interface RepairParts {
   readonly handoff: HintedHandoff
   readonly requests: Requests
 }
+
+const compareTimeoutMs = 5000
 
 export type NodeRepair = ReturnType<typeof openRepair>
 
@@ -46,7 +50,7 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
   })
 }
 
-/** Assembles the background work: anti-entropy, report gossip, the scrub, tombstone collection. */
+/** Assembles the background work: anti-entropy, report gossip, changes of the members, the scrub, tombstone collection. */
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const { keeper } = core
@@ -57,7 +61,21 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     remoteHints: handoff.remoteHints
   })
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
-  const { backgroundTasks, collection, scrubbed } = openMaintenance(core, parts)
+  const { tasks, collection, scrubbed } = openMaintenance(core, parts)
+  const handover = openHandover(core, parts)
+  const { store: hints, remoteHints } = handoff
+  const topology = new TopologyAdmin({
+    ...core,
+    hints,
+    remoteHints,
+    handover,
+    catchUp: service.catchUp
+  })
+  const backgroundTasks = new BackgroundTasks({
+    ...core,
+    tasks: { ...tasks, handover: handover.run, changeMembers: topology.driver.run }
+  })
+  core.cluster.onChange(() => service.ringChanged())
   core.marks.connect({ service, watermarks: replica.watermarks })
   return {
     service,
@@ -65,6 +83,8 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     reports,
     collection,
     scrubbed,
+    handover,
+    topology,
     requestFailures,
     trees: treesOf(core),
     hints: { backlog: () => handoff.store.backlog(), flush: () => handoff.delivery.flush() },
@@ -115,6 +135,10 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     ...core,
     ...config.repair,
     ...scheduleRows(core),
+    filled: replica.filled,
+    newestLayout: () => core.cluster.metadata.layouts.at(-1),
+    refusal: () => core.writesRefused('value')?.message ?? null,
+    flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),
     needsUpgrade: (peer) => {
       const version = core.peers.versionOf(peer)
@@ -153,13 +177,35 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     acceptsWrites: () => core.accepts('value'),
     healDamage: () => healDamage(core.store, readFromAll)
   })
-  return { collection, scrubbed, backgroundTasks: new BackgroundTasks({ ...core, tasks }) }
+  return { collection, scrubbed, tasks }
+}
+
+function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Handover {
+  const { cluster, peers } = core
+  return new Handover({
+    ...core,
+    governor,
+    hints: handoff.store,
+    isRingKnown: () =>
+      cluster.metadata.sealed && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
+    compare: (peer, partition, digests) =>
+      new Promise((resolve) => {
+        // A node of an earlier release cannot compare, so it gets all rows.
+        if (peers.isUp(peer) && peers.versionOf(peer) < layoutsVersion) return resolve([])
+        const body = { kind: 'compareLeaves', partition, digests } as const
+        peers.request(peer, 'bulk', body, compareTimeoutMs, (outcome) =>
+          resolve(outcome.kind === 'leavesCompared' ? outcome.equal : null)
+        )
+      })
+  })
 }
 
 function treesOf({ trees, keeper, isReplica }: NodeCore): TreesSource {
   return {
     get partitions() {
-      return Array.from({ length: trees.partitions }, (_, id) => id).filter(isReplica)
+      return Array.from({ length: trees.partitions }, (_, id) => id).filter(
+        (id) => isReplica(id) || trees.keysIn(id) > 0
+      )
     },
     ready: (partition) => keeper.ready(partition),
     keysIn: (partition) => trees.keysIn(partition),

@@ -1,11 +1,15 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
+import { FilledPartitions } from '../../repair/moves/filled-partitions.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
 import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
+import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import type { Member } from '../../ring/member.ts'
+import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
@@ -28,20 +32,9 @@ export async function openReplica(core: NodeCore) {
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
   const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
-  const watermarks = await openWatermarks({
-    ...core,
-    replicasOf,
-    isRingProvisional: () => cluster.isProvisional,
-    store: new WatermarkStore(store, partitions),
-    onWatermark: (partition) => watermarkAges.reset(partition),
-    onInSync: (partition) => core.trees.confirm(partition),
-    // Later writes of this incarnation would be taken for resurrected versions.
-    onReports: (reports) => {
-      const { incarnation, counter } = store.dotGenerator
-      if ((reports.upTo(incarnation) ?? 0) <= counter) return
-      store.renewIncarnation('a peer reports writes that this node does not remember')
-    }
-  })
+  const filled = new FilledPartitions(core, cluster.hasLayouts)
+  const watermarks = await openNodeWatermarks(core, filled, watermarkAges)
+  cluster.beforeNewLayout((next) => enterLayout(core, watermarks, filled, next))
   cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
@@ -66,12 +59,55 @@ export async function openReplica(core: NodeCore) {
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
   const expiryMsOf = ({ token }: ObjectKey) =>
     clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf }
+  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, roleIn: filled.roleIn }
   const checkRows = (key: ObjectKey) => core.keeper.check(key)
   const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
   const facts = new WatermarkFacts(watermarks)
   const local = new LocalReplica({ ...core, ingest })
-  return { ...parts, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
+  return { ...parts, filled, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
+}
+
+function openNodeWatermarks(core: NodeCore, filled: FilledPartitions, ages: WatermarkAges) {
+  const { selfId, store, cluster } = core
+  return openWatermarks({
+    ...core,
+    replicasOf: (partition) => {
+      const replicas = cluster.ring.replicas(partition)
+      return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas
+    },
+    isRingProvisional: () => cluster.isProvisional,
+    isChanging: () => cluster.ring.phase !== 'settled',
+    isFilled: (partition) => filled.has(partition),
+    store: new WatermarkStore(store, core.partitions),
+    onWatermark: (partition) => ages.reset(partition),
+    onInSync: (partition) => core.trees.confirm(partition),
+    // Later writes of this incarnation would be taken for resurrected versions.
+    onReports: (reports) => {
+      const { incarnation, counter } = store.dotGenerator
+      if ((reports.upTo(incarnation) ?? 0) <= counter) return
+      store.renewIncarnation('a peer reports writes that this node does not remember')
+    }
+  })
+}
+
+/** Makes this node a new replica of every partition that it gains, even of one that it held before. */
+function enterLayout(
+  core: NodeCore,
+  watermarks: Watermarks,
+  filled: FilledPartitions,
+  next: Ring
+): void {
+  const { selfId, cluster, trees, store } = core
+  const { ring, metadata } = cluster
+  watermarks.endEpoch((partition) => next.holds(partition, selfId))
+  filled.enter(next, metadata.sealed)
+  // A leftover row lacks the writes that this node has since coordinated as a fallback.
+  const regainsRows = Array.from({ length: ring.partitions }).some(
+    (_, i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0
+  )
+  // The members report the incarnations of a node that has left as ended.
+  const leaves = !next.memberIds.includes(selfId)
+  if ((regainsRows || leaves) && store.dotGenerator.counter > 0) store.dotGenerator.renew()
 }
 
 /** Connects report gossip to the cluster's members and the peer links. */
@@ -80,18 +116,22 @@ export function createReportGossip(
     Pick<ReportGossipOptions, 'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'pollMs'>
 ): ReportGossip {
   const { selfId, cluster, store, peers } = options
-  const isHeldBy = (partition: number, id: string) => cluster.ring.replicas(partition).includes(id)
+  const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
   return new ReportGossip({
     ...options,
     dotGenerator: store.dotGenerator,
     // Members that this node has forgotten may hold hints with its writes.
     hinted: (incarnations) => (cluster.isProvisional ? null : options.hinted(incarnations)),
-    members: () => ({
-      others: cluster.ring.memberIds.filter((id) => id !== selfId),
-      removed: [...cluster.metadata.members.values()]
-        .filter(({ state }) => state === 'removed')
-        .map(({ id }) => id)
-    }),
+    members: () => {
+      const isInside = ({ id, state }: Member) =>
+        state === 'leaving' || cluster.ring.memberIds.includes(id)
+      const { inside = [], outside = [] } = Object.groupBy(
+        cluster.members.filter(({ id }) => id !== selfId),
+        (member) => (isInside(member) ? 'inside' : 'outside')
+      )
+      const departed = cluster.hasLayouts ? outside : []
+      return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
+    },
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
     isUp: (peer) => peers.isUp(peer),
     isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,

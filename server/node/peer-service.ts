@@ -1,6 +1,7 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
+import { compareLeaves } from '../../repair/moves/handover.ts'
 import { encodeDetails } from '../../wire/failure-details.ts'
 import type {
   GossipRequest,
@@ -9,7 +10,7 @@ import type {
   Response,
   Surveyed
 } from '../../wire/frames.ts'
-import { digestsFor, metadataFor } from '../peers/metadata-gossip.ts'
+import { digestsFor, isRemoved, metadataFor } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { keyOf } from '../replica/object-key.ts'
@@ -88,17 +89,30 @@ export class PeerService implements PeerHandler {
     if (request.kind === 'survey') return respond(surveyOf(this.#node))
     // A peer with another ring may choose other replicas for a key: a write that {A, B}
     // acknowledged could then be read from {C, D}.
-    if (origin.epoch !== cluster.ring.epoch) {
-      this.#node.metrics.epochMismatches.inc()
-      const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${cluster.ring.epoch}`
-      return respond({ kind: 'failure', code: 'epoch', message, details: '' })
+    if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
+    if (cluster.hasLayouts && isRemoved(cluster, origin.nodeId)) {
+      throw new AnnealError('not_ready', `node ${origin.nodeId} was removed from the cluster`)
     }
     if (request.kind === 'antiEntropy') {
       return this.#node.repair.service.incoming.handle(request, origin, respond)
     }
     const response = this.#answer(request, origin)
     if (!(response instanceof Promise)) return respond(response)
-    response.then(respond, (error: unknown) => respond(this.#failure(request, origin, error)))
+    // The sender must learn of a write or a hint that was stored, whatever the epoch is now.
+    const isFenced = request.kind !== 'coordinate' && request.kind !== 'storeHint'
+    response.then(
+      (answer) =>
+        respond(
+          isFenced && origin.epoch !== cluster.ring.epoch ? this.#epochMismatch(origin) : answer
+        ),
+      (error: unknown) => respond(this.#failure(request, origin, error))
+    )
+  }
+
+  #epochMismatch(origin: RequestOrigin): Response {
+    this.#node.metrics.epochMismatches.inc()
+    const message = `ring epoch mismatch: node ${origin.nodeId} has ${origin.epoch}, this node has ${this.#node.cluster.ring.epoch}`
+    return { kind: 'failure', code: 'epoch', message, details: '' }
   }
 
   #answer(request: DataRequest, origin: RequestOrigin): Response | Promise<Response> {
@@ -126,6 +140,15 @@ export class PeerService implements PeerHandler {
         return replica.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':
         return requests.keyScan.answer(request, origin.nodeId)
+      case 'askProgress':
+        return repair.topology.progress(request.wantsSizes)
+      case 'compareLeaves':
+        if (!this.#node.isReplica(request.partition))
+          throw new DecodeError('not a replica of the partition')
+        return compareLeaves(this.#node, request.partition, request.digests).then((equal) => ({
+          kind: 'leavesCompared',
+          equal
+        }))
     }
   }
 
@@ -135,7 +158,7 @@ export class PeerService implements PeerHandler {
     const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
     const answer = () =>
       respond({ kind: 'gossiped', metadata: metadataFor(origin.version, cluster, names) })
-    if (request.metadata === null) return answer()
+    if (request.metadata === null || isRemoved(cluster, origin.nodeId)) return answer()
     // Wait even if the merge changes nothing: the same change may still be on its way to disk.
     cluster.merge(request.metadata)
     cluster.persisted.then(answer, (error: unknown) =>

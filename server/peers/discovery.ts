@@ -16,6 +16,7 @@ interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' |
   readonly silenceMs: number
   readonly log: Log
   readonly refusals: RefusalLog
+  readonly hasDialedIn: (id: string) => boolean
   readonly onLinked: (id: string, remote: RemoteNode) => void
 }
 
@@ -100,7 +101,10 @@ export class Discovery {
       const linked = this.linked.get(this.nodeAt(seed) ?? '')
       return linked === undefined || linked.small.address === seed
     })
-    const members = this.#options.cluster.others.map(({ peer }) => peer)
+    const { cluster, hasDialedIn } = this.#options
+    // A node that has left may join again, so it is dialed for as long as it runs.
+    const departed = cluster.members.filter(({ id, state }) => state === 'left' && hasDialedIn(id))
+    const members = [...cluster.others, ...departed].map(({ peer }) => peer)
     return [...seeds, ...members].filter((address) => !this.isOwnAddress(address))
   }
 

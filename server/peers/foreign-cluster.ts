@@ -9,6 +9,7 @@ import type { DataDirectory } from '../cluster/copied-directory.ts'
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {
   readonly identity: ClusterIdentity
+  readonly hasLayouts: boolean
   readonly directory: Pick<DataDirectory, 'placement' | 'outdatedReason' | 'isOriginalMember'>
   member(id: string): { readonly peer: string } | undefined
   seesAllMembers(): boolean

@@ -12,7 +12,12 @@ import {
   type HandshakeStep
 } from '../../wire/handshake-codec.ts'
 import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
-import { agreedVersion, describeGap, type VersionRange } from './protocol-versions.ts'
+import {
+  agreedVersion,
+  describeGap,
+  layoutsVersion,
+  type VersionRange
+} from './protocol-versions.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
@@ -157,6 +162,10 @@ function greet({ self, cluster, random }: HandshakeOptions): Greeting {
 function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer | HandshakeOutcome {
   const version = agreedVersion(self, peer)
   if (version === null) return refuse('protocol', describeGap(peer, self))
+  if (version < layoutsVersion && cluster.hasLayouts) {
+    const problem = `node ${peer.nodeId} of release ${peer.release} cannot take part in a cluster whose members have changed`
+    return refuse('protocol', `${problem}: upgrade it`)
+  }
   const fixed = 'is fixed when a cluster is created and must be the same everywhere'
   if (peer.clusterName !== self.clusterName) {
     const both = `node ${peer.nodeId} belongs to the cluster "${peer.clusterName}", node ${self.nodeId} to "${self.clusterName}"`
@@ -166,9 +175,14 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
     const both = `node ${peer.nodeId} has cluster.partitions ${peer.partitions}, node ${self.nodeId} has ${self.partitions}`
     return refuse('partitions', `${both}: the number ${fixed}`)
   }
-  if (peer.replicas !== self.replicas) {
+  // A cluster with data tells its nodes the number of replicas.
+  const isOverruled = version >= layoutsVersion && (self.sealed || peer.sealed)
+  if (peer.replicas !== self.replicas && !isOverruled) {
     const both = `node ${peer.nodeId} has ${peer.replicas}, node ${self.nodeId} has ${self.replicas}`
-    return refuse('replicas', `${both}: the number of replicas ${fixed}`)
+    return refuse(
+      'replicas',
+      `${both}: the founders of a cluster must agree on the number of replicas`
+    )
   }
   const foreign = foreignClusterReason(cluster, self, peer)
   if (foreign !== null) return refuse('cluster_id', foreign)

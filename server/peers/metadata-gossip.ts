@@ -27,13 +27,14 @@ export function metadataFor(
 /**
  * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the buckets that
  * differ. The pull comes first so that a new node knows the cluster before it announces itself.
- * Calls `done` at once if a round with this peer is in progress.
+ * A round that is in progress may have missed the caller's news, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
   const { small } = remote
-  exclusively(remote, done, (finish) =>
+  if (remote.nextGossip !== null) return void remote.nextGossip.push(done)
+  exclusively(cluster, remote, done, (finish) =>
     small.request({ kind: 'gossip', metadata: null }, timeoutMs, (pulled) => {
-      if (pulled.kind !== 'gossiped') return finish()
+      if (pulled.kind !== 'gossiped' || isRemoved(cluster, small.peer?.nodeId)) return finish()
       if (!cluster.merge(pulled.metadata)) {
         // Both nodes took their first writes during the handshake. The next handshake refuses.
         for (const link of remote.links) link.backOff('the peer belongs to another cluster')
@@ -51,11 +52,17 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
 
 /** Gossips if the digests in a heartbeat reply differ from ours. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pong: Pong): void {
+  if (remote.nextGossip !== null) return
   const { metadataDigest, bucketsDigest } = digestsFor(remote.small.version, cluster)
   if (pong.metadataDigest !== metadataDigest) gossip(cluster, remote)
   else if (!equalBytes(pong.bucketsDigest, bucketsDigest)) {
-    exclusively(remote, null, (finish) => fetchBuckets(cluster, remote, 0, finish))
+    exclusively(cluster, remote, null, (finish) => fetchBuckets(cluster, remote, 0, finish))
   }
+}
+
+/** A removed node may have gone on alone and changed the members, so its metadata is ignored. */
+export function isRemoved(cluster: ClusterState, id = ''): boolean {
+  return cluster.member(id)?.state === 'removed'
 }
 
 /** The caller has made sure that the peer belongs to this cluster. */
@@ -71,14 +78,19 @@ function fetchBuckets(cluster: ClusterState, remote: RemoteNode, from: number, d
 }
 
 function exclusively(
+  cluster: ClusterState,
   remote: RemoteNode,
   done: (() => void) | null,
   run: (finish: () => void) => void
 ) {
-  if (remote.isGossiping) return done?.()
-  remote.isGossiping = true
+  const waiting: (() => void)[] = []
+  remote.nextGossip = waiting
   run(() => {
-    remote.isGossiping = false
+    remote.nextGossip = null
+    const wakeAll = () => {
+      for (const wake of waiting) wake()
+    }
+    if (waiting.length > 0) gossip(cluster, remote, wakeAll)
     done?.()
   })
 }

@@ -262,7 +262,9 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'peerCheck',
   'report',
   'survey',
-  'fetchBuckets'
+  'fetchBuckets',
+  'askProgress',
+  'compareLeaves'
 ])
 
 export function isRequest(body: Request | Response): body is Request {

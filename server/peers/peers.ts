@@ -74,6 +74,7 @@ export class Peers {
       handshake: this.#handshake,
       refusals: this.#refusals,
       epoch: () => cluster.ring.epoch,
+      hasDialedIn: (id) => [...this.#accepted].some(({ peer }) => peer?.nodeId === id),
       onLinked: (id, remote) => this.#onLinked(id, remote)
     })
     this.#linked = this.#discovery.linked
@@ -337,6 +338,9 @@ export class Peers {
       cluster: {
         get identity() {
           return cluster.identity
+        },
+        get hasLayouts() {
+          return cluster.hasLayouts
         },
         directory,
         seeds: () => seeds.filter((seed) => !this.#discovery.isOwnAddress(seed)),

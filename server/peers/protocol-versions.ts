@@ -1,13 +1,16 @@
 import type { Greeting } from '../../wire/handshake-codec.ts'
 
 /** The range of peer protocol versions that this program speaks. See docs/internals/peer-protocol.md. */
-export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 5 } as const
+export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 6 } as const
 
 /** The first version with cluster ids, separate bucket records and heads-only causal contexts. */
 export const versionOfRelease02 = 4
 
 /** The first version whose anti-entropy messages are protobuf. Older peers cannot hold a session with this node. */
 export const protobufRepairVersion = 5
+
+/** The first version with layouts. The members can change once all nodes speak it. */
+export const layoutsVersion = 6
 
 /** Release 0.1 speaks one version and omits `latestProtocolVersion`. */
 export type VersionRange = Pick<Greeting, 'protocolVersion' | 'latestProtocolVersion'>

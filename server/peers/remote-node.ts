@@ -16,7 +16,8 @@ export class RemoteNode {
   pong: Pong | null = null
   /** The first round of gossip since the links came up has ended. */
   hasGossiped = false
-  isGossiping = false
+  /** Null unless a round of gossip is running. Then it lists the callers that wait for the next one. */
+  nextGossip: (() => void)[] | null = null
   /** A connection attempt has failed, or a link was lost. */
   hasFailed = false
 

@@ -19,6 +19,7 @@ import type {
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
+import type { Role } from '../../repair/moves/filled-partitions.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
@@ -40,7 +41,7 @@ export interface AntiEntropyReplicaOptions {
   readonly ingest: Ingest
   readonly facts: WatermarkFacts
   readonly clocks: PeerClocks
-  readonly isReplica: (partition: number) => boolean
+  readonly roleIn: (partition: number) => Role
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
   /** Null if disk space is not monitored. */
@@ -70,10 +71,18 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {
-    const { isReplica, keeper, trees } = this.#options
+    const { roleIn, keeper, trees } = this.#options
     return partitions.map((partition) =>
-      isReplica(partition) && keeper.isReady(partition) ? trees.snapshot(partition) : null
+      roleIn(partition) !== 'none' && keeper.isReady(partition) ? trees.snapshot(partition) : null
     )
+  }
+
+  isUnfilled(partition: number): boolean {
+    return this.#options.roleIn(partition) === 'unfilled'
+  }
+
+  isBehind(partition: number): boolean {
+    return this.#options.ingest.isBehindIn(partition, null)
   }
 
   async verify(partitions: readonly number[]): Promise<void> {

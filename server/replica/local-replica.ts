@@ -153,6 +153,6 @@ export function beforeIngest({ store, beforeWrite }: LocalStore, versions: Versi
 
 export function behindError(): AnnealError {
   const message =
-    'this node is behind its peers in this partition, and serves reads again after an anti-entropy session'
+    'this node is new or behind its peers in this partition, and serves reads again after an anti-entropy session'
   return new AnnealError('not_ready', message)
 }

@@ -4,6 +4,7 @@ import type { Clock } from '../../core/ports.ts'
 import { type BucketProperties, type BucketRecord, majority } from '../../ring/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
+import { checkQuorum } from './quorum.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState
@@ -35,6 +36,9 @@ export async function changeBucket(
     )
   }
   const { cluster, peers, clock } = node
+  for (const name of ['r', 'w'] as const) {
+    checkQuorum(name, properties?.[name] ?? null, cluster.ring.replication)
+  }
   const write = async () => {
     node.checkDisk()
     const record = cluster.setBucket(bucket, properties)
@@ -66,12 +70,13 @@ function replicate(
   bucket: string,
   { version }: BucketRecord
 ): Promise<void> {
-  const { others } = cluster
+  const { memberIds } = cluster.ring
+  const others = cluster.others.filter(({ id }) => memberIds.includes(id))
   const metadata = { ...cluster.metadata, buckets: cluster.metadata.buckets.pick([bucket]) }
   const request = { kind: 'gossip', metadata } as const
-  const asked = others.length + 1
+  const asked = memberIds.length
   const needed = majority(asked)
-  let answered = 1
+  let answered = asked - others.length
   let slow = 0
   let outstanding = others.length
   return new Promise((resolve, reject) => {

@@ -5,7 +5,6 @@ import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
-import type { Replication } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -56,7 +55,6 @@ export interface RequestParts {
 export interface CoordinatorContext extends RequestParts {
   readonly selfId: string
   readonly region: string
-  readonly replication: Replication
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string

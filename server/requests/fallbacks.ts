@@ -45,7 +45,8 @@ export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey):
 
 /** A fallback in another region would count for the quorum of a region that lacks the write. */
 export function mayReplace(context: CoordinatorContext, node: string, replica: string): boolean {
-  return 'n' in context.replication || context.regionOf(node) === context.regionOf(replica)
+  const { cluster, regionOf } = context
+  return 'n' in cluster.ring.replication || regionOf(node) === regionOf(replica)
 }
 
 /** Which nodes store the hints for the replicas that cannot accept a write when it starts. */

@@ -23,10 +23,12 @@ export async function inspectKey(context: CoordinatorContext, key: ObjectKey, lo
     })
     return { node, digest: null, versions: [], ...describeRow(outcome) }
   }
-  const nodes = localOnly ? [selfId] : context.replicasOf(key)
+  const partition = context.partitionOf(key)
+  const { ring } = cluster
+  const nodes = localOnly ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
   return {
-    partition: context.partitionOf(key),
-    leaf: leafOf(key.token, cluster.ring.partitions, leavesPerPartition),
+    partition,
+    leaf: leafOf(key.token, ring.partitions, leavesPerPartition),
     replicas: await Promise.all(nodes.map(inspect))
   }
 }

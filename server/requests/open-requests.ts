@@ -1,4 +1,3 @@
-import { replicationOf } from '../../config/replicas-setting.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -21,7 +20,6 @@ export function openRequests(parts: RequestParts) {
     ...parts,
     selfId,
     region: config.node.region ?? '',
-    replication: replicationOf(config.replication),
     partitionOf: (key) => partitionOf(key.token, config.cluster.partitions),
     replicasOf: (key) => cluster.ring.replicas(context.partitionOf(key)),
     regionOf: (node) => cluster.member(node)?.region ?? '',

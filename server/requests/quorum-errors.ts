@@ -4,11 +4,11 @@ import type { FullDisk } from '../../wire/frames.ts'
 import { describeSpace, whatToDo } from '../process/full-disk.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import {
+  groupsOf,
   isMetBy,
   type Quorum,
   type QuorumNumbers,
   type ReplicaFilter,
-  resolveQuorum,
   shortfall
 } from './quorum.ts'
 
@@ -105,14 +105,16 @@ function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): Fu
 
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */
 export function memberShortage(context: CoordinatorContext): string | null {
-  const { config, cluster } = context
+  const { config, cluster, region } = context
+  const { replication, memberIds } = cluster.ring
   const missed = (['r', 'w'] as const)
-    .flatMap((name) =>
-      resolveQuorum(context, name, config.replication[name], cluster.ring.memberIds)
-    )
+    .flatMap((name) => groupsOf(context, replication, config.replication[name], memberIds, region))
     .find(({ replicas, needed }) => replicas.length < needed)
   if (missed === undefined) return null
   const { replicas, needed } = missed
   const members = replicas.length === 1 ? 'is 1 member' : `are ${replicas.length} members`
-  return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes are refused: start more nodes with this one among their seeds or, to run one alone, give it \`replication.n\` 1 and a new data directory`
+  const advice = cluster.hasLayouts
+    ? 'join more nodes, or lower the number with `anneal node replicas`'
+    : 'start more nodes with this one among their seeds or, to run one alone, give it `replication.n` 1 and a new data directory'
+  return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes are refused: ${advice}`
 }

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { majority } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
-import type { Replication } from '../../ring/ring.ts'
+import { type Replication, replicaCount } from '../../ring/replication.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Requires answers from `needed` of these replicas. */
@@ -10,7 +10,7 @@ export interface QuorumGroup {
   readonly needed: number
 }
 
-/** A quorum is met when every group is. Only `each_quorum` has several groups, one per region. */
+/** A quorum is met when every group is. It has a group for each layout in force and, with `each_quorum`, each region. */
 export type Quorum = readonly QuorumGroup[]
 
 export interface QuorumNumbers {
@@ -29,31 +29,59 @@ export interface ReplicaCounts {
 
 export type ReplicaFilter = (replica: string) => boolean
 
-export function replicaCount(replication: Replication): number {
-  if ('n' in replication) return replication.n
-  let sum = 0
-  for (const count of replication.regions.values()) sum += count
-  return sum
-}
-
 /**
- * Turns a request's `r` or `w` into a quorum over the replicas of one key.
+ * Turns a request's `r` or `w` into a quorum in every layout in force. `replicas` gives the order of the partition's
+ * replicas within each group.
  *
  * Errors: `bad_parameter` for a number outside 1 to N.
  */
 export function resolveQuorum(
-  { replication, regionOf, region }: CoordinatorContext,
+  context: CoordinatorContext,
   parameter: 'r' | 'w',
   spec: QuorumSpec,
+  partition: number,
   replicas: readonly string[],
-  localRegion = region
+  localRegion = context.region
 ): Quorum {
+  const { inForce, replication } = context.cluster.ring
+  checkQuorum(parameter, spec, replication)
+  if (inForce.length === 1) return groupsOf(context, replication, spec, replicas, localRegion)
+  return inForce.flatMap((layout, i) => {
+    const listed = layout.replicas[partition] ?? []
+    const own = replicas.filter((id) => listed.includes(id))
+    const groups = groupsOf(context, layout.replication, spec, own, localRegion)
+    if (i === inForce.length - 1) return groups
+    // An older layout may have fewer replicas, or have lost so many that only the rest can answer.
+    return groups.map((group) => ({
+      ...group,
+      needed: Math.min(group.needed, group.replicas.length)
+    }))
+  })
+}
+
+/** Errors: `bad_parameter` for a number outside 1 to N. */
+export function checkQuorum(
+  parameter: 'r' | 'w',
+  spec: QuorumSpec | null,
+  replication: Replication
+): void {
+  if (typeof spec !== 'number') return
   const total = replicaCount(replication)
-  if (typeof spec === 'number') {
-    if (spec >= 1 && spec <= total) return [{ replicas, needed: spec }]
-    const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
-    throw new AnnealError('bad_parameter', message, { parameter })
-  }
+  if (spec >= 1 && spec <= total) return
+  const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
+  throw new AnnealError('bad_parameter', message, { parameter })
+}
+
+/** The quorum over the replicas of one layout. */
+export function groupsOf(
+  { regionOf }: CoordinatorContext,
+  replication: Replication,
+  spec: QuorumSpec,
+  replicas: readonly string[],
+  localRegion: string
+): Quorum {
+  if (typeof spec === 'number') return [{ replicas, needed: spec }]
+  const total = replicaCount(replication)
   if (spec === 'one') return [{ replicas, needed: 1 }]
   if (spec === 'all') return [{ replicas, needed: total }]
   if (spec === 'quorum' || 'n' in replication) return [{ replicas, needed: majority(total) }]

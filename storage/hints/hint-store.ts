@@ -116,8 +116,13 @@ export class HintStore {
   }
 
   /** Like `put`, but the caller stages the change, synchronously. Null if the target is full. */
-  change(target: string, key: ObjectKey, versions: Versions): SystemRowChange | null {
-    const { clock, bytesPerTargetMax, modeOf, partitionOf } = this.#options
+  change(
+    target: string,
+    key: ObjectKey,
+    versions: Versions,
+    bytesPerTargetMax = this.#options.bytesPerTargetMax
+  ): SystemRowChange | null {
+    const { clock, modeOf, partitionOf } = this.#options
     const held = this.get(target, key)
     const merged = merge(held?.versions ?? [], versions, modeOf(key))
     const storedMs = held?.storedMs ?? toStoredMs(clock.now())

@@ -3,9 +3,9 @@ import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
 import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { BucketTable } from '../../ring/bucket-table.ts'
 import {
   type ClusterMetadata,
+  emptyMetadata,
   mergeMetadata,
   metadataDigest,
   validateMetadata
@@ -133,8 +133,8 @@ export function handshakeTarget(seed: string): FuzzTarget {
 }
 
 const ours: ClusterMetadata = {
+  ...emptyMetadata,
   members: new Map(['a', 'b', 'c'].map((id) => [id, memberOf(id, { version: 2, zone: id })])),
-  buckets: BucketTable.empty,
   sealed: true,
   ids: ['0123456789abcdef0123456789abcdef']
 }

@@ -15,6 +15,7 @@ const layers = [
   ['dashboard', 'bench'],
   ['server/http'],
   ['server/node'],
+  ['server/topology'],
   ['server/requests'],
   ['server/replica'],
   ['server/peers'],

@@ -273,6 +273,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const ingest = new Ingest({
+    roleIn: () => 'filled',
     ...common,
     watermarks: life.rules.checkWatermarkOnIngest ? watermarks : unwatched(watermarks),
     startupGate: openGate,

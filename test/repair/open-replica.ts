@@ -94,6 +94,7 @@ export async function openReplica(
     log: silent,
     partitions: 1,
     watermarks,
+    roleIn: () => 'filled',
     startupGate: openGate,
     quarantine,
     peerCheck,

@@ -6,6 +6,14 @@ import type {
   Member,
   QuorumSpec
 } from '../../ring/cluster-metadata.ts'
+import {
+  type Layout,
+  layoutStates,
+  mergeLayouts,
+  nothingStaged,
+  type Staged,
+  type Step
+} from '../../ring/layout.ts'
 
 /** A member with defaults for the fields that a test leaves out. */
 export function memberOf(id: string, fields: Partial<Member> = {}): Member {
@@ -18,8 +26,6 @@ export function memberOf(id: string, fields: Partial<Member> = {}): Member {
     zone: '',
     region: '',
     weight: 1,
-    joinedAt: 0,
-    removedAt: 0,
     ...fields
   }
 }
@@ -40,7 +46,7 @@ const memberRecords: fc.Arbitrary<Member> = fc
     {
       id: fc.constantFrom('a', 'b', 'c', 'd'),
       version: fc.integer({ min: 0, max: 3 }),
-      state: fc.constantFrom('joining', 'normal', 'leaving', 'removed'),
+      state: fc.constantFrom('joining', 'normal', 'leaving', 'removed', 'left'),
       http: fc.constantFrom('h1', 'h2'),
       peer: fc.constantFrom('p1', 'p2'),
       zone: fc.constantFrom('', 'z1', 'z2'),
@@ -81,6 +87,67 @@ export const clusterIds: fc.Arbitrary<readonly string[]> = fc
   .subarray(['a', 'b', 'c', 'd'], { maxLength: 3 })
   .map((digits) => digits.map((digit) => digit.repeat(32)))
 
+const threeReplicas = { n: 3 }
+
+/** A layout with defaults for the fields that a test leaves out. Its one partition is on all members. */
+export function layoutOf(
+  number: number,
+  ids: readonly string[],
+  fields: Partial<Layout> = {}
+): Layout {
+  return {
+    number,
+    id: `layout ${number}`,
+    parent: `layout ${number - 1}`,
+    state: number === 0 ? 'settled' : 'announced',
+    steps: [],
+    dead: [],
+    members: ids.map((id) => ({ id, zone: '', region: '', weight: 1 })),
+    replication: threeReplicas,
+    replicas: [ids],
+    startedMs: 0,
+    finishedMs: 0,
+    rowsMoved: 0,
+    bytesMoved: 0,
+    ...fields
+  }
+}
+
+const steps: readonly Step[] = [
+  { action: 'join', node: 'd' },
+  { action: 'leave', node: 'c' },
+  { action: 'remove', node: 'a', force: true },
+  { action: 'replace', node: 'b', by: 'e' },
+  { action: 'set', node: 'a', zone: '', weight: 2 },
+  { action: 'replicas', replicas: 5 }
+]
+
+const changes = [
+  layoutOf(1, ['a', 'b', 'd'], { steps }),
+  layoutOf(1, ['b', 'c'], { id: 'rival', dead: ['a'] }),
+  layoutOf(2, ['a', 'b', 'c'], { steps: [{ action: 'cancel' }] })
+]
+
+/** Some of the same few layouts, in any state. */
+export const layoutLists: fc.Arbitrary<readonly Layout[]> = fc
+  .array(fc.tuple(fc.constantFrom(...changes), fc.constantFrom(...layoutStates), fc.nat(2)), {
+    maxLength: 3
+  })
+  .map((picked) => picked.map(([layout, state, rowsMoved]) => ({ ...layout, state, rowsMoved })))
+  .map((known) => (known.length === 0 ? [] : mergeLayouts([layoutOf(0, ['a', 'b', 'c'])], known)))
+
+const stagedSteps: fc.Arbitrary<Staged> = fc.oneof(
+  fc.constant(nothingStaged),
+  fc.record(
+    {
+      version: fc.constantFrom(1, 2),
+      writer: fc.constantFrom('a', 'b'),
+      steps: fc.subarray([...steps])
+    },
+    plain
+  )
+)
+
 /** Valid metadata. */
 export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
   {
@@ -89,7 +156,10 @@ export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
       .map((members) => new Map(members.map((member) => [member.id, member]))),
     buckets: bucketTables,
     sealed: fc.boolean(),
-    ids: clusterIds
+    ids: clusterIds,
+    replication: fc.constantFrom(null, threeReplicas),
+    layouts: layoutLists,
+    staged: stagedSteps
   },
   plain
 )

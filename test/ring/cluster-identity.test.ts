@@ -10,6 +10,7 @@ import {
   validateClusterIds
 } from '../../ring/cluster-identity.ts'
 import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
+import { emptyMetadata } from '../../ring/cluster-metadata.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
 import { documents, memberOf } from './arbitraries.ts'
 
@@ -19,9 +20,8 @@ const idOf = (number: number) => number.toString(16).padStart(32, '0')
 function founderOf(number: number): ClusterMetadata {
   const member = memberOf(`n${number}`)
   return {
+    ...emptyMetadata,
     members: new Map([[member.id, member]]),
-    buckets: BucketTable.empty,
-    sealed: false,
     ids: [idOf(number)]
   }
 }

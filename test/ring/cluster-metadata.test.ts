@@ -136,10 +136,9 @@ describe('the digest of cluster metadata', () => {
     fc.assert(
       fc.property(documents, (metadata) => {
         const turned = {
+          ...metadata,
           members: new Map([...metadata.members].reverse()),
-          buckets: BucketTable.of([...metadata.buckets].reverse()),
-          sealed: metadata.sealed,
-          ids: metadata.ids
+          buckets: BucketTable.of([...metadata.buckets].reverse())
         }
         assert.equal(metadataDigest(turned), metadataDigest(metadata))
       })
@@ -151,7 +150,7 @@ describe('the digest of cluster metadata', () => {
   })
 
   it('changes with every single field', () => {
-    const before = metadataDigest(documentWith(memberOf('a', { state: 'removed', removedAt: 9 })))
+    const before = metadataDigest(documentWith(memberOf('a', { state: 'removed' })))
     const changes: readonly Partial<Member>[] = [
       { version: 2 },
       { state: 'leaving' },
@@ -159,12 +158,10 @@ describe('the digest of cluster metadata', () => {
       { peer: 'other' },
       { zone: 'other' },
       { region: 'other' },
-      { weight: 2 },
-      { joinedAt: 1 },
-      { removedAt: 8 }
+      { weight: 2 }
     ]
     for (const change of changes) {
-      const changed = memberOf('a', { state: 'removed', removedAt: 9, ...change })
+      const changed = memberOf('a', { state: 'removed', ...change })
       assert.notEqual(metadataDigest(documentWith(changed)), before, JSON.stringify(change))
     }
   })
@@ -211,12 +208,6 @@ describe('validating cluster metadata', () => {
     ['a line break', hostileMember({ http: 'a\nb' }), /its http/],
     ['an endless address', hostileMember({ peer: 'x'.repeat(300) }), /its peer/],
     ['a missing region', hostileMember({ region: undefined }), /its region/],
-    ['a normal member that was removed', hostileMember({ removedAt: 3 }), /it is normal, yet/],
-    [
-      'a member removed before it joined',
-      hostileMember({ state: 'removed', joinedAt: 5, removedAt: 5 }),
-      /before it joined/
-    ],
     [
       'a member under the id of another',
       { ...empty, members: new Map([['b', memberOf('a')]]) },
@@ -250,14 +241,14 @@ describe('validating cluster metadata', () => {
 
   it('accepts the merge of nodes that each reached the local limit', () => {
     const all = ['a', 'b', 'c', 'd'].map((name) => ({
+      ...empty,
       members: membersNamed(name, membersMax),
       buckets: bucketsNamed(name, bucketRecordsMax),
-      sealed: true,
-      ids: []
+      sealed: true
     }))
     const { members, buckets } = all.reduce(mergeMetadata, empty)
     assert.deepEqual([members.size, buckets.size], [4 * membersMax, 16 * bucketsMax])
-    validateMetadata({ members, buckets, sealed: true, ids: [] })
+    validateMetadata({ ...empty, members, buckets, sealed: true })
   })
 
   it('at the decoding limit, a merge drops new records but updates existing ones', () => {

@@ -10,7 +10,7 @@ import {
   PongSchema
 } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
-import { metadataDigest } from '../../ring/cluster-metadata.ts'
+import { emptyMetadata, metadataDigest } from '../../ring/cluster-metadata.ts'
 import { decodeColdBody, encodeColdBody } from '../../wire/cold-codec.ts'
 import { memberOf } from '../ring/arbitraries.ts'
 
@@ -24,9 +24,7 @@ const member = {
   state: 'normal',
   http: 'h:1',
   peer: 'p:1',
-  weight: 1,
-  joinedAt: 0n,
-  removedAt: 0n
+  weight: 1
 }
 
 describe('cluster metadata from a peer', () => {
@@ -38,6 +36,7 @@ describe('cluster metadata from a peer', () => {
 
   test('keeps its digest through a round trip', () => {
     const metadata = {
+      ...emptyMetadata,
       members: new Map([['n1', memberOf('n1', { zone: 'größer', weight: 3 })]]),
       buckets: BucketTable.of([
         [

@@ -96,7 +96,10 @@ export class LeafRepair {
       if (round === 'first') this.#matching.push(leaf)
       return []
     }
-    const { connectedSinceMs, table } = spec
+    const { table } = spec
+    // No difference is young until one pass has brought all writes of earlier ring epochs.
+    const shipsAll = spec.catchesUp && !progress.hasHadWholePass
+    const connectedSinceMs = shipsAll ? Number.POSITIVE_INFINITY : spec.connectedSinceMs
     const transfers = planTransfers(difference, { replica, session, nowMs, connectedSinceMs })
     if (transfers.length === 0 && collectable.length === 0) {
       progress.obstacle = 'rows differ although neither replica lacks a version'

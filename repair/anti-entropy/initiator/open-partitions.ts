@@ -3,6 +3,7 @@ import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1
 import { encodeRanges } from '../columns.ts'
 import { check, rootBytes } from '../messages.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
+import { peerIsUnfilled } from '../session-outcome.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
 import type { Trees } from '../tree-nodes.ts'
 import type { PartitionProgress } from './partition-progress.ts'
@@ -35,20 +36,27 @@ export async function openPartitions(
   for (const partition of partitions) {
     const [progress, tree] = [context.progressOf(partition), trees.get(partition)]
     if (tree === undefined) progress.end('later', 'the tree of this node is not loaded yet')
-    else progress.startPass(tree.keys)
+    else if (replica.isUnfilled(partition) && !spec.catchesUp) {
+      trees.delete(partition)
+      progress.end('later', 'this node is still being filled')
+    } else progress.startPass(tree.keys)
   }
   if (trees.size === 0) return noDifferences
 
   const mayStream = (partition: number) => !spec.dryRun && context.progressOf(partition).mayStream
+  // A new replica gets the writes of clients from the start, so it is never quite empty.
+  const isEmpty = ({ partition, keys }: PartitionSnapshot) =>
+    keys === 0 || (replica.isUnfilled(partition) && !context.progressOf(partition).hasHadWholePass)
   const table = { kind: 'table', name: spec.table, partitions: [] } as const
   const value = {
     nowMs: BigInt(Math.floor(nowMs)),
     graceMs: BigInt(replica.graceMs),
     offers: encodeOffers([table, ...filterOffers(offers, (partition) => trees.has(partition))]),
     partitionRanges: encodeRanges([...trees.keys()]),
-    roots: [...trees.values()].map(({ partition, keys, root }) =>
-      keys === 0 && mayStream(partition) ? noBytes : root.subarray(0, rootBytes)
+    roots: [...trees.values()].map((tree) =>
+      isEmpty(tree) && mayStream(tree.partition) ? noBytes : tree.root.subarray(0, rootBytes)
     ),
+    catchesUp: spec.catchesUp === true,
     noStreamRanges: encodeRanges([...trees.keys()].filter((partition) => !mayStream(partition)))
   }
   const response = await context.request({ case: 'open', value })
@@ -57,12 +65,17 @@ export async function openPartitions(
     return noDifferences
   }
   context.facts.opened(response.value, nowMs)
-  const { differing, empty, pushed } = applyStatuses(context, trees, response.value)
+  const { differing, empty, pushed } = applyStatuses(context, trees, response.value, value.roots)
   const pulled = await stillEmpty(context, empty)
   return { leaves: await descend(context, differing, response.value.childDigests), pulled, pushed }
 }
 
-function applyStatuses(context: SessionContext, trees: Trees, response: OpenResponse) {
+function applyStatuses(
+  context: SessionContext,
+  trees: Trees,
+  response: OpenResponse,
+  roots: readonly Uint8Array[]
+) {
   check(response.statuses.length === trees.size, 'the response is about other partitions')
   const differing = new Map<number, PartitionSnapshot>()
   const empty: PartitionProgress[] = []
@@ -73,7 +86,8 @@ function applyStatuses(context: SessionContext, trees: Trees, response: OpenResp
     progress.expectRows(0)
     switch (response.statuses[i]) {
       case RootStatus.EQUAL:
-        progress.phase = 'equal'
+        if (roots[i]?.length === 0 && tree.keys > 0) compareInstead(progress)
+        else progress.phase = 'equal'
         break
       case RootStatus.DIFFERENT:
         differing.set(tree.partition, tree)
@@ -88,6 +102,12 @@ function applyStatuses(context: SessionContext, trees: Trees, response: OpenResp
         break
       case RootStatus.BUSY:
         progress.end('busy', 'the peer is comparing the partition with another node')
+        break
+      case RootStatus.UNFILLED:
+        progress.end('later', peerIsUnfilled)
+        break
+      case RootStatus.BEHIND:
+        progress.end('later', 'the peer is behind the other replicas')
         break
       default:
         progress.end('later', 'the tree of the peer is not loaded yet')
@@ -104,8 +124,13 @@ async function stillEmpty(context: SessionContext, empty: readonly PartitionProg
   const trees = await context.worker.snapshots(empty.map(({ partition }) => partition))
   return empty.filter((progress, i) => {
     if ((trees[i]?.keys ?? 0) < progress.rowsToStream / 2) return true
-    progress.expectRows(0)
-    progress.restart('clients wrote to both replicas meanwhile')
+    compareInstead(progress)
     return false
   })
+}
+
+function compareInstead(progress: PartitionProgress): void {
+  progress.expectRows(0)
+  progress.mayStream = false
+  progress.restart('clients wrote to both replicas meanwhile')
 }

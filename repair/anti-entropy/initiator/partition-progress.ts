@@ -28,6 +28,8 @@ export class PartitionProgress {
   needsRecheck = false
   /** False once a stream has fallen short. Only a comparison tells collectable rows from unreadable ones. */
   mayStream = true
+  /** A pass has ended in which every row that differed was transferred or young. */
+  hasHadWholePass = false
   /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
   readonly #counters: Counters
@@ -73,6 +75,7 @@ export class PartitionProgress {
   }
 
   endPass(dryRun: boolean): void {
+    this.hasHadWholePass ||= this.#missing === ''
     if (this.obstacle !== '') this.end('differs', this.obstacle)
     else if (dryRun && this.#shipped.differences > 0) this.end('differs', 'a dry run ships nothing')
     else this.phase = this.needsRecheck ? 'again' : 'equal'

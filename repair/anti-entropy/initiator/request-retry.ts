@@ -67,7 +67,8 @@ export async function sendWithRetries(
     })
     if (outcome.kind === 'antiEntropyReply') return outcome
     if (outcome.kind === 'failure' && outcome.code !== 'overloaded') {
-      const code = outcome.code === 'epoch' ? 'not_ready' : outcome.code
+      // Every change of the members causes epoch mismatches. The peer then counts as busy, not as failing.
+      const code = outcome.code === 'epoch' ? 'overloaded' : outcome.code
       throw new AnnealError(code, `${peer}: ${outcome.message}`)
     }
     const reason = outcome.kind === 'noResponse' ? outcome.reason : `unexpected ${outcome.kind}`

@@ -33,6 +33,11 @@ export interface SessionSpec {
   readonly connectedSinceMs: number
   /** Counts differences, but ships and proves nothing. */
   readonly dryRun?: boolean
+  /**
+   * Requires a peer that is not behind, and fetches every write that it had at the start, however young. Only such a
+   * session fills a partition or proves a new layout.
+   */
+  readonly catchesUp?: boolean
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
   /** Receives the partitions that are finished and unlocked while the session continues. */

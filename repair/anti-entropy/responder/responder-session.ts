@@ -32,7 +32,7 @@ import {
   rowsBytesMax
 } from '../messages.ts'
 import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
-import type { PartitionSnapshot, ShippedRow } from '../session-replica.ts'
+import type { PartitionSnapshot, SessionReplica, ShippedRow } from '../session-replica.ts'
 import { type SessionPorts, SessionWorker } from '../session-worker.ts'
 import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
 import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
@@ -119,7 +119,15 @@ export class ResponderSession {
     check(request.roots.length === partitions.length, 'the number of roots is wrong')
     // A session that has ended would never release its locks.
     this.worker.checkRunning()
-    const locked = new Set(locks.take(partitions, this))
+    const abstentions = new Map(
+      partitions.map((p) => [p, abstention(replica, p, request.catchesUp)])
+    )
+    const locked = new Set(
+      locks.take(
+        partitions.filter((p) => !abstentions.get(p)),
+        this
+      )
+    )
     for (const partition of partitions) this.#partitions.delete(partition)
     const offers = replica.offers([...locked], this.report.peer)
     const loaded = (await this.worker.snapshots([...locked])).filter((tree) => tree !== null)
@@ -130,7 +138,8 @@ export class ResponderSession {
 
     const statuses = partitions.map((partition, i) => {
       const tree = trees.get(partition)
-      if (!tree) return locked.has(partition) ? RootStatus.NOT_LOADED : RootStatus.BUSY
+      const unopened = locked.has(partition) ? RootStatus.NOT_LOADED : RootStatus.BUSY
+      if (!tree) return abstentions.get(partition) ?? unopened
       return compareRoots(tree, request.roots[i] ?? noBytes, !noStream.has(partition))
     })
     const having = (status: RootStatus) => partitions.filter((_, i) => statuses[i] === status)
@@ -264,6 +273,12 @@ export class ResponderSession {
   #partitionOf({ key }: ShippedRow): number {
     return partitionOf(key.token, this.#ports.replica.partitionCount)
   }
+}
+
+/** A replica that may hold deleted values fills no other. Two such replicas would confirm those values to each other. */
+function abstention(replica: SessionReplica, partition: number, catchesUp: boolean) {
+  if (replica.isUnfilled(partition)) return RootStatus.UNFILLED
+  return catchesUp && replica.isBehind(partition) ? RootStatus.BEHIND : null
 }
 
 function compareRoots(tree: PartitionSnapshot, theirs: Uint8Array, mayStream: boolean): RootStatus {

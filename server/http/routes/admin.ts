@@ -3,6 +3,7 @@ import { inspectionSchema, ringSchema, statusSchema } from '../../../api/admin.t
 import { json, operation, optionalFields } from '../../../api/common.ts'
 import { keyParams } from '../../../api/data.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
+import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
 import type { App } from '../response.ts'
@@ -34,7 +35,7 @@ export function registerAdminRoutes(app: App, node: Node): void {
     const partitions = Array.from({ length: ring.partitions }, (_, id) => ({
       id,
       replicas: ring.replicas(id),
-      pending: []
+      pending: ring.pending(id)
     }))
     return { epoch: ring.epoch, partitions }
   })
@@ -53,11 +54,11 @@ export function registerAdminRoutes(app: App, node: Node): void {
 
 function describeStatus(node: Node) {
   const { cluster, peers, config, release, repair, clock } = node
-  const members = [...cluster.metadata.members.values()]
-    .sort((a, b) => (a.id < b.id ? -1 : 1))
+  const members = cluster.members
+    .filter((member) => member.id === node.id || isPresent(member))
     .map(({ id, http, peer, zone, region, weight, state }) => {
       const up = id === node.id || peers.isUp(id)
-      return { id, http, peer, zone, region, weight, state, up }
+      return { id, http, peer, zone, region, weight, state, waiting: cluster.isWaiting(id), up }
     })
   return {
     node: {

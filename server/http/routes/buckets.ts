@@ -1,8 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Type } from 'typebox'
 import { empty, json, nullable, operation, optionalFields, text } from '../../../api/common.ts'
-import { bucketParams as params, quorumText } from '../../../api/data.ts'
-import { replicaTotal } from '../../../config/replicas-setting.ts'
+import { bucketParams as params, quorumText, replicasCeiling } from '../../../api/data.ts'
 import type { Config } from '../../../config/schema.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
@@ -59,8 +58,8 @@ function describe(bucket: string, { conflict, ttlSeconds, r, w }: BucketProperti
 }
 
 function bucketSchemas(config: Config) {
-  const asText = quorumText(config)
-  const asNumber = Type.Integer({ minimum: 1, maximum: replicaTotal(config.replication) })
+  const asText = quorumText(replicasCeiling(config))
+  const asNumber = Type.Integer({ minimum: 1, maximum: replicasCeiling(config), title: 'Replicas' })
   const quorum = Type.Union([asNumber, Type.String(asText), Type.Null()], {
     'x-takes': asText['x-takes']
   })
@@ -77,7 +76,7 @@ function bucketSchemas(config: Config) {
   const one = { 200: json('The properties', bucket) }
   const all = { 200: json('The buckets', Type.Object({ buckets: Type.Array(bucket) })) }
   const errors = ['bad_key', 'not_ready', 'overloaded', 'quorum_unavailable', 'disk_full'] as const
-  const putErrors = [...errors, 'bad_body', 'value_too_large'] as const
+  const putErrors = [...errors, 'bad_body', 'bad_parameter', 'value_too_large'] as const
   return {
     list: operation('buckets', 'List the buckets with non-default properties', all),
     get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),

@@ -1,4 +1,7 @@
 import fastifySwagger from '@fastify/swagger'
+import { quorumText, replicasCeiling } from '../../../api/data.ts'
+import { replicaCount } from '../../../ring/replication.ts'
+import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 
 const description =
@@ -11,7 +14,8 @@ const tags = [
 ]
 
 /** `/openapi.json`: describes the routes that are registered after this call. */
-export async function registerOpenApi(app: App, version: string): Promise<void> {
+export async function registerOpenApi(app: App, node: Node): Promise<void> {
+  const version = node.release
   await app.register(fastifySwagger, {
     openapi: { openapi: '3.1.0', info: { title: 'Anneal', version, description }, tags },
     // The library marks every body as required, but two are optional.
@@ -24,5 +28,19 @@ export async function registerOpenApi(app: App, version: string): Promise<void> 
       return document.openapiObject
     }
   })
-  app.get('/openapi.json', { schema: { hide: true } }, () => app.swagger())
+  app.get('/openapi.json', { schema: { hide: true } }, (_request, reply) =>
+    reply.type('application/json').send(JSON.stringify(app.swagger(), withCurrentQuorums(node)))
+  )
+}
+
+/** Narrows the quorums in the document to the number of replicas, which can change while the node runs. */
+function withCurrentQuorums({ config, cluster }: Node) {
+  const replicas = replicaCount(cluster.ring.replication)
+  const { pattern } = quorumText(replicasCeiling(config))
+  return (_name: string, value: { title?: string } | string | null) => {
+    if (value === pattern) return quorumText(replicas).pattern
+    return typeof value === 'object' && value?.title === 'Replicas'
+      ? { ...value, maximum: replicas }
+      : value
+  }
 }

@@ -6,7 +6,7 @@ import { isLive } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../../wire/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import { keyOf } from '../../replica/object-key.ts'
-import type { CoordinatorContext } from '../coordinator-context.ts'
+import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { failureOf, type ReadFailure } from '../peer-outcome.ts'
 import { isMetBy, type Quorum, type QuorumGroup, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
@@ -104,19 +104,36 @@ export class KeyScan {
   #scanPartitions(scan: Scan, { partition, from }: Cursor, count: number, limit: number) {
     const length = Math.min(count, this.#context.cluster.ring.partitions - partition)
     const slices = Array.from({ length }, (_, i) =>
-      this.#scanPartition(scan, partition + i, i === 0 ? from : noBytes, limit)
+      this.#inOneEpoch(() =>
+        this.#scanPartition(scan, partition + i, i === 0 ? from : noBytes, limit)
+      )
     )
     return Promise.allSettled(slices)
   }
 
+  /** Starts again if the ring has changed meanwhile: answers of two epochs make no quorum. */
+  async #inOneEpoch(scan: () => Promise<Slice>): Promise<Slice> {
+    const { cluster } = this.#context
+    for (let retries = 0; ; retries++) {
+      const { ring } = cluster
+      try {
+        return await scan()
+      } catch (thrown) {
+        if (cluster.ring === ring || retries === epochRetriesMax) throw thrown
+      }
+    }
+  }
+
   async #scanPartition(scan: Scan, partition: number, from: Buffer, limit: number): Promise<Slice> {
     const { cluster, clock } = this.#context
-    const quorum = resolveQuorum(this.#context, 'r', scan.r, cluster.ring.replicas(partition))
+    const { ring } = cluster
+    const quorum = resolveQuorum(this.#context, 'r', scan.r, partition, ring.replicas(partition))
     const range = { bucket: scan.bucket, prefix: scan.prefix, partition, from, limit }
     const request = { kind: 'listKeys', ...range, nowMs: clock.now(), hintsFor: '' } as const
     // Hints come first, so a hint that is delivered in between is found on its replica.
     const hints = await this.#askHintHolders(scan, quorum, request)
     const rows = await this.#askQuorum(scan, quorum, request)
+    if (cluster.ring !== ring) throw new AnnealError('not_ready', 'the members have changed; retry')
     const { byRow, next } = alignSlices([...hints, ...rows])
     const keys: ListedKey[] = []
     let hasRead = false
@@ -159,7 +176,7 @@ export class KeyScan {
 
   async #askQuorum(scan: Scan, quorum: Quorum, request: ListKeysRequest): Promise<Slice[]> {
     const context = this.#context
-    const replicas = quorum.flatMap((group) => group.replicas)
+    const replicas = [...new Set(quorum.flatMap((group) => group.replicas))]
     if (!isMetBy(quorum, context.isUp)) {
       throw quorumUnavailable(context, 'read', replicas, shortfall(quorum, context.isUp))
     }

@@ -63,6 +63,8 @@ export interface ReadContext extends CoordinatorContext {
  */
 type ReadState = 'collecting' | 'verifying' | 'repairing' | 'answered' | 'restarted'
 
+const otherEpoch: ReadAnswer = { kind: 'epoch' }
+
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
 export class ReadOperation {
   readonly #context: ReadContext
@@ -178,7 +180,9 @@ export class ReadOperation {
 
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
     const read = { node, fallback, key: this.#key, deadlineMs: this.#deadlineMs, own: this.#own }
-    this.#context.reader.read(read, (answer) => {
+    this.#context.reader.read(read, (given) => {
+      // Answers of two epochs make no quorum.
+      const answer = this.#context.cluster.ring === this.#plan.ring ? given : otherEpoch
       if (answer.kind === 'epoch' && this.#isUndecided && this.#restarts < epochRetriesMax) {
         this.#restart(node)
       } else if (this.#state !== 'restarted') done(answer)
@@ -187,9 +191,12 @@ export class ReadOperation {
 
   /** Merges cluster metadata with the peer, then reads again from the replicas of the new ring. */
   #restart(peer: string): void {
-    const { peers } = this.#context
+    const { peers, cluster } = this.#context
     this.#finish('restarted')
-    const merged = new Promise<void>((done) => peers.gossipMetadata(peer, this.#leftMs(), done))
+    const merged = new Promise<void>((done) => {
+      if (cluster.ring === this.#plan.ring) peers.gossipMetadata(peer, this.#leftMs(), done)
+      else done()
+    })
     const readAgain = () => new ReadOperation(this.#context, this.#key, this.#options, this).run()
     this.#result.resolve(merged.then(readAgain))
   }

@@ -1,4 +1,5 @@
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { Fallbacks } from '../fallbacks.ts'
@@ -11,6 +12,7 @@ export class ReadPlan {
   /** Fastest first. */
   readonly replicas: readonly string[]
   readonly quorum: Quorum
+  readonly ring: Ring
   readonly hintHolders: ReadonlyMap<string, readonly string[]> | null
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
@@ -24,11 +26,13 @@ export class ReadPlan {
     this.#context = context
     this.#key = key
     this.#sloppy = sloppy && context.hints !== null
-    this.hintHolders = hintHoldersOf(context, context.partitionOf(key))
-    const replicas = context.replicasOf(key)
+    this.ring = context.cluster.ring
+    const partition = context.partitionOf(key)
+    this.hintHolders = hintHoldersOf(context, partition)
+    const replicas = this.ring.replicas(partition)
     const down = replicas.filter((id) => !context.isUp(id))
     this.replicas = cheapestFirst(replicas, (id) => (down.includes(id) ? 6 : this.#costOf(id)))
-    this.quorum = resolveQuorum(context, 'r', r, this.replicas)
+    this.quorum = resolveQuorum(context, 'r', r, partition, this.replicas)
     for (const replica of down) this.assignFallback(replica)
     const canAnswer = (id: string) => !down.includes(id) || this.hasFallback(id)
     if (isMetBy(this.quorum, canAnswer)) return

@@ -126,7 +126,7 @@ export class ReadTally {
     if (answer.versions.length > 0) this.#copies.push({ replica, answer, isHint: true })
   }
 
-  /** The replicas that were not asked yet and whose region still lacks answers. */
+  /** The replicas that were not asked yet and whose group still lacks answers. */
   spares(): string[] {
     const unmet = this.#quorum.filter((group) => !isMetBy([group], this.#counts))
     const helps = (id: string) => unmet.some(({ replicas }) => replicas.includes(id))
@@ -235,8 +235,10 @@ export class ReadTally {
     const missing: string[] = []
     for (const { replicas, needed } of this.#quorum) {
       let lacking = needed
-      for (const id of replicas) if (this.#asked.has(id) && this.#mayCount(id)) lacking--
-      for (const id of replicas) if (!this.#asked.has(id) && lacking-- > 0) missing.push(id)
+      // The groups of two layouts overlap, so a replica may be chosen already.
+      const isAsked = (id: string) => this.#asked.has(id) || missing.includes(id)
+      for (const id of replicas) if (isAsked(id) && this.#mayCount(id)) lacking--
+      for (const id of replicas) if (!isAsked(id) && lacking-- > 0) missing.push(id)
     }
     return missing
   }

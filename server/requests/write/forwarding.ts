@@ -31,14 +31,18 @@ import type { WriteOptions, WriteResult } from './write-operation.ts'
 /** After a process pause, a node refuses forwarded writes that are older than this. */
 const ageAfterPauseMsMax = 1000
 
-/** A replica that is behind may hold deleted versions, so it must not return its object. */
+/**
+ * A replica that is behind may hold deleted versions, so it must not return its object. One that is not filled yet
+ * coordinates nothing.
+ */
 export function mayCoordinate(
   { accepts, ingest }: CoordinatorContext,
   key: ObjectKey,
   write: Write,
   { returnObject }: WriteOptions
 ): boolean {
-  return accepts(kindOfWrite(write)) && !(returnObject && ingest.isBehind(key, null))
+  if (!accepts(kindOfWrite(write)) || ingest.isUnfilled(key)) return false
+  return !(returnObject && ingest.isBehind(key, null))
 }
 
 /**
@@ -86,7 +90,7 @@ export async function forwardWrite(
   }
   if (refusal !== null) throw refusal
   const replicas = replicasOf(key)
-  const quorum = resolveQuorum(context, 'w', options.w, replicas)
+  const quorum = resolveQuorum(context, 'w', options.w, context.partitionOf(key), replicas)
   throw notStored(writeUnavailable(context, { kind, replicas, quorum, counts: () => false }))
 }
 

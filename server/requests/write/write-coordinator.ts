@@ -12,7 +12,7 @@ import { isMetBy, resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { acceptForwarded, forwardWrite, mayCoordinate, toResponse } from './forwarding.ts'
-import { notStored, startedTooLate, timedOutBeforeStart } from './write-errors.ts'
+import { notStored, ringChanged, startedTooLate, timedOutBeforeStart } from './write-errors.ts'
 import {
   WriteOperation,
   type WriteOptions,
@@ -101,8 +101,12 @@ export class WriteCoordinator {
   #plan(key: ObjectKey, kind: WriteKind, options: WriteOptions, asFallback: boolean): WritePlan {
     const context = this.#context
     const { selfId, peers, hints, isUp } = context
-    const replicas = context.replicasOf(key)
-    const quorum = resolveQuorum(context, 'w', options.w, replicas, options.localRegion)
+    const { ring } = context.cluster
+    const partition = context.partitionOf(key)
+    const replicas = ring.replicas(partition)
+    // The ring may have changed while the write waited.
+    if (replicas.includes(selfId) === asFallback) throw ringChanged(selfId)
+    const quorum = resolveQuorum(context, 'w', options.w, partition, replicas, options.localRegion)
     const acceptsWrites = (id: string) => id === selfId || peers.accepts(id, kind)
     const allAccept = replicas.every(acceptsWrites)
     let handoff: FallbackPlan | null = null
@@ -115,7 +119,7 @@ export class WriteCoordinator {
     if (!isMetBy(quorum, counts)) {
       throw notStored(writeUnavailable(context, { kind, replicas, quorum, counts }))
     }
-    return { key, kind, options, replicas, quorum, acceptsWrites, asFallback, handoff }
+    return { key, kind, options, ring, replicas, quorum, acceptsWrites, asFallback, handoff }
   }
 
   /** Creates the new version and stages it, in one batch with the hints that this node keeps. */

@@ -17,6 +17,11 @@ export function startedTooLate(node: string): AnnealError {
   return new AnnealError('overloaded', message, { stored: false })
 }
 
+export function ringChanged(node: string): AnnealError {
+  const message = `the members changed before node ${node} started the write: nothing was written; retry`
+  return new AnnealError('not_ready', message, { stored: false })
+}
+
 export function isStartedTooLate(thrown: unknown): boolean {
   if (!(thrown instanceof AnnealError)) return false
   return thrown.code === 'overloaded' && thrown.details['stored'] === false

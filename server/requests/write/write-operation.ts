@@ -2,6 +2,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import { replicaCount } from '../../../ring/replication.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
@@ -52,6 +54,7 @@ export interface WritePlan {
   readonly key: ObjectKey
   readonly kind: WriteKind
   readonly options: WriteOptions
+  readonly ring: Ring
   readonly replicas: readonly string[]
   readonly quorum: Quorum
   readonly acceptsWrites: ReplicaFilter
@@ -69,7 +72,7 @@ type WriteState = 'replicating' | 'answered'
 
 /** The history of a replica that did not acknowledge at the first attempt. */
 interface Retries {
-  /** At most `epochRetriesMax`. */
+  /** Sends to it again in the same epoch. At most `epochRetriesMax`. */
   epochs: number
   /** At most `fallbacksTriedMax`. */
   fallbacks: number
@@ -84,7 +87,9 @@ export class WriteOperation {
   readonly #context: CoordinatorContext
   readonly #plan: WritePlan
   readonly #staged: StagedWrite
-  readonly #tally: WriteTally
+  /** The ring whose acknowledgements `#tally` counts. `#restart` replaces both. */
+  #ring: Ring
+  #tally: WriteTally
   readonly #deadlineMs: number
   /** One object for all replicas, so that it is encoded once. */
   readonly #replicate: ReplicateRequest
@@ -109,6 +114,7 @@ export class WriteOperation {
     this.#context = context
     this.#plan = plan
     this.#staged = staged
+    this.#ring = plan.ring
     this.#tally = new WriteTally(plan.replicas, plan.quorum)
     this.#deadlineMs = context.clock.monotonic() + plan.options.timeoutMs
     this.#replicate = { kind: 'replicate', bucket, key, object: staged.object, synced: false }
@@ -118,10 +124,11 @@ export class WriteOperation {
 
   run(): Promise<WriteResult> {
     const { replicas, handoff } = this.#plan
+    const tally = this.#tally
     this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
     this.#staged.durable.then(
-      () => this.#onLocalWrite('acknowledged'),
-      () => this.#onLocalWrite('failed')
+      () => this.#onLocalWrite(tally, 'acknowledged'),
+      () => this.#onLocalWrite(tally, 'failed')
     )
     for (const replica of replicas) {
       const fallback = handoff?.fallbacks.get(replica)
@@ -129,13 +136,15 @@ export class WriteOperation {
       else if (!handoff?.down.includes(replica)) this.#send(replica)
       else if (replica !== handoff.own) this.#advance(this.#tally.add(replica, 'failed'))
     }
+    if (this.#ring.filling !== null) this.#sendToPending()
     return this.#result.promise
   }
 
-  #onLocalWrite(answer: 'acknowledged' | 'failed'): void {
+  #onLocalWrite(tally: WriteTally, answer: 'acknowledged' | 'failed'): void {
     const { selfId } = this.#context
     const own = this.#plan.handoff?.own ?? null
     this.#finishStep()
+    if (tally !== this.#tally) return
     if (!this.#plan.asFallback) this.#advance(this.#tally.add(selfId, answer))
     else if (answer === 'acknowledged') {
       this.#advance(this.#tally.addCoordinatorHints())
@@ -145,33 +154,75 @@ export class WriteOperation {
 
   #send(replica: string): void {
     if (replica === this.#context.selfId) return
+    const tally = this.#tally
     this.#request(replica, this.#replicate, (outcome) => {
+      if (tally !== this.#tally) return
       if (outcome.kind === 'acknowledged') {
         this.#context.local.quarantine(this.#plan.key, outcome.quarantined)
         return this.#advance(this.#tally.add(replica, 'acknowledged'))
       }
       const retries = this.#retriesOf(replica)
       retries.failure = outcome
+      if (this.#restartIfOutdated()) return
       if (reasonOf(outcome) === 'epoch' && retries.epochs < epochRetriesMax) {
         retries.epochs++
-        this.#resendOnNewRing(replica)
+        this.#resendAfterGossip(replica)
       } else this.#handOff(replica, outcome)
     })
   }
 
-  /** Merges cluster metadata with the replica. The new ring may add and remove replicas. */
-  #resendOnNewRing(replica: string): void {
-    const { key, options } = this.#plan
+  /** Pending replicas get no hints: the sessions that complete their layout bring what they miss. */
+  #sendToPending(): void {
+    const { partitionOf, peers } = this.#context
+    for (const id of this.#ring.pending(partitionOf(this.#plan.key))) {
+      if (peers.accepts(id, this.#plan.kind)) this.#request(id, this.#replicate, () => {})
+    }
+  }
+
+  /** After a ring epoch mismatch, either the replica or this node learns of a newer ring. */
+  #resendAfterGossip(replica: string): void {
+    const tally = this.#tally
     this.#pending++
     this.#context.peers.gossipMetadata(replica, this.#leftMs(), () => {
-      const before = this.#tally.replicas
-      const now = this.#context.replicasOf(key)
-      this.#tally.replicas = now
-      this.#tally.quorum = resolveQuorum(this.#context, 'w', options.w, now, options.localRegion)
-      this.#unused = null
-      for (const id of now) if (id === replica || !before.includes(id)) this.#send(id)
+      if (tally === this.#tally && !this.#restartIfOutdated()) this.#send(replica)
       this.#finishStep()
     })
+  }
+
+  /**
+   * Replicates the merged object again if the ring has changed, and returns whether it has. No request may be sent for
+   * an outdated tally, because acknowledgements of two epochs make no quorum.
+   */
+  #restartIfOutdated(): boolean {
+    const { cluster, selfId, local, partitionOf } = this.#context
+    const { key, options } = this.#plan
+    if (cluster.ring === this.#ring) return false
+    this.#ring = cluster.ring
+    const partition = partitionOf(key)
+    const replicas = this.#ring.replicas(partition)
+    // The number of replicas may have fallen since the request was checked.
+    const w =
+      typeof options.w === 'number'
+        ? Math.min(options.w, replicaCount(this.#ring.replication))
+        : options.w
+    const quorum = resolveQuorum(this.#context, 'w', w, partition, replicas, options.localRegion)
+    const tally = new WriteTally(replicas, quorum)
+    this.#tally = tally
+    this.#unused = null
+    this.#retries = null
+    const storeHere = async () => {
+      await this.#staged.durable
+      if (!replicas.includes(selfId)) return tally.addCoordinatorHints()
+      const isStored = await local.tryReceive(key, this.#staged.result.versions)
+      return tally.add(selfId, isStored && cluster.ring === this.#ring ? 'acknowledged' : 'failed')
+    }
+    storeHere().then(
+      (decision) => tally === this.#tally && this.#advance(decision),
+      () => this.#advance('failed')
+    )
+    for (const replica of replicas) this.#send(replica)
+    this.#sendToPending()
+    return true
   }
 
   /** Leaves a hint for a replica that missed the write: on a fallback if possible, otherwise here. */
@@ -204,19 +255,24 @@ export class WriteOperation {
   #sendHint(target: string, fallback: string): void {
     const { remoteHints, partitionOf } = this.#context
     const { bucket, key, object } = this.#replicate
+    const tally = this.#tally
     const onOutcome = (outcome: Outcome) => {
       if (outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout') {
         remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
       }
-      if (outcome.kind === 'acknowledged') this.#advance(this.#tally.addFallback(target, fallback))
-      else this.#handOff(target, outcome)
+      if (tally !== this.#tally) return
+      if (outcome.kind === 'acknowledged') this.#advance(tally.addFallback(target, fallback))
+      else if (!this.#restartIfOutdated()) this.#handOff(target, outcome)
     }
     const request = { kind: 'storeHint', bucket, key, object, target } as const
     this.#retriesOf(target).fallbacks++
     this.#pending++
     void this.#staged.durable
       .then(
-        () => this.#request(fallback, request, onOutcome),
+        () => {
+          if (tally !== this.#tally || this.#restartIfOutdated()) return
+          this.#request(fallback, request, onOutcome)
+        },
         () => this.#advance(this.#tally.add(target, 'failed'))
       )
       .then(() => this.#finishStep())

@@ -5,13 +5,12 @@ export type WriteAnswer = 'acknowledged' | 'failed' | 'timeout'
 export type WriteDecision = 'wait' | WriteAnswer
 
 /**
- * Counts the durable acknowledgements of one write and decides whether it has its quorum. Each
- * replica counts once, itself or through a fallback, and no node counts twice.
+ * Counts the durable acknowledgements of one write in one ring epoch, and decides whether it has its quorum.
+ * Each replica counts once, itself or through a fallback, and no node counts twice.
  */
 export class WriteTally {
-  /** Both are replaced if the ring changes during the write. */
-  replicas: readonly string[]
-  quorum: Quorum
+  readonly replicas: readonly string[]
+  readonly quorum: Quorum
   readonly #answers = new Map<string, WriteAnswer>()
   /** Acknowledged hints. No replica and no node appears twice. */
   readonly #hints: { readonly replica: string; readonly node: string }[] = []
@@ -29,7 +28,7 @@ export class WriteTally {
   }
 
   get hinted(): number {
-    return this.#hints.length && this.replicas.filter((id) => this.#isHinted(id)).length
+    return this.#hints.length
   }
 
   /** Whether the replica or its fallback has acknowledged. */
@@ -52,7 +51,7 @@ export class WriteTally {
     return this.#decide()
   }
 
-  /** Records that a coordinator that is not a replica has stored its own hints. */
+  /** Records that a coordinator that is not a replica has stored the write. */
   addCoordinatorHints(): WriteDecision {
     this.#isOnCoordinator = true
     return this.#decide()
@@ -75,11 +74,8 @@ export class WriteTally {
     return this.replicas.some((id) => this.#answers.get(id) === 'acknowledged')
   }
 
-  /** A fallback that became a replica through a ring change counts only as that replica. */
   #isHinted(replica: string): boolean {
-    for (const hint of this.#hints) {
-      if (hint.replica === replica) return !this.replicas.includes(hint.node)
-    }
+    for (const hint of this.#hints) if (hint.replica === replica) return true
     return false
   }
 }

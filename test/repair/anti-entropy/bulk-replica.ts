@@ -231,6 +231,14 @@ export class BulkReplica implements SessionReplica {
   }
 
   heardClock(): void {}
+
+  isUnfilled(): boolean {
+    return false
+  }
+
+  isBehind(): boolean {
+    return false
+  }
   entryDigest(): Uint8Array {
     throw new Error('no version is absent here')
   }

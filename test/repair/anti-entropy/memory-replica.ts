@@ -211,6 +211,14 @@ export class MemoryReplica implements SessionReplica {
 
   heardClock(): void {}
 
+  isUnfilled(): boolean {
+    return false
+  }
+
+  isBehind(): boolean {
+    return false
+  }
+
   async receive(
     rows: readonly ShippedRow[],
     _peer: string,

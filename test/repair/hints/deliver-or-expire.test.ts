@@ -20,13 +20,18 @@ test('a hint goes to its target, or to a majority of the replicas, or stays', ()
       target,
       selfId: 'a',
       replicas,
+      isMajority: (some) => 2 * some.length > replicas.length,
       canTake: (id) => able.includes(id),
       isExpired,
       isHeldHere: () => isHeldHere
     })
     const isReplica = replicas.includes(target)
     if (isReplica && able.includes(target)) {
-      assert.deepEqual(route, { kind: 'deliver', to: [target], needed: 1 }, 'whatever its age')
+      assert.ok(route.kind === 'deliver', 'whatever its age')
+      assert.deepEqual(
+        [route.to, route.isEnough([]), route.isEnough([target])],
+        [[target], false, true]
+      )
       return
     }
     const present = replicas.filter((id) => able.includes(id))
@@ -46,7 +51,8 @@ test('a hint goes to its target, or to a majority of the replicas, or stays', ()
       [...present].sort(),
       'no node receives it twice'
     )
-    const whenGone = holders.length + route.needed
+    const needed = [0, 1, 2, 3].findIndex((count) => route.isEnough(route.to.slice(0, count)))
+    const whenGone = holders.length + needed
     assert.ok(2 * whenGone > replicas.length && 2 * (whenGone - 1) <= replicas.length)
   })
   fc.assert(law, lawRuns(2000))

@@ -67,6 +67,7 @@ class Bench {
       maxAgeMs,
       partitionOf: () => 7,
       replicasOf: () => this.replicas,
+      isMajority: (_key, ids) => 2 * ids.length > this.replicas.length,
       ringEpoch: () => this.epoch,
       canTake: (id) => this.able.has(id),
       send: (to, key, versions, _bytesInFlight, done) => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Log } from '../../../core/ports.ts'
 import { noCounters, type SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import { FilledPartitions } from '../../../repair/moves/filled-partitions.ts'
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
 import type { SessionRequest } from '../../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../../repair/schedule/repair-service.ts'
@@ -72,6 +73,13 @@ function setUp(options: { readonly answer?: Script } = {}) {
     pollMs: 1000,
     log: silent,
     ring,
+    filled: new FilledPartitions(
+      { selfId: 'n1', ring, store: { readMeta: () => null, writeMeta: async () => {} } },
+      false
+    ),
+    newestLayout: () => undefined,
+    refusal: () => null,
+    flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
     isFar: () => false,
     needsUpgrade: () => false,

@@ -6,6 +6,7 @@ export function ownCluster(identity: ClusterIdentity): OwnCluster {
   const placement = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
   return {
     identity,
+    hasLayouts: false,
     directory: { placement, outdatedReason: () => null, isOriginalMember: () => false },
     member: () => undefined,
     seesAllMembers: () => true,

@@ -37,7 +37,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     }),
     ingest,
     facts: new WatermarkFacts(replica.watermarks),
-    isReplica: () => true,
+    roleIn: () => 'filled',
     writesRefused: () => null,
     disk: null,
     modeOf,

@@ -71,23 +71,9 @@ describe('a write with fallbacks', () => {
 
   it('fails if only hints on peers exist and no replica can still answer', () => {
     const tally = new WriteTally(replicas, quorumOf(2))
-    assert.equal(tally.add('a', 'acknowledged'), 'wait')
-    const now = ['b', 'c', 'd']
-    tally.replicas = now
-    tally.quorum = [{ replicas: now, needed: 2 }]
     assert.equal(tally.addFallback('b', 'x'), 'wait')
     assert.equal(tally.addFallback('c', 'y'), 'wait')
-    assert.equal(tally.add('d', 'failed'), 'failed')
-  })
-
-  it('counts a fallback that became a replica only as that replica', () => {
-    const tally = new WriteTally(replicas, quorumOf(2))
-    tally.addFallback('b', 'd')
-    const now = ['a', 'b', 'd']
-    tally.replicas = now
-    tally.quorum = [{ replicas: now, needed: 2 }]
-    assert.equal(tally.add('d', 'acknowledged'), 'wait')
-    assert.equal(tally.add('a', 'acknowledged'), 'acknowledged')
+    assert.equal(tally.add('a', 'failed'), 'failed')
   })
 })
 

@@ -1,0 +1,82 @@
+import type { Ring } from '../../ring/ring.ts'
+import type { Store } from '../../storage/rows/store.ts'
+
+/** What a node is for a partition. An `unfilled` replica lacks the rows from before it became one. */
+export type Role = 'filled' | 'unfilled' | 'none'
+
+interface FilledOptions {
+  readonly selfId: string
+  readonly store: Pick<Store, 'readMeta' | 'writeMeta'>
+  readonly ring: () => Ring
+}
+
+/** What filling has brought to this node for one layout. */
+export interface Moved {
+  readonly layout: string
+  readonly rows: number
+  readonly bytes: number
+}
+
+const row = 'filled-partitions'
+
+/**
+ * The partitions whose rows this node has received. The disk lists the filled ones, so a lost record or a lost disk
+ * makes a replica abstain. It never lets an empty one answer "not found".
+ */
+export class FilledPartitions {
+  readonly #options: FilledOptions
+  /** Null on the founders' ring, where every replica has been one from the start. */
+  #filled: Set<number> | null = null
+  #moved: Moved = { layout: '', rows: 0, bytes: 0 }
+
+  constructor(options: FilledOptions, hasLayouts: boolean) {
+    this.#options = options
+    if (!hasLayouts) return
+    const stored = JSON.parse(options.store.readMeta(row)?.toString() ?? '{}')
+    this.#filled = new Set(this.#heldIn(options.ring(), stored.filled ?? []))
+    this.#moved = stored.moved ?? this.#moved
+  }
+
+  has(partition: number): boolean {
+    return this.#filled === null || this.#filled.has(partition)
+  }
+
+  readonly roleIn = (partition: number): Role => {
+    const { ring, selfId } = this.#options
+    if (!ring().holds(partition, selfId)) return 'none'
+    return this.has(partition) ? 'filled' : 'unfilled'
+  }
+
+  movedFor(layout: string): Moved {
+    return this.#moved.layout === layout ? this.#moved : { layout, rows: 0, bytes: 0 }
+  }
+
+  /** Keeps only the partitions that the next ring gives this node. `hasData`: it knew that the cluster has data. */
+  enter(next: Ring, hasData: boolean): void {
+    const ring = this.#options.ring()
+    const founded = hasData ? Array.from({ length: ring.partitions }, (_, i) => i) : []
+    this.#filled = new Set(this.#heldIn(next, this.#heldIn(ring, [...(this.#filled ?? founded)])))
+    this.#save()
+  }
+
+  /** Call it after the rows and the watermarks of the partitions are staged. */
+  add(partitions: readonly number[], { layout, rows, bytes }: Moved): void {
+    const before = this.movedFor(layout)
+    const news = partitions.filter((partition) => !this.has(partition))
+    if (news.length === 0 && rows === 0) return
+    for (const partition of news) this.#filled?.add(partition)
+    this.#moved = { layout, rows: before.rows + rows, bytes: before.bytes + bytes }
+    this.#save()
+  }
+
+  #heldIn(ring: Ring, partitions: readonly number[]): number[] {
+    return partitions.filter((partition) => ring.holds(partition, this.#options.selfId))
+  }
+
+  // A failed batch stops the node. A change made while the store closes is lost, as in a crash.
+  #save(): void {
+    const content = JSON.stringify({ filled: [...(this.#filled ?? [])], moved: this.#moved })
+    const write = async () => this.#options.store.writeMeta(row, Buffer.from(content))
+    write().catch(() => {})
+  }
+}

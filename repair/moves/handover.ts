@@ -1,0 +1,202 @@
+import { equalBytes } from '../../core/bytes.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import type { Clock } from '../../core/ports.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { isMajorityInForce } from '../../ring/topology.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Row } from '../../storage/rows/row-codec.ts'
+import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import type { HashTrees } from '../../storage/trees/hash-trees.ts'
+import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
+import type { Governor } from '../pacing/governor.ts'
+
+export interface HandoverOptions {
+  readonly selfId: string
+  readonly store: Store
+  readonly trees: HashTrees
+  readonly keeper: Pick<TreeKeeper, 'ready' | 'isReady' | 'verify'>
+  readonly hints: Pick<HintStore, 'change' | 'countFor' | 'isReady'>
+  readonly governor: Pick<Governor, 'budget' | 'pace'>
+  readonly clock: Clock
+  readonly pollMs: number
+  readonly ring: () => Ring
+  /** False while this node may not know the cluster's ring. */
+  readonly isRingKnown: () => boolean
+  /** Asks a replica which leaves it has too. Resolves with null if it does not answer. */
+  readonly compare: (
+    peer: string,
+    partition: number,
+    digests: Uint8Array
+  ) => Promise<readonly boolean[] | null>
+}
+
+/** A partition whose leaves were compared in the present epoch. */
+interface Compared {
+  /** By leaf: whether a majority of the replicas has the same rows. */
+  readonly isSafe: readonly boolean[]
+  /** The row key at which to continue. */
+  from: Buffer | null
+}
+
+const leafDigestBytes = 8
+const rowsPerSlice = 64
+/** The time after which the task returns, so that a stopping node need not wait for it. */
+const runMsMax = 500
+const hintsMax = 16_384
+const pendingBytesMax = 1024 * 1024
+
+/**
+ * Empties the partitions that this node is no replica of, whatever brought their rows here. A row may be the last copy
+ * of a write, so it is deleted only if a majority of the replicas has the same leaf. Any other row becomes a hint for
+ * this node, which hint delivery then sends to the replicas.
+ */
+export class Handover {
+  readonly #options: HandoverOptions
+  #ring: Ring | null = null
+  readonly #compared = new Map<number, Compared>()
+  /** What holds the partitions up; empty if they make progress. */
+  problem = ''
+  /** Since the node started. */
+  rowsDeleted = 0
+
+  constructor(options: HandoverOptions) {
+    this.#options = options
+  }
+
+  /** The partitions of other replicas in which this node may have rows. */
+  get leftovers(): number[] {
+    const { selfId, trees, keeper } = this.#options
+    const ring = this.#options.ring()
+    return Array.from({ length: ring.partitions }, (_, partition) => partition).filter(
+      (partition) =>
+        !ring.holds(partition, selfId) &&
+        (trees.keysIn(partition) !== 0 || !keeper.isReady(partition))
+    )
+  }
+
+  /** Whether every leftover row has reached the replicas. Reports do not cover the hints that such rows became. */
+  get isFinished(): boolean {
+    const { selfId, hints } = this.#options
+    return hints.isReady && hints.countFor(selfId) === 0 && this.leftovers.length === 0
+  }
+
+  /** A background task. */
+  readonly run = async (): Promise<number> => {
+    const { clock, pollMs, isRingKnown, governor } = this.#options
+    const ring = this.#options.ring()
+    if (ring !== this.#ring) this.#compared.clear()
+    this.#ring = ring
+    this.problem = ''
+    const { leftovers } = this
+    if (leftovers.length === 0 || !isRingKnown() || governor.pace.state === 'paused') return pollMs
+    const endMs = clock.monotonic() + runMsMax
+    const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
+    // All comparisons come first: with every write to the replicas, one more leaf differs.
+    for (const partition of leftovers.filter((one) => !this.#compared.has(one))) {
+      if (mayGoOn()) await this.#compare(ring, partition)
+      else if (this.problem === '') return 0
+    }
+    for (const [partition, compared] of this.#compared) {
+      while (this.#compared.has(partition) && this.#hasRoom) {
+        await this.#emptySlice(ring, partition, compared)
+        if (!mayGoOn()) return 0
+      }
+    }
+    return pollMs
+  }
+
+  get #hasRoom(): boolean {
+    return this.#options.hints.countFor(this.#options.selfId) < hintsMax
+  }
+
+  async #compare(ring: Ring, partition: number): Promise<void> {
+    const { keeper, trees, compare } = this.#options
+    await keeper.ready(partition)
+    const digests = leafDigests(trees, partition)
+    const replicas = ring.replicas(partition)
+    const answers = await Promise.all(replicas.map((id) => compare(id, partition, digests)))
+    const isMajority = (has: (equal: readonly boolean[] | null) => boolean) =>
+      replicas.length > 0 &&
+      isMajorityInForce(
+        ring,
+        partition,
+        replicas.filter((_, i) => has(answers[i] ?? null))
+      )
+    if (!isMajority((equal) => equal !== null)) {
+      const silent = replicas.filter((_, i) => answers[i] === null)
+      this.problem = `it cannot hand its rows to ${silent.join(', ')}`
+      return
+    }
+    // Few patterns of answers occur, and each is judged once.
+    const verdicts = new Map<string, boolean>()
+    const isSafe = Array.from({ length: leavesPerPartition }, (_, leaf) => {
+      const pattern = answers.map((equal) => Number(equal?.[leaf] === true)).join('')
+      const verdict = verdicts.get(pattern) ?? isMajority((equal) => equal?.[leaf] === true)
+      verdicts.set(pattern, verdict)
+      return verdict
+    })
+    this.#compared.set(partition, { isSafe, from: null })
+  }
+
+  async #emptySlice(ring: Ring, partition: number, compared: Compared): Promise<void> {
+    const { store, trees, keeper, clock, governor } = this.#options
+    // The record that this node is no replica must not be lost while the deletions are kept.
+    if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
+    const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
+    const { rows, next } = await store.scan({ from: compared.from ?? from, to }, rowsPerSlice)
+    if (ring !== this.#options.ring()) return
+    const sinceMs = clock.monotonic()
+    for (const { key } of rows) this.#delete(key, compared.isSafe[trees.leafOf(key).leaf] === true)
+    compared.from = next
+    governor.budget.worked(sinceMs)
+    await governor.budget.rest()
+    if (next !== null) return
+    this.#compared.delete(partition)
+    // The tree still counts rows that were lost.
+    if (trees.keysIn(partition) !== 0) await keeper.verify(partition)
+  }
+
+  #delete(key: ObjectKey, isSafe: boolean): void {
+    const { selfId, store, hints } = this.#options
+    const remove = (row: Row | null) => ({
+      next: { versions: [], localActor: null },
+      result: isSafe || row === null ? null : store.withValues(key, row.versions)
+    })
+    try {
+      store.mutate(key, remove, ({ result }) => {
+        // The hint replaces a row of the same size, so the size limit of hints does not apply.
+        const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
+        return hint === null ? [] : [hint]
+      })
+      this.rowsDeleted++
+    } catch (thrown) {
+      // The next pass takes the row without its damaged value.
+      if (!(thrown instanceof DamagedRowError)) throw thrown
+    }
+  }
+}
+
+function leafDigests(trees: HashTrees, partition: number): Buffer {
+  const tree = trees.snapshot(partition)
+  const digests = Buffer.alloc(leavesPerPartition * leafDigestBytes)
+  for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
+    tree.node(3, leaf).copy(digests, leaf * leafDigestBytes, 0, leafDigestBytes)
+  }
+  return digests
+}
+
+/** Answers a former replica: for each leaf, whether this node has the same rows on disk. */
+export async function compareLeaves(
+  { store, trees, keeper }: Pick<HandoverOptions, 'store' | 'trees' | 'keeper'>,
+  partition: number,
+  theirs: Uint8Array
+): Promise<boolean[]> {
+  await keeper.ready(partition)
+  const ours = leafDigests(trees, partition)
+  await store.sync()
+  return Array.from({ length: leavesPerPartition }, (_, leaf) => {
+    const [start, end] = [leaf * leafDigestBytes, (leaf + 1) * leafDigestBytes]
+    return equalBytes(ours.subarray(start, end), theirs.subarray(start, end))
+  })
+}

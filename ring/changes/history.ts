@@ -1,0 +1,30 @@
+import { hasReached, type Layout } from '../layout.ts'
+import { isCancel } from './transitions.ts'
+
+export interface PastChange {
+  readonly layout: Layout
+  readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
+  /** Wall clock; null while it runs. */
+  readonly finishedMs: number | null
+}
+
+/** Lists the changes with their outcomes, the oldest first. */
+export function historyOf(layouts: readonly Layout[]): PastChange[] {
+  const history: PastChange[] = []
+  // Walks from the newest layout to its ancestors. Any other layout was a rival that lost.
+  let child: Layout | null = null
+  for (const layout of layouts.toReversed()) {
+    if (layout.number === 0) break
+    const isAncestor = child === null || child.parent === layout.id
+    const endedMs = Math.max(layout.startedMs, layout.finishedMs, child?.startedMs ?? 0)
+    if (!isAncestor) history.push({ layout, outcome: 'superseded', finishedMs: endedMs })
+    else if (child !== null && isCancel(child)) {
+      history.push({ layout, outcome: 'cancelled', finishedMs: endedMs })
+    } else if (hasReached(layout, 'complete')) {
+      history.push({ layout, outcome: 'completed', finishedMs: layout.finishedMs })
+    } else if (child === null) history.push({ layout, outcome: 'running', finishedMs: null })
+    else history.push({ layout, outcome: 'superseded', finishedMs: endedMs })
+    if (isAncestor) child = layout
+  }
+  return history.reverse()
+}

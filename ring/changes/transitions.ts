@@ -1,0 +1,131 @@
+import { AnnealError } from '../../core/errors.ts'
+import { layoutsMax } from '../../core/limits.ts'
+import { rebalance } from '../claim/rebalance.ts'
+import type { ClusterMetadata, Member } from '../cluster-metadata.ts'
+import {
+  hasReached,
+  includesMember,
+  type Layout,
+  type LayoutState,
+  layoutsSince,
+  mergeLayouts,
+  type Step
+} from '../layout.ts'
+import { nextVersion } from '../member.ts'
+import type { Ring } from '../ring.ts'
+import { targetOf } from '../topology.ts'
+import { applySteps } from './steps.ts'
+
+/** A layout before it is announced. */
+export type Proposal = Pick<Layout, 'members' | 'replication' | 'replicas' | 'steps' | 'dead'>
+
+export interface Announcement {
+  /** Unique among all layouts. */
+  readonly id: string
+  readonly nowMs: number
+}
+
+/**
+ * Computes the layout that the steps lead to. It includes a change that is still being filled, and supersedes it.
+ *
+ * Errors: those of `applySteps`.
+ */
+export function propose(
+  { members: records, layouts }: ClusterMetadata,
+  ring: Ring,
+  steps: readonly Step[],
+  isUp: (id: string) => boolean
+): Proposal {
+  const { replacements, ...next } = applySteps(targetOf(ring), steps, { records, isUp })
+  const unfinished = ring.filling === null ? undefined : layouts.at(-1)
+  const replaced = (unfinished?.steps ?? []).flatMap((step) =>
+    step.action === 'replace' ? [[step.node, step.by] as const] : []
+  )
+  const { replicas: previous = [], members: former } = ring.inForce.at(-1) ?? {}
+  const replicas = rebalance(previous, next, new Map([...replaced, ...replacements]), former)
+  const named = [...new Set([...(unfinished?.dead ?? []), ...next.dead])].sort()
+  const proposal = { ...next, replicas, steps }
+  return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
+}
+
+/** Returns the layout that the running change started from, without the nodes that are dead now. Null if none runs. */
+export function proposeCancel({ members, layouts }: ClusterMetadata): Proposal | null {
+  const newest = layouts.at(-1)
+  if (newest === undefined || newest.state === 'settled' || isCancel(newest)) return null
+  const before = layouts.slice(0, -1).findLast((layout) => hasReached(layout, 'complete'))
+  const living = before?.members.filter(({ id }) => members.get(id)?.state !== 'removed') ?? []
+  if (before === undefined || living.length === 0) return null
+  const next = { members: living, replication: before.replication }
+  const isIntact = living.length === before.members.length
+  const replicas = isIntact
+    ? before.replicas
+    : rebalance(before.replicas, next, new Map(), before.members)
+  return { ...next, replicas, steps: [{ action: 'cancel' }], dead: [] }
+}
+
+export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
+  return steps[0]?.action === 'cancel'
+}
+
+/**
+ * Adds a layout above all known ones. It is in force at once if it needs no filling, so that a cancel is immediate.
+ *
+ * Errors: `bad_parameter` if too many changes have not settled.
+ */
+export function announce(
+  metadata: ClusterMetadata,
+  ring: Ring,
+  proposal: Proposal,
+  { id, nowMs }: Announcement
+): ClusterMetadata {
+  const known = metadata.layouts.length > 0 ? metadata.layouts : [foundingLayout(ring)]
+  if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
+    const problem = `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
+    throw new AnnealError('bad_parameter', problem)
+  }
+  const { number = 0, id: parent = '' } = known.at(-1) ?? {}
+  const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }
+  const layouts = mergeLayouts(known, [{ ...proposal, ...facts, state: 'announced' }])
+  const members = withState(metadata, 'normal', ({ id }) => includesMember(proposal, id))
+  const announced = { ...metadata, layouts, members }
+  const isFilled = proposal.replicas.every((ids, partition) =>
+    ids.every((id) => ring.replicas(partition).includes(id))
+  )
+  return isFilled && isCancel(proposal) ? advance(announced, { state: 'inForce' }) : announced
+}
+
+const unfinished = { finishedMs: 0, rowsMoved: 0, bytesMoved: 0 }
+
+function foundingLayout(ring: Ring): Layout {
+  const facts = { number: 0, id: ring.epoch, parent: '', startedMs: 0, ...unfinished }
+  return { ...targetOf(ring), ...facts, state: 'settled', steps: [], dead: [] }
+}
+
+/** Records a new fact about the newest layout, and its effect on the members. */
+export function advance(
+  metadata: ClusterMetadata,
+  facts: { readonly state: LayoutState } & Partial<typeof unfinished>
+): ClusterMetadata {
+  const newest = metadata.layouts.at(-1)
+  if (newest === undefined) return metadata
+  const layouts = mergeLayouts(metadata.layouts, [{ ...newest, ...facts }])
+  const hasLeft = ({ id, state }: Member) => state === 'normal' && !includesMember(newest, id)
+  const members =
+    facts.state === 'settled'
+      ? withState(metadata, 'left', hasLeft)
+      : withState(metadata, 'removed', ({ id }) => newest.dead.includes(id))
+  return { ...metadata, layouts, members }
+}
+
+function withState(
+  { members }: ClusterMetadata,
+  state: Member['state'],
+  isAffected: (record: Member) => boolean
+): ClusterMetadata['members'] {
+  const changed = new Map(members)
+  for (const record of members.values()) {
+    if (record.state === state || record.state === 'removed' || !isAffected(record)) continue
+    changed.set(record.id, { ...record, state, version: nextVersion(record.version) })
+  }
+  return changed
+}

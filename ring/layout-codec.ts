@@ -1,0 +1,121 @@
+import { create } from '@bufbuild/protobuf'
+import { asBuffer } from '../core/bytes.ts'
+import { DecodeError } from '../core/errors.ts'
+import { layoutsMax, membersMax, replicasMax } from '../core/limits.ts'
+import * as schema from '../proto/gen/anneal/peer/v1/topology_pb.ts'
+import {
+  compareLayouts,
+  type Layout,
+  layoutStates,
+  layoutsSince,
+  type Staged,
+  type Step
+} from './layout.ts'
+import { isMemberId, isPlainText, validateClaimant } from './member.ts'
+import type { Replication } from './replication.ts'
+
+export function encodeLayout(layout: Layout): schema.Layout {
+  const indexes = new Map(layout.members.map(({ id }, index) => [id, index]))
+  const ids = layout.replicas.flat()
+  const replicas = Buffer.alloc(2 * ids.length)
+  for (const [i, id] of ids.entries()) replicas.writeUInt16BE(indexes.get(id) ?? 0, 2 * i)
+  return create(schema.LayoutSchema, {
+    ...layout,
+    steps: [...layout.steps],
+    dead: [...layout.dead],
+    members: [...layout.members],
+    replication: encodeReplication(layout.replication),
+    copies: layout.replicas[0]?.length ?? 0,
+    replicas
+  })
+}
+
+/** Errors: DecodeError. */
+export function decodeLayouts(wire: readonly schema.Layout[]): readonly Layout[] {
+  check(wire.length <= 2 * layoutsMax, 'too many layouts')
+  const layouts = wire.map(decodeLayout).sort(compareLayouts)
+  check(new Set(layouts.map(({ id }) => id)).size === layouts.length, 'a layout is listed twice')
+  const current = layoutsSince(layouts, 'settled')
+  check((current[0]?.state ?? 'settled') === 'settled', 'no layout is settled')
+  for (const { replicas } of current) check(replicas.length > 0, 'a layout lacks its replicas')
+  return layouts
+}
+
+function decodeLayout(wire: schema.Layout): Layout {
+  const { number, id, parent, dead, startedMs, finishedMs, rowsMoved, bytesMoved } = wire
+  const state = layoutStates.find((known) => known === wire.state)
+  check(state !== undefined && wire.replication !== undefined, 'a layout is incomplete')
+  check(isPlainText(id) && isPlainText(parent) && dead.every(isMemberId), 'a layout has a bad id')
+  const figures = { startedMs, finishedMs, rowsMoved, bytesMoved }
+  const isInRange = (figure: number) => Number.isInteger(figure) && figure >= 0 && figure < 8e15
+  check(Object.values(figures).every(isInRange), 'a figure of a layout is out of range')
+  const members = wire.members.map(({ id, zone, region, weight }) => ({ id, zone, region, weight }))
+  check(members.length <= membersMax, 'a layout has too many members')
+  for (const member of members) validateClaimant(member)
+  const replication = decodeReplication(wire.replication)
+  const placement = { members, replication, replicas: decodeTable(wire) }
+  return { number, id, parent, state, dead, ...figures, ...placement, steps: stepsFrom(wire.steps) }
+}
+
+function decodeTable({ replicas, copies, members }: schema.Layout): string[][] {
+  if (replicas.length === 0) return []
+  const length = replicas.length / (2 * copies)
+  check(Number.isInteger(length) && length <= 65536, 'the replicas of a layout are cut short')
+  return Array.from({ length }, (_, partition) => {
+    const ids = Array.from({ length: copies }, (_, copy) => {
+      const member = members[asBuffer(replicas).readUInt16BE(2 * (partition * copies + copy))]
+      check(member !== undefined, 'a replica is not a member of its layout')
+      return member.id
+    })
+    check(new Set(ids).size === copies, 'a partition has a replica twice')
+    return ids
+  })
+}
+
+export function encodeStaged(staged: Staged): schema.Staged {
+  return create(schema.StagedSchema, { ...staged, steps: [...staged.steps] })
+}
+
+/** Errors: DecodeError. */
+export function decodeStaged({ version, writer, steps }: schema.Staged): Staged {
+  return { version, writer, steps: stepsFrom(steps) }
+}
+
+function stepsFrom(steps: readonly schema.Step[]): Step[] {
+  check(steps.length <= 4 * membersMax, 'a change has too many steps')
+  return steps.map(stepFrom)
+}
+
+function stepFrom({ action, node, by, zone, weight, replicas, force }: schema.Step): Step {
+  if (action === 'cancel') return { action }
+  if (action === 'replicas') return { action, replicas: checkCopies(replicas) }
+  validateClaimant({ id: node, zone: zone ?? '', region: '', weight: weight ?? 1 })
+  if (action === 'join' || action === 'leave') return { action, node }
+  if (action === 'remove') return force ? { action, node, force } : { action, node }
+  if (action === 'replace' && isMemberId(by)) return { action, node, by }
+  check(action === 'set', 'a step of a change is unknown')
+  const attributes = { ...(zone !== undefined && { zone }), ...(weight && { weight }) }
+  return { action, node, ...attributes }
+}
+
+export function encodeReplication(replication: Replication): schema.Replication {
+  if ('n' in replication) return create(schema.ReplicationSchema, replication)
+  const regions = [...replication.regions].map(([name, copies]) => ({ name, copies }))
+  return create(schema.ReplicationSchema, { regions })
+}
+
+/** Errors: DecodeError. */
+export function decodeReplication({ n, regions }: schema.Replication): Replication {
+  if (regions.length === 0) return { n: checkCopies(n) }
+  for (const { name } of regions) check(isPlainText(name), 'a region has a bad name')
+  return { regions: new Map(regions.map(({ name, copies }) => [name, checkCopies(copies)])) }
+}
+
+function checkCopies(copies: number): number {
+  check(copies >= 1 && copies <= replicasMax, `${copies} replicas are out of range`)
+  return copies
+}
+
+function check(condition: boolean, problem: string): asserts condition {
+  if (!condition) throw new DecodeError(problem)
+}

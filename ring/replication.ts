@@ -1,0 +1,18 @@
+/** The number of replicas of each key, in total or per region. */
+export type Replication = { readonly n: number } | { readonly regions: ReadonlyMap<string, number> }
+
+/** The number of replicas of a key, over all regions. */
+export function replicaCount(replication: Replication): number {
+  if ('n' in replication) return replication.n
+  let sum = 0
+  for (const count of replication.regions.values()) sum += count
+  return sum
+}
+
+/** Lists the replicas by region, sorted. A null region stands for the whole cluster. */
+export function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
+  if ('n' in replication) return [{ region: null, copies: replication.n }]
+  return [...replication.regions]
+    .map(([region, copies]) => ({ region, copies }))
+    .sort((a, b) => (a.region < b.region ? -1 : 1))
+}

@@ -1,0 +1,106 @@
+import { describeReplication } from '../../config/replicas-setting.ts'
+import { membersMax } from '../../core/limits.ts'
+import type { Log } from '../../core/ports.ts'
+import type { ClusterMetadata, Member } from '../../ring/cluster-metadata.ts'
+import { compareMembers } from '../../ring/member.ts'
+import type { Ring, RingOptions } from '../../ring/ring.ts'
+import { targetOf } from '../../ring/topology.ts'
+
+interface Settings {
+  readonly self: Omit<Member, 'version' | 'state'>
+  readonly ring: RingOptions
+  readonly log: Log
+}
+
+interface Cluster {
+  readonly metadata: ClusterMetadata
+  readonly ring: Ring
+  readonly self: Member | undefined
+  hasRoomFor(member: Pick<Member, 'region'>): boolean
+}
+
+export const removedNotice =
+  'this node was removed from the cluster, and its id cannot return: start it with a new id and an empty data directory'
+
+/** Keeps this node's member record in line with its settings, and warns of settings that the cluster overrules. */
+export class OwnRecord {
+  readonly #settings: Settings
+  readonly #cluster: Cluster
+  readonly #logged = new Set<string>()
+  /** False for the first call, whose metadata comes from the disk and may be outdated. */
+  #isCurrent = false
+  /** A node that leaves stays outside until it is started again. Otherwise `cluster.autoJoin` would undo the leave. */
+  #wasMember = false
+
+  constructor(settings: Settings, cluster: Cluster) {
+    this.#settings = settings
+    this.#cluster = cluster
+  }
+
+  /** Returns the record to store, or null if the stored one is right. */
+  next(): Member | null {
+    const { self } = this.#settings
+    const { metadata, ring } = this.#cluster
+    const known = metadata.members.get(self.id)
+    this.#wasMember ||= this.#isCurrent && known?.state === 'normal'
+    this.#isCurrent = true
+    if (known === undefined) return this.#first()
+    if (known.state === 'removed') return this.#logOnce('error', removedNotice)
+    const isMember = ring.memberIds.includes(self.id)
+    const { zone, region, weight } = known
+    const fixed = metadata.sealed && isMember ? { zone, region, weight } : {}
+    const isBack = known.state === 'left' && !this.#wasMember
+    const state = isMember ? 'normal' : isBack ? 'joining' : known.state
+    if (metadata.sealed) this.#warnOfSettings(isMember)
+    const wanted = { ...known, ...self, ...fixed, state }
+    return compareMembers(known, wanted) === 0 ? null : wanted
+  }
+
+  /** A new node enters the ring at once if the cluster has no data. Otherwise it waits. */
+  #first(): Member | null {
+    const { self, log } = this.#settings
+    const { members, sealed } = this.#cluster.metadata
+    if (members.size >= membersMax) {
+      return this.#logOnce('error', 'cannot join: too many members, counting removed ones')
+    }
+    if (sealed && !this.#cluster.hasRoomFor(self)) {
+      const advice = `run \`anneal node join ${self.id}\` and \`anneal node commit\`, or set cluster.autoJoin`
+      log.info({ member: self.id }, `this node waits to join the cluster: ${advice}`)
+    }
+    return { ...self, state: sealed ? 'joining' : 'normal', version: 0 }
+  }
+
+  #warnOfSettings(isMember: boolean): void {
+    const { self, ring } = this.#settings
+    const overruled = (setting: string, fact: string, advice: string) =>
+      this.#logOnce(
+        'warn',
+        `the setting ${setting} is ignored, because the cluster has ${fact}: ${advice}`
+      )
+    const wanted = describeReplication(ring.replication)
+    const actual = describeReplication(targetOf(this.#cluster.ring).replication)
+    const copies = 'n' in ring.replication ? ring.replication.n : 'N'
+    if (wanted !== actual) {
+      overruled(wanted, actual, `change the setting, or run \`anneal node replicas ${copies}\``)
+    }
+    for (const name of isMember ? (['zone', 'region', 'weight'] as const) : []) {
+      const [value, fact] = [self[name], this.#cluster.self?.[name]].map((one) =>
+        JSON.stringify(one)
+      )
+      const command = name === 'region' ? `leave ${self.id}` : `set ${self.id} --${name} ${value}`
+      if (value === fact) continue
+      overruled(
+        `node.${name} ${value}`,
+        `${name} ${fact} for this node`,
+        `change the setting, or run \`anneal node ${command}\``
+      )
+    }
+  }
+
+  #logOnce(level: 'warn' | 'error', message: string): null {
+    const { self, log } = this.#settings
+    if (!this.#logged.has(message)) log[level]({ member: self.id }, message)
+    this.#logged.add(message)
+    return null
+  }
+}

@@ -1,0 +1,62 @@
+import { json, operation } from '../../../api/common.ts'
+import {
+  announcedSchema,
+  commitSchema,
+  planSchema,
+  stagedSchema,
+  stageSchema,
+  topologySchema
+} from '../../../api/topology.ts'
+import type { Node } from '../../node/node.ts'
+import type { App } from '../response.ts'
+
+const errors = ['bad_parameter', 'not_ready', 'disk_full'] as const
+const bodyErrors = [...errors, 'bad_body', 'value_too_large'] as const
+const staged = { 200: json('All staged steps', stagedSchema) }
+const announced = { 202: json('The layout is announced', announcedSchema) }
+
+const show = operation('admin', 'Show the members, the running change and the history', {
+  200: json('The topology', topologySchema)
+})
+const stage = {
+  ...operation('admin', 'Stage steps of a change of the members', staged, ...bodyErrors),
+  body: stageSchema
+}
+const discard = operation('admin', 'Forget the staged steps', staged, ...errors)
+const planned = { 200: json('The plan', planSchema) }
+const plan = operation('admin', 'Show what the staged steps would move', planned, ...errors)
+const conflicts = ['plan_changed', 'plan_has_warnings'] as const
+const commit = {
+  ...operation('admin', 'Carry out a plan', announced, ...bodyErrors, ...conflicts),
+  body: commitSchema
+}
+const cancel = operation(
+  'admin',
+  'Go back to the members before the running change',
+  announced,
+  ...errors
+)
+
+/** `/admin/topology`: changes of the members. */
+export function registerTopologyRoutes(app: App, { topology }: Node): void {
+  app.get('/admin/topology', { schema: show }, () => topology.status())
+
+  app.post('/admin/topology/stage', { schema: stage }, async (request) => ({
+    staged: await topology.stage(request.body)
+  }))
+
+  app.delete('/admin/topology/stage', { schema: discard }, async () => {
+    await topology.discard()
+    return { staged: [] }
+  })
+
+  app.get('/admin/topology/plan', { schema: plan }, () => topology.plan())
+
+  app.post('/admin/topology/commit', { schema: commit }, async (request, reply) =>
+    reply.code(202).send(await topology.commit(request.body))
+  )
+
+  app.post('/admin/topology/cancel', { schema: cancel }, async (_request, reply) =>
+    reply.code(202).send(await topology.cancel())
+  )
+}

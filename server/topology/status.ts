@@ -1,0 +1,111 @@
+import { historyOf } from '../../ring/changes/history.ts'
+import { hasReached, type Layout } from '../../ring/layout.ts'
+import { replicaCount } from '../../ring/replication.ts'
+import { isMoving, targetOf } from '../../ring/topology.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import type { Holdups } from './holdups.ts'
+import { type Answers, rowsIn, type TopologyParts, totalMoved } from './progress.ts'
+
+interface Survey {
+  readonly answers: Answers
+  readonly holdups: Holdups
+}
+
+const work = {
+  filling: 'is being filled',
+  joint: 'catches up with the old replicas',
+  handover: 'hands over its rows'
+}
+
+/** Describes the members and their changes. `topologySchema` describes the fields. */
+export function describeTopology(parts: TopologyParts, survey: Survey | null) {
+  const { selfId, cluster, peers } = parts
+  const { ring, metadata } = cluster
+  const target = targetOf(ring)
+  const copies = target.replicas.flat()
+  const shares = Map.groupBy(copies, (id) => id)
+  const members = cluster.members.filter(isPresent).map(({ id, state, zone, region, weight }) => {
+    const share = (shares.get(id)?.length ?? 0) / (copies.length || 1)
+    const up = id === selfId || peers.isUp(id)
+    return { id, state, waiting: cluster.isWaiting(id), up, zone, region, weight, share }
+  })
+  const newest = metadata.layouts.at(-1)
+  return {
+    layout: newest?.number ?? 0,
+    state: ring.phase === 'handover' ? 'settled' : ring.phase,
+    replicas: replicaCount(target.replication),
+    members,
+    staged: metadata.staged.steps,
+    change: newest && survey ? describeChange(parts, newest, survey) : null,
+    history: historyOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
+      layout: layout.number,
+      changes: layout.steps,
+      started: new Date(layout.startedMs).toISOString(),
+      finished: finishedMs === null ? null : new Date(finishedMs).toISOString(),
+      rowsMoved: layout.rowsMoved,
+      bytesMoved: layout.bytesMoved,
+      outcome
+    }))
+  }
+}
+
+function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
+  const { ring, metadata } = parts.cluster
+  const { phase } = ring
+  if (phase === 'settled') return null
+  const waiting = new Set([...survey.holdups.values()].flat())
+  // Once a layout is complete, the ring no longer shows where the partitions came from.
+  const before = metadata.layouts.slice(0, -1).findLast((one) => hasReached(one, 'complete'))
+  const moving = { ...ring, inForce: [...(before ? [before] : []), ...ring.inForce] }
+  const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
+  const moved = totalMoved(survey.answers)
+  const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
+  return {
+    changes: layout.steps,
+    started: new Date(layout.startedMs).toISOString(),
+    phase,
+    partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
+    rowsMoved,
+    bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
+    etaSeconds: secondsLeft(parts, layout, survey, { rowsMoved, total, waiting: waiting.size }),
+    waitingFor: [...survey.holdups].map(([node, partitions]) => ({
+      node,
+      partitions: partitions.length,
+      reason: reasonFor(parts, node, survey.answers, work[phase])
+    }))
+  }
+}
+
+function reasonFor(
+  { peers }: TopologyParts,
+  node: string,
+  answers: Answers,
+  doing: string
+): string {
+  const answer = answers.get(node)
+  if (answer !== undefined) return answer.reason === '' ? doing : `${doing}; ${answer.reason}`
+  if (peers.isUp(node)) return 'has not answered yet'
+  return `is down: start it, or run \`anneal node remove ${node}\` if it is dead`
+}
+
+/** Extrapolates the rate so far. Null while the change waits for a node that is down, or has no rate yet. */
+function secondsLeft(
+  { cluster, clock }: TopologyParts,
+  { startedMs, finishedMs }: Layout,
+  { answers, holdups }: Survey,
+  { rowsMoved, total, waiting }: Record<'rowsMoved' | 'total' | 'waiting', number>
+): number | null {
+  const { phase, partitions } = cluster.ring
+  if ([...holdups.keys()].some((id) => !answers.has(id))) return null
+  if (phase === 'joint' || waiting === 0) return 1
+  const extrapolate = (sinceMs: number, done: number, left: number) =>
+    done === 0 ? null : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
+  if (phase === 'handover') return extrapolate(finishedMs, total - waiting, waiting)
+  const sizes = Array.from({ length: partitions }, (_, partition) => rowsIn(answers, partition))
+  let rowsLeft = 0
+  for (const [id, unfilled] of holdups) {
+    const held = answers.get(id)?.rows ?? []
+    for (const partition of unfilled) rowsLeft += (sizes[partition] ?? 0) - (held[partition] ?? 0)
+  }
+  return extrapolate(startedMs, rowsMoved, rowsLeft)
+}
