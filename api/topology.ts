@@ -2,12 +2,16 @@ import { Type } from 'typebox'
 import { membersMax, replicasMax } from '../core/limits.ts'
 import { count, dateTime, nullable, optionalFields, text } from './common.ts'
 
-const nodeId = Type.String({ pattern: '^[A-Za-z0-9._-]{1,64}$' })
+const characters = 'of the characters A-Z a-z 0-9 . _ -'
+const nodeId = Type.String({
+  pattern: '^[A-Za-z0-9._-]{1,64}$',
+  'x-takes': `the id of a node, 1 to 64 ${characters}`
+})
 const nodeIds = (description: string) => Type.Array(nodeId, { maxItems: membersMax, description })
 const byNode = { maxProperties: membersMax, propertyNames: nodeId }
 
 const attributes = optionalFields({
-  zone: Type.String({ pattern: '^[A-Za-z0-9._-]{0,64}$' }),
+  zone: Type.String({ pattern: '^[A-Za-z0-9._-]{0,64}$', 'x-takes': `up to 64 ${characters}` }),
   weight: Type.Integer({ minimum: 1, maximum: 1000 })
 })
 
@@ -17,9 +21,13 @@ export const stageSchema = optionalFields({
   remove: nodeIds('Dead nodes. Their ids can never be used again'),
   replace: Type.Record(Type.String(), nodeId, {
     ...byNode,
+    'x-takes': 'an object such as {"n1":"n6"}',
     description: 'Maps a member to the waiting node that takes its place'
   }),
-  set: Type.Record(Type.String(), attributes, byNode),
+  set: Type.Record(Type.String(), attributes, {
+    ...byNode,
+    'x-takes': 'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000'
+  }),
   replicas: Type.Integer({
     minimum: 1,
     maximum: replicasMax,

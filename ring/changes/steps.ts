@@ -36,7 +36,7 @@ function subjectsOf(step: Step): string[] {
 /**
  * Applies steps to the members of a layout. A step that has taken effect already changes nothing.
  *
- * Errors: `bad_parameter` for an unknown or removed node, or if no member would be left.
+ * Errors: `impossible_change` for an unknown or removed node, or if no member would be left.
  */
 export function applySteps(
   before: Placement,
@@ -115,5 +115,5 @@ function successor({ members, replication }: Placement, id: string, node: Claima
 }
 
 function refuse(problem: string): never {
-  throw new AnnealError('bad_parameter', problem)
+  throw new AnnealError('impossible_change', problem)
 }

@@ -70,7 +70,7 @@ export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
 /**
  * Adds a layout above all known ones. It is in force at once if it needs no filling, so that a cancel is immediate.
  *
- * Errors: `bad_parameter` if too many changes have not settled.
+ * Errors: `impossible_change` if too many changes have not settled.
  */
 export function announce(
   metadata: ClusterMetadata,
@@ -81,7 +81,7 @@ export function announce(
   const known = metadata.layouts.length > 0 ? metadata.layouts : [foundingLayout(ring)]
   if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
     const problem = `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
-    throw new AnnealError('bad_parameter', problem)
+    throw new AnnealError('impossible_change', problem)
   }
   const { number = 0, id: parent = '' } = known.at(-1) ?? {}
   const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }

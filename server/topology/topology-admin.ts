@@ -46,11 +46,11 @@ export class TopologyAdmin {
     }
   }
 
-  /** Adds steps and resolves with all that are staged. Errors: `bad_parameter` if they are impossible. */
+  /** Adds steps and resolves with all that are staged. Errors: `impossible_change` if they are impossible. */
   async stage(request: StageRequest): Promise<readonly Step[]> {
     await this.#prepare()
     const steps = addSteps(this.#parts.cluster.metadata.staged.steps, stepsOf(request))
-    if (steps.length > 2 * membersMax) throw new AnnealError('bad_parameter', 'too many steps')
+    if (steps.length > 2 * membersMax) throw new AnnealError('impossible_change', 'too many steps')
     this.#propose(steps)
     this.#setStaged(steps)
     await this.#spread()
@@ -63,14 +63,14 @@ export class TopologyAdmin {
     await this.#spread()
   }
 
-  /** Errors: `bad_parameter` if the staged steps have become impossible. */
+  /** Errors: `impossible_change` if the staged steps have become impossible. */
   async plan() {
     await this.#prepare()
     const answers = await this.#askSizes()
     return describePlan(this.#parts, this.#proposeStaged(), answers)
   }
 
-  /** Announces the planned layout. Errors: `bad_parameter`, `plan_changed`, `plan_has_warnings`. */
+  /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
   async commit({ digest, force = false }: { digest: string; force?: boolean }) {
     const { cluster } = this.#parts
     await this.#prepare()
@@ -88,7 +88,10 @@ export class TopologyAdmin {
       throw new AnnealError('plan_changed', message)
     }
     if (proposal.steps.length === 0) {
-      throw new AnnealError('bad_parameter', 'nothing is staged: stage a step such as a join first')
+      throw new AnnealError(
+        'impossible_change',
+        'nothing is staged: stage a step such as a join first'
+      )
     }
     const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
     if (warnings.length > 0 && !isForced) {
@@ -184,7 +187,10 @@ function stepsOf(request: StageRequest): Step[] {
   const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
   const twice = named.find((id, i) => named.indexOf(id) !== i)
   if (twice !== undefined) {
-    throw new AnnealError('bad_parameter', `node ${twice} is named twice: give each node one step`)
+    throw new AnnealError(
+      'impossible_change',
+      `node ${twice} is named twice: give each node one step`
+    )
   }
   return [
     ...join.map((node): Step => ({ action: 'join', node })),

@@ -10,7 +10,7 @@ import {
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 
-const errors = ['bad_parameter', 'not_ready', 'disk_full'] as const
+const errors = ['impossible_change', 'not_ready', 'disk_full'] as const
 const bodyErrors = [...errors, 'bad_body', 'value_too_large'] as const
 const staged = { 200: json('All staged steps', stagedSchema) }
 const announced = { 202: json('The layout is announced', announcedSchema) }
