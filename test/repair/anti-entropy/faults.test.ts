@@ -164,7 +164,7 @@ describe('messages of another session or snapshot', () => {
       details: ''
     })
     const { end, reason } = await pair.run({ partitions })
-    assert.equal(end, 'failed')
+    assert.equal(end, 'busy')
     assert.match(reason, /another ring/)
     assert.equal(pair.ourLocks.held, 0)
   })

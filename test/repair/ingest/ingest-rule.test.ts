@@ -143,7 +143,8 @@ describe('votes', () => {
   })
 
   test('holders with a low floor count only if all peers hold the version', () => {
-    assert.equal(conclude(['claims', 'lacks'], null), 'refuse')
+    assert.equal(conclude(['claims', 'lacks'], null), 'quarantine')
+    assert.equal(conclude(['damaged', 'lacks'], null), 'refuse')
     assert.equal(conclude(['claims'], 'lacks'), 'refuse')
     assert.equal(conclude(['claims'], 'unknown'), 'refuse')
     assert.equal(conclude(['claims'], 'has'), 'take')
