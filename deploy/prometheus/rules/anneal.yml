@@ -156,3 +156,18 @@ groups:
           summary: '{{ $labels.instance }} lacks data in some partitions, and does not catch up'
           description: 'Its disk is new or an old copy. It serves no reads for {{ $value | humanize }} partitions until they are repaired, and that number has not fallen for half an hour.'
           runbook: docs/how-to/alerts.md#annealbehind
+
+      - alert: AnnealChangeStuck
+        # A change runs, but no node moves a row or finishes a partition.
+        expr: >-
+          max by (job, phase) (anneal_topology_phase{phase!="settled"}) == 1
+          unless on (job) sum by (job) (increase(anneal_topology_rows_moved_total[5m])
+          + increase(anneal_topology_rows_handed_over_total[5m])
+          + changes(anneal_topology_partitions_waiting[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a change of the members is stuck in the phase {{ $labels.phase }}'
+          description: 'No row has moved and no partition has finished for 10 minutes or more. "anneal node status" names the node that the change waits for.'
+          runbook: docs/how-to/alerts.md#annealchangestuck
