@@ -7,24 +7,45 @@ export type AlarmFacts = Omit<StateEvent, 'alarms'> & {
   readonly notServing: readonly string[]
 }
 
-/** Lists the conditions that need an operator's attention, problems before notices. */
-export function alarmsOf(facts: AlarmFacts): Alarm[] {
-  const { members, quarantine, damage, watermarks, hints, repair, cluster } = facts
+/** Nodes learn of a new member or a new epoch at different times. They must agree after this long. */
+const agreeWithinMs = 5000
+
+/** Turns the successive states of a node into alarms. */
+export class Alarms {
+  #disagreeingSinceMs = new Map<string, number>()
+
+  /** Lists the conditions that need an operator's attention, problems before notices. */
+  of(facts: AlarmFacts): Alarm[] {
+    const known = this.#disagreeingSinceMs
+    const since = disagreements(facts).map((text) => [text, known.get(text) ?? facts.at] as const)
+    this.#disagreeingSinceMs = new Map(since)
+    const lasting = since.flatMap(([text, ms]) => (facts.at - ms >= agreeWithinMs ? text : []))
+    return alarmsOf(facts, lasting)
+  }
+}
+
+function disagreements({ members: nodes, cluster }: AlarmFacts): string[] {
+  const members = nodes.filter(({ waiting }) => !waiting)
+  const found: string[] = []
+  for (const { id, view } of members) {
+    if (view === null) continue
+    const unseen = view.down.filter((other) => members.some((m) => m.id === other && m.up))
+    if (unseen.length > 0) found.push(`${id} does not see ${unseen.join(', ')}, but this node does`)
+    if (view.epoch !== cluster.epoch) found.push(`${id} has a different ring epoch (${view.epoch})`)
+  }
+  return found
+}
+
+function alarmsOf(facts: AlarmFacts, disagreements: readonly string[]): Alarm[] {
+  const { members, quarantine, damage, watermarks, hints, repair } = facts
   const problems: string[] = [...facts.notServing]
   const notices: string[] = []
-  for (const { id, up, state } of members) {
-    // A joining node holds no data yet.
-    if (!up && state !== 'joining') problems.push(`${id} is down as this node sees it`)
-    if (state !== 'normal') notices.push(`${id} is ${state}`)
+  for (const { id, up, waiting, state } of members) {
+    // A waiting node holds no data yet.
+    if (!up && !waiting) problems.push(`${id} is down as this node sees it`)
+    if (state === 'left') notices.push(`${id} has left the cluster and can be stopped`)
   }
-  for (const { id, view } of members) {
-    const unseen = (view?.down ?? []).filter((other) => members.some((m) => m.id === other && m.up))
-    if (unseen.length > 0)
-      problems.push(`${id} does not see ${unseen.join(', ')}, but this node does`)
-    if (view !== null && view.epoch !== cluster.epoch) {
-      problems.push(`${id} has a different ring epoch (${view.epoch})`)
-    }
-  }
+  problems.push(...disagreements)
   if (quarantine.count > 0) {
     problems.push(`${quarantine.count} versions were resurrected and are in quarantine`)
   }

@@ -1,8 +1,9 @@
 import { hintsReport } from '../repair/hints/hints-report.ts'
+import { targetOf } from '../ring/topology.ts'
 import type { Node } from '../server/node/node.ts'
 import { repairReport, runReport } from '../server/node/repair-report.ts'
 import { type WatermarkReport, watermarkReport } from '../server/node/watermark-report.ts'
-import { alarmsOf } from './alarms.ts'
+import { Alarms } from './alarms.ts'
 import type { EventTexts } from './event-feed.ts'
 import type { StateEvent } from './event-schemas.ts'
 import { MemberViews } from './member-views.ts'
@@ -18,7 +19,10 @@ export class DashboardState {
   readonly rates = new RequestRates()
   readonly #node: Node
   readonly #views: MemberViews
-  #ring = { epoch: '', text: '' }
+  readonly #alarms = new Alarms()
+  #ring = { key: '', text: '' }
+  #topology = ''
+  #isReadingTopology = false
   #watermarks: WatermarkReport
   #damaged = { rows: 0, unreadableSlices: 0 }
   #reads = 0
@@ -33,24 +37,44 @@ export class DashboardState {
     const node = this.#node
     this.#views.refresh()
     void this.#countDamage()
+    void this.#readTopology()
     if (++this.#reads % readsPerWatermarkReport === 0) this.#watermarks = watermarkReport(node)
     const report = repairReport(node.repair.service, node.repair.governor, node.clock.now())
+    const state = this.#state(report)
     return new Map([
-      ['ring', this.#ringText()],
+      ['ring', this.#ringText(state.members.map(({ id }) => id))],
       ['partitions', JSON.stringify({ partitions: partitionStates(report.partitions) })],
-      ['state', JSON.stringify(this.#state(report))]
+      ...(this.#topology === '' ? [] : [['topology', this.#topology] as const]),
+      ['state', JSON.stringify(state)]
     ])
   }
 
-  #ringText(): string {
+  #ringText(nodes: readonly string[]): string {
     const { ring } = this.#node.cluster
-    const { epoch, memberIds: nodes } = ring
-    if (epoch === this.#ring.epoch) return this.#ring.text
-    const replicas = Array.from({ length: ring.partitions }, (_, partition) =>
-      ring.replicas(partition).map((id) => nodes.indexOf(id))
+    const { epoch, inForce, dead } = ring
+    const key = [epoch, ...nodes].join()
+    if (key === this.#ring.key) return this.#ring.text
+    const indexes = (ids: readonly string[]) => ids.map((id) => nodes.indexOf(id))
+    const target = targetOf(ring).replicas
+    const replicas = target.map((_, partition) => indexes(ring.replicas(partition)))
+    const incoming = target.map((ids, partition) =>
+      indexes(ids.filter((id) => !dead.has(id) && !inForce[0]?.replicas[partition]?.includes(id)))
     )
-    this.#ring = { epoch, text: JSON.stringify({ epoch, nodes, replicas }) }
+    this.#ring = { key, text: JSON.stringify({ epoch, nodes, replicas, incoming }) }
     return this.#ring.text
+  }
+
+  /** During a change this asks the other nodes, so a later event shows the result. */
+  async #readTopology(): Promise<void> {
+    if (this.#isReadingTopology) return
+    this.#isReadingTopology = true
+    const { topology, log } = this.#node
+    try {
+      this.#topology = JSON.stringify(await topology.status())
+    } catch (error) {
+      log.warn({ err: error }, 'cannot read the topology for the dashboard')
+    }
+    this.#isReadingTopology = false
   }
 
   #state(report: ReturnType<typeof repairReport>): StateEvent {
@@ -88,7 +112,7 @@ export class DashboardState {
       .filter(({ ok }) => !ok)
       .map(({ name, detail }) => `not ready: ${name}: ${detail}`)
     const notServing = node.shortage === null ? notReady : [...notReady, node.shortage]
-    return { ...facts, alarms: alarmsOf({ ...facts, notServing }) }
+    return { ...facts, alarms: this.#alarms.of({ ...facts, notServing }) }
   }
 
   /** prom-client reads counters asynchronously, so the next event shows the result. */

@@ -1,6 +1,7 @@
 import { type Static, type TProperties, Type } from 'typebox'
 import { count, nullable, problems, type Responses, text } from '../api/common.ts'
 import { hintsSchema, repairSchema, runSchema } from '../api/repair.ts'
+import { type planSchema, topologySchema } from '../api/topology.ts'
 
 const closed = <Properties extends TProperties>(properties: Properties) =>
   Type.Object(properties, { additionalProperties: false })
@@ -9,9 +10,12 @@ const { background, summary, peers, sessions, watermarks } = repairSchema.proper
 
 export const ringEvent = closed({
   epoch: Type.String(),
-  nodes: Type.Array(text('A member of the ring')),
+  nodes: Type.Array(text('A member, or a node that waits to join')),
   replicas: Type.Array(Type.Array(Type.Integer()), {
     description: 'For each partition, the indexes of its replicas in `nodes`, the owner first'
+  }),
+  incoming: Type.Array(Type.Array(Type.Integer()), {
+    description: 'For each partition, the indexes of the replicas that the running change adds'
   })
 })
 
@@ -43,6 +47,7 @@ const member = closed({
   zone: Type.String(),
   region: Type.String(),
   state: Type.String(),
+  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
   up: Type.Boolean({ description: 'As this node sees it' }),
   view: nullable(view)
 })
@@ -98,6 +103,9 @@ export const stateEvent = closed({
 export type RingEvent = Static<typeof ringEvent>
 export type PartitionsEvent = Static<typeof partitionsEvent>
 export type StateEvent = Static<typeof stateEvent>
+export type Topology = Static<typeof topologySchema>
+export type Step = Topology['staged'][number]
+export type Plan = Static<typeof planSchema>
 
 const eventOf = (name: string, contentSchema: object) =>
   Type.Object({
@@ -107,12 +115,14 @@ const eventOf = (name: string, contentSchema: object) =>
 
 export const eventResponses: Responses = {
   200: {
-    description: 'All three events at once, then `state` every second and the others on change',
+    description:
+      '`ring`, `partitions` and `state` at once, and `topology` a second later. Then `state` every second and the others on change',
     content: {
       'text/event-stream': {
         schema: Type.Union([
           eventOf('ring', ringEvent),
           eventOf('partitions', partitionsEvent),
+          eventOf('topology', topologySchema),
           eventOf('state', stateEvent)
         ])
       }

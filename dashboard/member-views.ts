@@ -1,3 +1,4 @@
+import { isPresent } from '../server/cluster/cluster-state.ts'
 import type { Node } from '../server/node/node.ts'
 import { surveyOf } from '../server/node/peer-service.ts'
 import type { Surveyed } from '../wire/frames.ts'
@@ -17,12 +18,12 @@ export class MemberViews {
 
   get members(): StateEvent['members'] {
     const { cluster, peers } = this.#node
-    return [...cluster.metadata.members.values()]
-      .filter(({ state }) => state !== 'removed')
-      .sort((a, b) => (a.id < b.id ? -1 : 1))
+    return cluster.members
+      .filter((member) => member.id === this.#node.id || isPresent(member))
       .map(({ id, http, zone, region, state }) => {
         const up = id === this.#node.id || peers.isUp(id)
-        return { id, http, zone, region, state, up, view: up ? this.#viewOf(id) : null }
+        const waiting = cluster.isWaiting(id)
+        return { id, http, zone, region, state, waiting, up, view: up ? this.#viewOf(id) : null }
       })
   }
 

@@ -1,12 +1,14 @@
 import { byId, show } from './elements.js'
 
 /**
- * An action that needs confirmation. `run` resolves with the success message.
- * @typedef {{ title: string, text: string, go: string, withModes?: boolean, run: (mode: string) => Promise<string> }} Question
+ * An action that needs confirmation. `run` resolves with the success message. The user has to
+ * tick the `acknowledgement` first, if there is one.
+ * @typedef {{ title: string, text: string, details?: Element, acknowledgement?: string, go: string, withModes?: boolean, run: (mode: string) => Promise<string> }} Question
  */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('confirm'))
 const go = /** @type {HTMLButtonElement} */ (byId('confirm-go'))
+const acknowledged = /** @type {HTMLInputElement} */ (byId('acknowledged'))
 
 /** @type {Question | null} */
 let asked = null
@@ -19,11 +21,16 @@ export function confirm(question) {
   asked = question
   show('confirm-title', question.title)
   show('confirm-text', question.text)
+  show('confirm-details', question.details ?? null)
+  show('acknowledgement', question.acknowledgement ?? null)
   show('confirm-error', '')
+  acknowledged.checked = false
+  acknowledged.disabled = !question.acknowledgement
   byId('confirm-options').hidden = question.withModes !== true
   go.textContent = question.go
   go.disabled = false
   dialog.showModal()
+  dialog.scrollTop = 0
 }
 
 byId('confirm-cancel').addEventListener('click', () => dialog.close())
@@ -35,7 +42,7 @@ dialog.addEventListener('submit', (event) => {
 
 /** @param {Question} question */
 async function submit(question) {
-  const mode = dialog.querySelector('input:checked')?.getAttribute('value')
+  const mode = dialog.querySelector('[name=mode]:checked')?.getAttribute('value')
   go.disabled = true
   try {
     const done = await question.run(mode ?? 'incremental')
@@ -43,6 +50,7 @@ async function submit(question) {
     toast(done)
   } catch (thrown) {
     show('confirm-error', messageOf(thrown))
+    byId('confirm-error').scrollIntoView({ block: 'nearest' })
     go.disabled = false
   }
 }
@@ -61,7 +69,7 @@ function toast(text) {
 }
 
 /**
- * Calls the node's API. Rejects with the `detail` of an error response.
+ * Calls the node's API. Rejects with the `detail` of an error response, and its `code` as the cause.
  * @param {string} method
  * @param {string} path
  * @param {unknown} [body]
@@ -76,8 +84,9 @@ export async function call(method, path, body) {
   })
   const text = await answer.text()
   const parsed = text === '' ? null : JSON.parse(text)
-  if (!answer.ok) throw new Error(parsed?.detail ?? `the node answered with ${answer.status}`)
-  return parsed
+  if (answer.ok) return parsed
+  const message = parsed?.detail ?? `the node answered with ${answer.status}`
+  throw new Error(message, { cause: parsed?.code })
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * @import { RingEvent, PartitionsEvent, StateEvent } from '../event-schemas.ts'
- * @typedef {{ readonly state: StateEvent, readonly ring: RingEvent, readonly partitions: PartitionsEvent['partitions'] }} Snapshot
+ * @import { RingEvent, PartitionsEvent, StateEvent, Topology } from '../event-schemas.ts'
+ * @typedef {{ readonly state: StateEvent, readonly ring: RingEvent, readonly partitions: PartitionsEvent['partitions'], readonly topology: Topology | null }} Snapshot
  */
 
 import { byId } from './elements.js'
@@ -20,6 +20,8 @@ export function follow({ onSnapshot, onLost }) {
   let ring = null
   /** @type {PartitionsEvent['partitions']} */
   let partitions = []
+  /** @type {Topology | null} */
+  let topology = null
   let heardMs = performance.now()
   let isLost = false
 
@@ -33,12 +35,15 @@ export function follow({ onSnapshot, onLost }) {
     source.addEventListener('partitions', ({ data }) => {
       partitions = JSON.parse(data).partitions
     })
+    source.addEventListener('topology', ({ data }) => {
+      topology = JSON.parse(data)
+    })
     source.addEventListener('state', ({ data }) => {
       heardMs = performance.now()
       isLost = false
       if (ring === null) return
       showStatus('live', 'Live')
-      onSnapshot({ state: JSON.parse(data), ring, partitions })
+      onSnapshot({ state: JSON.parse(data), ring, partitions, topology })
     })
     source.addEventListener('error', lost)
   }

@@ -25,10 +25,11 @@ export const paragraph = (...children) => element('p', {}, ...children)
 export const note = (text) => element('p', { class: 'quiet' }, text)
 /** @param {string} text */
 export const bold = (text) => element('b', {}, text)
+/** @param {string} text A message of the node, which puts commands between backticks. */
+export const withCode = (text) =>
+  text.split('`').map((part, i) => (i % 2 === 1 ? element('code', {}, part) : part))
 /** @param {string} colour A colour class of style.css. */
 export const swatch = (colour) => element('span', { class: `swatch ${colour}` })
-/** @param {number} index Of a node in the ring. style.css has eight colours for nodes. */
-export const nodeColour = (index) => (index < 0 ? 'elsewhere' : `node-${index % 8}`)
 
 /** @param {string} id */
 export function byId(id) {
@@ -66,4 +67,9 @@ const glyphs = { good: '✓', bad: '✕', warn: '!', idle: '·' }
 export function mark(tone, text) {
   const glyph = element('span', { 'aria-hidden': 'true' }, glyphs[tone])
   return element('span', { class: `mark ${tone}` }, glyph, ` ${text}`)
+}
+
+/** @type {(value: number, max: number, label: string) => Element} */
+export function progressBar(value, max, label) {
+  return element('progress', { value, max: Math.max(1, max), 'aria-label': label })
 }

@@ -1,4 +1,4 @@
-/** @import { StateEvent } from '../event-schemas.ts' */
+/** @import { StateEvent, Topology } from '../event-schemas.ts' */
 
 import { call } from './actions.js'
 import { bold, element, mark, paragraph, show, table } from './elements.js'
@@ -8,10 +8,10 @@ const quarantineShown = 20
 /** A write is normally proven within this many repair intervals. */
 const normalLagIntervals = 3
 
-/** @param {StateEvent} state */
-export function showHealth(state) {
+/** @type {(state: StateEvent, topology: Topology | null) => void} */
+export function showHealth(state, topology) {
   showHints(state)
-  showWatermarks(state)
+  showWatermarks(state, topology)
   void showQuarantine(state)
   showDamage(state)
 }
@@ -28,17 +28,22 @@ function showHints({ hints }) {
   show('hints', table(['Target', 'Objects', 'Size', 'Oldest'], rows))
 }
 
-/** @param {StateEvent} state */
-function showWatermarks({ watermarks, repair }) {
+/** @type {(state: StateEvent, topology: Topology | null) => void} */
+function showWatermarks({ watermarks, repair, at }, topology) {
+  if (topology?.change) {
+    return show('watermarks', mark('idle', 'Paused'), ' until the change of the members ends.')
+  }
   const { lagging, pairs, membersUnreported, behind } = watermarks
   const seconds = watermarks.oldestSeconds ?? 0
   const partitions = plural(watermarks.partitions, 'partition')
-  const isNormal = seconds <= normalLagIntervals * repair.background.intervalSeconds
+  const changedMs = Date.parse(topology?.history.at(-1)?.finished ?? '') || 0
+  const unexplained = Math.min(seconds, (at - changedMs) / 1000)
+  const isNormal = unexplained <= normalLagIntervals * repair.background.intervalSeconds
   const current = paragraph(mark('good', 'Current'), `: all writes to ${partitions} are proven.`)
   const lag = paragraph(
     mark(isNormal ? 'idle' : 'warn', 'Lagging'),
     ` in ${count(lagging)} of ${partitions}, by up to ${duration(seconds)}.`,
-    isNormal ? ' This is normal after a start and during writes.' : null
+    isNormal ? ' This is normal after a start or a change, and during writes.' : null
   )
   const causes = pairs.map(({ nodes, unproven, lagging: late }) => {
     const counts = list(unproven > 0 && `${unproven} unproven`, late > 0 && `${late} lagging`)

@@ -1,6 +1,8 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
 import { connectButtons } from './actions.js'
+import { showChange } from './change.js'
+import { assignColours } from './colours.js'
 import { follow } from './connection.js'
 import { showHealth } from './health.js'
 import './inspector.js'
@@ -8,6 +10,7 @@ import { showMembers } from './members.js'
 import { breakPlots, showRequests } from './plots.js'
 import { showRepair } from './repair.js'
 import { showRing } from './ring.js'
+import { showStaging } from './staging.js'
 import { showSummary } from './summary.js'
 
 /** @type {StateEvent | null} */
@@ -17,14 +20,17 @@ connectButtons(() => current)
 
 follow({
   onSnapshot: (snapshot) => {
-    const { state, ring } = snapshot
+    const { state, ring, topology } = snapshot
     current = state
+    assignColours(ring.nodes)
     showSummary(state)
     showRing(snapshot)
-    showMembers(state, ring.nodes)
+    showMembers(state)
+    showStaging(snapshot)
+    if (topology !== null) showChange(topology, state.at)
     showRequests(state)
     showRepair(state)
-    showHealth(state)
+    showHealth(state, topology)
   },
   onLost: breakPlots
 })

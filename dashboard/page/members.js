@@ -1,14 +1,26 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
-import { element, mark, nodeColour, show, swatch, table } from './elements.js'
+import { nodeColour } from './colours.js'
+import { element, mark, show, swatch, table } from './elements.js'
 import { duration } from './format.js'
 
 /** @typedef {StateEvent['members'][number]} Member */
 
-/** @type {(state: StateEvent, ringNodes: string[]) => void} */
-export function showMembers({ members, node }, ringNodes) {
-  const observers = members.map(({ id }) => `seen by ${id}`)
-  const head = ['Node', 'State', ...observers, 'Zone', 'Uptime', 'Hints', 'Version']
+/** @param {Member} node */
+export const isMember = ({ waiting, state }) => !waiting && state !== 'left' && state !== 'removed'
+
+/** @param {StateEvent} state */
+export function showMembers({ members, node }) {
+  const observers = members.filter(isMember)
+  const head = [
+    'Node',
+    'State',
+    ...observers.map(({ id }) => `seen by ${id}`),
+    'Zone',
+    'Uptime',
+    'Hints',
+    'Version'
+  ]
   const rows = members.map((member) => {
     const { id, http, view, zone, region } = member
     const name =
@@ -16,9 +28,9 @@ export function showMembers({ members, node }, ringNodes) {
         ? element('span', {}, id, element('small', {}, ' this node'))
         : element('a', { href: `http://${http}/` }, id)
     return [
-      element('span', { class: 'node-name' }, swatch(nodeColour(ringNodes.indexOf(id))), name),
+      element('span', { class: 'node-name' }, swatch(nodeColour(id)), name),
       memberState(member),
-      ...members.map((observer) => seenBy(observer, id)),
+      ...observers.map((observer) => seenBy(observer, member)),
       [region, zone].filter(Boolean).join(' / ') || '–',
       ...(view ? [duration(view.uptimeSeconds), String(view.hints), view.release] : ['–', '–', '–'])
     ]
@@ -32,17 +44,19 @@ export function showMembers({ members, node }, ringNodes) {
 }
 
 /** @param {Member} member */
-function memberState({ up, state, view }) {
-  if (!up) return mark('bad', 'down')
+function memberState({ up, state, waiting, view }) {
+  if (waiting) return mark('idle', up ? 'waits to join' : 'waits to join, down')
+  if (!up) return mark('bad', state === 'normal' ? 'down' : `down, ${state}`)
   const word = view?.state ?? 'no answer'
   const text = state === 'normal' ? word : `${word}, ${state}`
-  return mark(text === 'ready' ? 'good' : 'warn', text)
+  return mark(word === 'ready' ? 'good' : 'warn', text)
 }
 
-/** @type {(observer: Member, id: string) => Element} */
-function seenBy(observer, id) {
+/** @type {(observer: Member, member: Member) => Element} */
+function seenBy(observer, { id, waiting }) {
   if (id === observer.id) return element('span', { class: 'quiet' }, 'itself')
   if (observer.view === null) return mark('idle', 'no answer')
   if (observer.view.up.includes(id)) return mark('good', 'up')
-  return observer.view.down.includes(id) ? mark('bad', 'down') : mark('warn', 'unknown')
+  if (!observer.view.down.includes(id)) return mark('idle', 'unknown')
+  return mark(waiting ? 'idle' : 'bad', 'down')
 }

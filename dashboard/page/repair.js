@@ -1,6 +1,6 @@
 /** @import { StateEvent } from '../event-schemas.ts' */
 
-import { bold, element, mark, note, paragraph, show, table } from './elements.js'
+import { bold, element, mark, note, paragraph, progressBar, show, table } from './elements.js'
 import { count, duration, list, plural, size } from './format.js'
 
 /** @typedef {StateEvent['repair']} Repair */
@@ -87,9 +87,4 @@ function runItem(run) {
   const heading = paragraph(mark(runTones[state], state), ` ${mode} `, element('code', {}, id))
   const bar = state === 'running' ? progressBar(done, total, `Repair ${id}`) : null
   return element('div', { class: 'session' }, heading, bar, note(details))
-}
-
-/** @type {(value: number, max: number, label: string) => Element} */
-function progressBar(value, max, label) {
-  return element('progress', { value, max: Math.max(1, max), 'aria-label': label })
 }

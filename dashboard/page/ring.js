@@ -1,10 +1,10 @@
 /** @import { Snapshot } from './connection.js' */
 
-import { byId, element, nodeColour, shape, show, swatch } from './elements.js'
-import { duration } from './format.js'
+import { arc, bands, centre, partitionsPerArc } from './arcs.js'
+import { nodeColour } from './colours.js'
+import { byId, element, show, swatch } from './elements.js'
+import { duration, list } from './format.js'
 
-/** Beyond this, arcs get too thin, and neighbouring partitions share one. */
-const arcsMax = 512
 const inner = 78
 const outer = 112
 /** A shared arc shows the highest rank. `extent` makes states distinguishable without colour. */
@@ -75,25 +75,24 @@ function draw() {
   if (latest === null) return
   const { ring, partitions, state } = latest
   const total = ring.replicas.length
-  const size = Math.ceil(total / arcsMax)
+  const size = partitionsPerArc(total)
   const byRank = partitions.toSorted((a, b) => states[a.state].rank - states[b.state].rank)
   const worst = new Map(byRank.map((one) => [one.id - (one.id % size), one]))
   const arcs = []
   for (let first = 0; first < total; first += size) {
     const partition = worst.get(first)
-    const owner = ring.replicas[first]?.[0] ?? 0
-    const colour = colouring === 'owner' ? nodeColour(owner) : repairColour(partition, state.at)
+    const owner = ring.replicas[first]?.[0] ?? -1
+    const colour =
+      colouring === 'owner' ? nodeColour(ring.nodes[owner]) : repairColour(partition, state.at)
     const extent = colouring === 'age' && partition ? states[partition.state].extent : 0
     const selection = selected >= first && selected < first + size ? ' selected' : ''
-    const d = arc(first / total, (first + size) / total, outer + extent)
-    arcs.push(shape('path', { d, class: `arc ${colour}${selection}`, 'data-partition': first }))
+    arcs.push(arc(first, total, [inner, outer + extent], `arc ${colour}${selection}`))
   }
-  show(
-    'ring',
-    ...arcs,
-    shape('text', { class: 'ring-number', y: -2, 'text-anchor': 'middle' }, String(total)),
-    shape('text', { class: 'ring-word', y: 16, 'text-anchor': 'middle' }, 'partitions')
-  )
+  const progress = latest.topology?.change?.partitions
+  const words = progress
+    ? centre(String(progress.done), `of ${progress.total} partitions done`)
+    : centre(String(total), 'partitions')
+  show('ring', ...arcs, ...(colouring === 'owner' ? incomingBands(latest) : []), ...words)
   show('ring-legend', ...(colouring === 'owner' ? ownerLegend(latest) : repairLegend(latest)))
 }
 
@@ -106,25 +105,35 @@ function repairColour(partition, nowMs) {
   return `age-${ageLimitsSeconds.filter((limit) => nowMs / 1000 - equalAt >= limit).length}`
 }
 
-/** @type {(from: number, to: number, radius: number) => string} */
-function arc(from, to, radius) {
-  const gap = (to - from) * 0.06
-  const point = (/** @type {number} */ turn, /** @type {number} */ r) => {
-    const angle = turn * 2 * Math.PI - Math.PI / 2
-    return `${(Math.cos(angle) * r).toFixed(2)} ${(Math.sin(angle) * r).toFixed(2)}`
-  }
-  const [a, b] = [from + gap, to - gap]
-  const large = b - a > 0.5 ? 1 : 0
-  return `M${point(a, inner)}L${point(a, radius)}A${radius} ${radius} 0 ${large} 1 ${point(b, radius)}L${point(b, inner)}A${inner} ${inner} 0 ${large} 0 ${point(a, inner)}Z`
+/**
+ * Marks the partitions of the running change, in the colours of their new replicas if they get any.
+ * @param {Snapshot} snapshot
+ */
+function incomingBands({ ring, topology }) {
+  const waiting = new Set(topology?.change?.partitions.waiting)
+  return ring.incoming.flatMap((nodes, id) => {
+    const isDone = Boolean(topology?.change) && !waiting.has(id)
+    const classes = nodes.map((node) => `${nodeColour(ring.nodes[node])}${isDone ? '' : ' pale'}`)
+    if (waiting.has(id) && nodes.length === 0) classes.push('never')
+    return bands(id, ring.replicas.length, [outer + 3, outer + (isDone ? 17 : 8)], classes)
+  })
 }
 
 /** @param {Snapshot} snapshot */
-function ownerLegend({ ring }) {
-  return ring.nodes.map((id, index) => {
+function ownerLegend({ ring, topology }) {
+  const items = ring.nodes.flatMap((id, index) => {
     const owned = ring.replicas.filter(([owner]) => owner === index).length
     const held = ring.replicas.filter((replicas) => replicas.includes(index)).length
-    return legendItem(nodeColour(index), id, `owns ${owned}, replicates ${held}`)
+    const gets = ring.incoming.filter((replicas) => replicas.includes(index)).length
+    const figures = list(
+      held > 0 && `owns ${owned}, replicates ${held}`,
+      gets > 0 && `gets ${gets}`
+    )
+    return figures === '' ? [] : [legendItem(nodeColour(id), id, figures)]
   })
+  if (!topology?.change) return items
+  const band = 'Outer band: thin where the change has work left, thick where a new replica is done.'
+  return [...items, element('li', { class: 'quiet' }, band)]
 }
 
 /** @param {Snapshot} snapshot */
@@ -146,10 +155,14 @@ function legendItem(colour, label, figure) {
 function describe() {
   if (latest === null) return
   const { ring, partitions, state } = latest
-  const [owner, ...others] = (ring.replicas[selected] ?? []).map((index) => ring.nodes[index])
+  const [owner = 'none', ...others] = (ring.replicas[selected] ?? []).map(
+    (index) => ring.nodes[index]
+  )
   const partition = partitions.find(({ id }) => id === selected)
   const parts = [`Partition ${selected}: owner ${owner}`]
   if (others.length > 0) parts.push(`other replicas ${others.join(', ')}`)
+  const incoming = (ring.incoming[selected] ?? []).map((index) => ring.nodes[index])
+  if (incoming.length > 0) parts.push(`moves to ${incoming.join(', ')}`)
   parts.push(partition ? states[partition.state].text : `not compared by ${state.node.id}`)
   if (partition?.equalAt) {
     parts.push(`last verified ${duration(Math.max(0, state.at / 1000 - partition.equalAt))} ago`)

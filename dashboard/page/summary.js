@@ -2,6 +2,7 @@
 
 import { element, mark, show } from './elements.js'
 import { count, duration, millis, plural } from './format.js'
+import { isMember } from './members.js'
 
 /** @param {StateEvent} state */
 export function showSummary(state) {
@@ -23,19 +24,33 @@ export function showSummary(state) {
 
 /** @param {StateEvent} state */
 function tiles({ members, repair, hints, requests: { perSecond, p99Ms } }) {
-  const { oldestEqualSeconds: age, neverEqual } = repair
-  const up = members.filter((member) => member.up).length
   const hinted = hints.reduce((sum, hint) => sum + hint.count, 0)
   const rate = Object.values(perSecond).reduce((sum, value) => sum + value, 0)
   return [
-    tile('Members up', `${up} of ${members.length}`, up === members.length ? 'good' : 'bad'),
-    age === null
-      ? tile('Last verified', 'not yet', 'warn', `${plural(neverEqual, 'pair')} to verify`)
-      : tile('Last verified', `${duration(age)} ago`, 'good'),
+    membersTile(members),
+    verifiedTile(repair),
     divergenceTile(repair, hints.length),
     tile('Hints waiting', count(hinted), hinted === 0 ? 'good' : 'warn'),
     tile('Requests per second', count(rate), 'idle', p99Ms === null ? '' : `p99 ${millis(p99Ms)}`)
   ]
+}
+
+/** @param {StateEvent['members']} nodes */
+function membersTile(nodes) {
+  const members = nodes.filter(isMember)
+  const up = members.filter((member) => member.up).length
+  const waiting = nodes.filter((node) => node.waiting).length
+  const link = element('a', { href: '#staging' }, `${plural(waiting, 'node')} waiting to join`)
+  const tone = up === members.length ? 'good' : 'bad'
+  return tile('Members up', `${up} of ${members.length}`, tone, waiting > 0 ? link : '')
+}
+
+/** @param {StateEvent['repair']} repair */
+function verifiedTile({ oldestEqualSeconds: age, neverEqual }) {
+  const label = 'Last verified'
+  if (age !== null) return tile(label, `${duration(age)} ago`, 'good')
+  if (neverEqual === 0) return tile(label, '–', 'idle', 'no shared partitions')
+  return tile(label, 'not yet', 'warn', `${plural(neverEqual, 'pair')} to verify`)
 }
 
 /** @type {(repair: StateEvent['repair'], hintTargets: number) => Element} */
@@ -48,7 +63,7 @@ function divergenceTile({ pairs, sessions }, hintTargets) {
   return tile(label, 'none known', 'good')
 }
 
-/** @type {(label: string, value: string, tone: string, detail?: string) => Element} */
+/** @type {(label: string, value: string, tone: string, detail?: Element | string) => Element} */
 function tile(label, value, tone, detail = '') {
   return element(
     'div',

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type AlarmFacts, alarmsOf } from '../../dashboard/alarms.ts'
+import { type AlarmFacts, Alarms } from '../../dashboard/alarms.ts'
 
 type Member = AlarmFacts['members'][number]
 
@@ -16,7 +16,7 @@ function member(id: string, down: readonly string[] = [], epoch = 'e1'): Member 
     quarantined: 0,
     repairPauseReason: ''
   }
-  return { id, http: '', zone: '', region: '', state: 'normal', up: true, view }
+  return { id, http: '', zone: '', region: '', state: 'normal', waiting: false, up: true, view }
 }
 
 const sound: AlarmFacts['damage'] = {
@@ -29,8 +29,9 @@ const sound: AlarmFacts['damage'] = {
 }
 
 /** The alarms of a healthy cluster with the given facts overridden. */
-function alarms(given: Partial<AlarmFacts>): readonly string[] {
+function alarms(given: Partial<AlarmFacts>, source = new Alarms()): readonly string[] {
   const facts = {
+    at: 0,
     notServing: [],
     cluster: { name: 'c', epoch: 'e1', partitions: 1 },
     members: [member('n1'), member('n2')],
@@ -41,7 +42,7 @@ function alarms(given: Partial<AlarmFacts>): readonly string[] {
     repair: { background: { state: 'running' }, pairs: {}, isPaused: false, isEnabled: true },
     ...given
   } as unknown as AlarmFacts
-  return alarmsOf(facts).map(({ severity, text }) => `${severity}: ${text}`)
+  return source.of(facts).map(({ severity, text }) => `${severity}: ${text}`)
 }
 
 test('a healthy cluster has no alarms', () => {
@@ -52,25 +53,50 @@ test('problems come before notices', () => {
   const repair = { background: { state: 'paused' }, pairs: { differs: 3 }, isPaused: true }
   const found = alarms({
     members: [
-      { ...member('n1'), state: 'leaving' },
+      { ...member('n1'), state: 'left' },
       { ...member('n2'), up: false }
     ],
     repair: { ...repair, isEnabled: true } as unknown as AlarmFacts['repair']
   })
   assert.deepEqual(found, [
     'problem: n2 is down as this node sees it',
-    'notice: n1 is leaving',
+    'notice: n1 has left the cluster and can be stopped',
     'notice: replicas are known to differ, and are not repaired yet',
     'notice: background repair is paused: an operator paused it'
   ])
 })
 
-test('a broken link between two peers and a ring epoch mismatch are problems', () => {
+test('a broken link between two peers and a ring epoch mismatch are problems once they last', () => {
   const members = [member('n1'), member('n2', ['n3']), member('n3', [], 'e2')]
-  assert.deepEqual(alarms({ members }), [
+  const source = new Alarms()
+  assert.deepEqual(alarms({ members }, source), [])
+  assert.deepEqual(alarms({ members, at: 5000 }, source), [
     'problem: n2 does not see n3, but this node does',
     'problem: n3 has a different ring epoch (e2)'
   ])
+})
+
+test('a peer that lags one epoch behind through a change raises no alarm', () => {
+  const source = new Alarms()
+  for (let step = 1; step < 5; step++) {
+    const cluster = { name: 'c', epoch: `e${step}`, partitions: 1 }
+    const members = [member('n2', [], `e${step - 1}`)]
+    assert.deepEqual(alarms({ cluster, members, at: step * 4000 }, source), [])
+  }
+})
+
+test('waiting, joining and leaving nodes raise no alarm, unless a member is down', () => {
+  const members = [
+    { ...member('n1', ['n4']), state: 'leaving' },
+    { ...member('n2'), state: 'joining' },
+    { ...member('n3'), state: 'joining', up: false },
+    { ...member('n4', ['n1'], 'e0'), state: 'joining', waiting: true },
+    { ...member('n5'), state: 'joining', waiting: true, up: false }
+  ]
+  const source = new Alarms()
+  for (const at of [0, 60_000]) {
+    assert.deepEqual(alarms({ members, at }, source), ['problem: n3 is down as this node sees it'])
+  }
 })
 
 test('damage, quarantine, unreadiness, watermarks and hints raise alarms', () => {

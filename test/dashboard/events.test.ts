@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import type { TSchema } from 'typebox'
 import { Check, Errors } from 'typebox/value'
+import { topologySchema } from '../../api/topology.ts'
 import { partitionsEvent, ringEvent, stateEvent } from '../../dashboard/event-schemas.ts'
 import { eventListenersMax } from '../../dashboard/routes.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -42,6 +43,7 @@ test('a stream starts with all events, and they match their schemas', async () =
   const schemas: Readonly<Record<string, TSchema>> = {
     ring: ringEvent,
     partitions: partitionsEvent,
+    topology: topologySchema,
     state: stateEvent
   }
   const { url } = cluster.node(1)
@@ -58,6 +60,7 @@ test('a stream starts with all events, and they match their schemas', async () =
     if (seen.filter((one) => one === 'state').length === 3) break
   }
   assert.deepEqual(seen.slice(0, 3), ['ring', 'partitions', 'state'])
+  assert.equal(seen.filter((name) => name === 'topology').length, 1)
   assert.equal(seen.filter((name) => name === 'ring').length, 1, 'the ring has not changed')
 })
 

@@ -1,0 +1,101 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { after, before, describe, test } from 'node:test'
+import type { Browser, Page } from 'playwright-core'
+import { ClusterProcess, freePorts } from '../support/cluster-process.ts'
+import { jsonOf, keyPath, send } from '../support/http-request.ts'
+import { ServerProcess } from '../support/server-process.ts'
+import { noBrowser, openBrowser, openDashboard, untilText } from './browser.ts'
+
+const changeMs = 120_000
+
+describe('a node joins through the dashboard', { skip: noBrowser }, () => {
+  let cluster: ClusterProcess
+  let newcomer: ServerProcess
+  let browser: Browser
+  let page: Page
+  let errors: readonly string[]
+
+  before(async () => {
+    cluster = await ClusterProcess.start()
+    const { url, settings } = cluster.node(1)
+    for (let i = 0; i < 100; i++) {
+      assert.equal(
+        (await send(url, 'PUT', `${keyPath('b', `k${i}`)}?w=3`, { body: 'x' })).status,
+        204
+      )
+    }
+    const [http = '', peer = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+    const data = join(cluster.directory, 'n4')
+    newcomer = new ServerProcess({ ...settings, id: 'n4', data, http, peer })
+    await newcomer.start()
+    browser = await openBrowser()
+    ;({ page, errors } = await openDashboard(browser, url))
+  })
+  after(async () => {
+    await browser?.close()
+    await newcomer?.end('SIGKILL')
+    await cluster?.stop()
+  })
+
+  const press = (name: string) => page.getByRole('button', { name, exact: true }).press('Enter')
+  const topology = async () =>
+    jsonOf<{ layout: number }>(await send(cluster.node(1).url, 'GET', '/admin/topology'))
+
+  async function stageJoin(): Promise<void> {
+    await untilText(page, '#waiting', /Waiting to join: n4$/)
+    await press('Stage')
+    await untilText(page, '#staged', /Staged: join n4$/)
+  }
+
+  test('a waiting node is no member and no problem, and a staged step can be discarded', async () => {
+    await stageJoin()
+    await untilText(page, '#tiles', /3 of 3\s*1 node waiting to join/)
+    await untilText(page, '#members tbody tr:nth-child(4)', /waits to join/)
+    assert.equal(await page.locator('#alarms .problem').count(), 0)
+    await press('Discard')
+    await page.locator('#review').waitFor({ state: 'hidden' })
+  })
+
+  test('a plan that has changed is shown again, and its danger needs an acknowledgement', async () => {
+    await stageJoin()
+    await press('Review the plan…')
+    await untilText(page, '.plan tbody tr', /n4.*0 → 12.*\d+ rows/s)
+    await newcomer.end('SIGKILL')
+    await untilText(page, '#waiting', /n4 \(down\)/)
+    await press('Commit')
+    await untilText(page, '#confirm-error', /Nothing was committed/)
+    await untilText(page, '.plan .problem', /n4 would get partitions, but does not answer/)
+    await press('Commit anyway')
+    await page.locator('#acknowledged:focus').waitFor()
+    assert.equal((await topology()).layout, 0)
+    await page.keyboard.press('Space')
+    await press('Commit anyway')
+  })
+
+  test('the change names the node that it waits for, and can be cancelled', async () => {
+    await untilText(page, '#change-waits', /Waits for n4 \(12 partitions\), which is down/)
+    await untilText(page, '#ring-legend', /n4\s*gets 12/)
+    assert.equal(await page.locator('#ring .band.pale').count(), 12)
+    await press('Cancel…')
+    await press('Cancel the change')
+    await untilText(page, '#history', /join n4.*cancelled/s)
+    await page.locator('#change').waitFor({ state: 'hidden', timeout: changeMs })
+  })
+
+  test('the node joins', async () => {
+    await newcomer.start()
+    await stageJoin()
+    await press('Review the plan…')
+    await press('Commit')
+    await untilText(page, '#history tbody tr:first-child', /join n4.*completed/s, changeMs)
+    await untilText(page, '#ring-legend', /n4\s*owns \d+, replicates 12$/, changeMs)
+    await untilText(page, '#tiles', /4 of 4/)
+    await untilText(page, '#alarms', /Healthy/, changeMs)
+    // The browser logs the refused commit.
+    assert.deepEqual(
+      errors.filter((error) => !error.includes('409')),
+      []
+    )
+  })
+})
