@@ -34,7 +34,7 @@ export function quorumUnavailable(
   if (replicas.length === 0) {
     reasons.push('no node is in a region that `replication.regions` names')
   } else if (numbers.asked < numbers.needed) {
-    reasons.push('there are no more nodes: start some, or set `replication` to fewer replicas')
+    reasons.push('there are no more nodes: join some, or use `anneal node replicas`')
   }
   if (down.length > 0) reasons.push(`down: ${down.join(', ')}`)
   if (behind.length > 0) reasons.push(`still catching up: ${behind.join(', ')}`)
