@@ -11,7 +11,7 @@ export interface ChangeRequest {
   readonly set?: Readonly<Record<string, { readonly zone?: string; readonly weight?: number }>>
   /** Copies of each key; with regions, in each region. */
   readonly replicas?: number
-  /** Accepts the warnings of the plan in advance, so that the commit needs no `force`. */
+  /** With `remove`: accepts the warnings of the plan in advance, so that the commit needs no `force`. */
   readonly force?: boolean
 }
 
@@ -23,6 +23,8 @@ export interface ChangeStep {
   readonly zone?: string
   readonly weight?: number
   readonly replicas?: number
+  /** For `remove`: the step was staged with `force`. */
+  readonly force?: boolean
 }
 
 export interface TopologyMember {
@@ -64,6 +66,8 @@ export interface PastChange {
   readonly changes: readonly ChangeStep[]
   readonly started: string
   readonly finished: string | null
+  readonly rowsMoved: number
+  readonly bytesMoved: number
   readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
 }
 

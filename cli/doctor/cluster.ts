@@ -52,13 +52,14 @@ export async function checkCluster(client: AnnealClient): Promise<Check[]> {
     }),
     await checkClocks(nodes),
     ...(await checkNodes(nodes)),
-    ...(await checkRepair(members))
+    ...(await checkRepair(members, secondsSinceChange(survey)))
   ]
 }
 
 /** Waiting nodes and a running change are normal, unless the change waits for a node that does not answer. */
 function checkMembers(survey: Survey): Check {
-  const { change, replies } = survey
+  const { topology, replies } = survey
+  const change = topology?.change ?? null
   const answers = (id: string) => replies.some(({ member, answer }) => member.id === id && answer)
   const isStalled = change?.waitingFor.some(({ node }) => !answers(node)) === true
   return clusterCheck(
@@ -67,4 +68,10 @@ function checkMembers(survey: Survey): Check {
     [...changeNotes(change), ...waitingNotes(survey)].join('; ') || 'no change is running',
     'start the node that the change waits for; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
   )
+}
+
+function secondsSinceChange({ topology }: Survey): number {
+  if (topology?.change) return 0
+  const finished = topology?.history.at(-1)?.finished
+  return finished ? (Date.now() - Date.parse(finished)) / 1000 : Number.POSITIVE_INFINITY
 }

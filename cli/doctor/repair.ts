@@ -9,23 +9,28 @@ const overdueIntervals = 10
 type NodeRepair = Awaited<ReturnType<typeof readRepairState>>
 
 /** Checks that background repair runs and keeps up, and that hints are delivered. */
-export async function checkRepair(members: readonly MemberReport[]): Promise<Check[]> {
+export async function checkRepair(
+  members: readonly MemberReport[],
+  sinceChangeSeconds: number
+): Promise<Check[]> {
   const down = members.filter((member) => !member.reachable).map(({ id }) => id)
-  const asking = members.filter((member) => member.reachable).map(readRepairState)
+  const asking = members
+    .filter((member) => member.reachable)
+    .map((member) => readRepairState(member, sinceChangeSeconds))
   // The reachability check reports nodes that do not answer.
   const nodes = (await Promise.all(asking.map((state) => state.catch(() => [])))).flat()
   return nodes.length === 0 ? [] : [repairAge(nodes), paused(nodes), overdueHints(nodes, down)]
 }
 
-async function readRepairState(member: MemberReport) {
+async function readRepairState(member: MemberReport, sinceChangeSeconds: number) {
   const client = memberClient(member)
   const [repair, hints] = await Promise.all([client.repair(), client.hints()])
   const limitSeconds = repair.background.intervalSeconds * overdueIntervals
-  // A node that started recently has not had time to verify everything.
+  // A node that started or got other partitions recently has not had time to verify everything.
   const isStarting =
     repair.summary.neverEqual > 0 &&
     repair.background.state !== 'paused' &&
-    (member.uptimeSeconds ?? 0) <= limitSeconds
+    Math.min(member.uptimeSeconds ?? 0, sinceChangeSeconds) <= limitSeconds
   return { ...repair, id: member.id, hints, limitSeconds, isStarting }
 }
 
@@ -42,7 +47,7 @@ function repairAge(nodes: readonly NodeRepair[]): Check {
     ok:
       starting.length === 0
         ? 'all replicas were verified recently'
-        : `${starting.join(', ')} started recently; verification is not complete yet`,
+        : `${starting.join(', ')} started or changed recently; verification is not complete yet`,
     advice: '`anneal repair status` shows why each peer waits; `anneal repair` compares now'
   })
 }

@@ -69,11 +69,12 @@ function nextSteps({ members, staged }: TopologyStatus, options: Invocation['opt
 }
 
 function historyTable(history: readonly PastChange[]): string {
-  const rows = history.map(({ layout, changes, started, finished, outcome }) => {
+  const lines = history.map(({ layout, changes, started, finished, rowsMoved, outcome }) => {
     const tookMs = finished === null ? null : Date.parse(finished) - Date.parse(started)
     const took = tookMs === null ? '-' : showDuration(Math.max(0, tookMs) / 1000)
+    const rows = finished === null ? '-' : `${rowsMoved}`
     const start = started.replace(/\.\d+Z$/, 'Z')
-    return [`${layout}`, start, took, outcome, showSteps(changes)].map(printable)
+    return [`${layout}`, start, took, rows, outcome, showSteps(changes)].map(printable)
   })
-  return table(['layout', 'started', 'took', 'outcome', 'change'], rows)
+  return table(['layout', 'started', 'took', 'rows', 'outcome', 'change'], lines)
 }

@@ -9,8 +9,11 @@ import { showProgress, showWaits } from './wording.ts'
 const pauseMs = { first: 100, max: 1000 }
 /** Long enough for a node to restart. */
 const outageMsMax = 60_000
+const logIntervalMs = 5000
 /** The cursor cannot return to lines that have scrolled off the screen. */
 const redrawnLinesMax = 12
+
+type Show = (lines: readonly string[], topic?: string) => void
 
 /** Whether a call may succeed if it is repeated. */
 export function isTransient(thrown: unknown): thrown is AnnealClientError {
@@ -29,9 +32,9 @@ export async function watchTopology(
   try {
     for (let ms = pauseMs.first; !isOver(topology); ms = Math.min(2 * ms, pauseMs.max)) {
       const { change } = topology
-      if (change !== null) show([showProgress(change), ...showWaits(change)])
+      if (change !== null) show([showProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
-      topology = await readTopology(invocation, (line) => show([line]))
+      topology = await readTopology(invocation, (line) => show([line], 'outage'))
     }
     return topology
   } finally {
@@ -57,20 +60,24 @@ export async function readTopology(
 }
 
 /**
- * Returns a function that shows the current lines. It redraws them on a terminal. Otherwise it writes the new ones to
- * stderr, so that stdout has only the result.
+ * Returns a function that shows the current lines. It redraws them on a terminal. Otherwise it writes them to stderr,
+ * so that stdout has only the result: at once for a new topic, such as a phase, and else at intervals.
  */
-function progressDisplay({ terminal, options }: Invocation): (lines: readonly string[]) => void {
+function progressDisplay({ terminal, options }: Invocation): Show {
   let shown: readonly string[] = []
+  let logged = { topic: '', atMs: 0 }
   const redraw = (lines: readonly string[]): void => {
     const erase = '\u001b[A\u001b[K'.repeat(shown.length)
     shown = lines.slice(0, redrawnLinesMax)
     const fitted = shown.map((line) => `${line.slice(0, Math.max(terminal.columns - 1, 1))}\n`)
     void terminal.out(erase + fitted.join(''))
   }
-  const append = (lines: readonly string[]): void => {
-    for (const line of lines) if (!shown.includes(line)) terminal.err(`${line}\n`)
+  const append = (lines: readonly string[], topic = ''): void => {
+    const isDue = topic !== logged.topic || performance.now() - logged.atMs >= logIntervalMs
+    if (!isDue || lines.join() === shown.join()) return
+    for (const line of lines) terminal.err(`${line}\n`)
     shown = lines
+    logged = { topic, atMs: performance.now() }
   }
   return isStyled(terminal) && !options.json ? redraw : append
 }

@@ -9,14 +9,15 @@ export function showSteps(steps: readonly ChangeStep[]): string {
   return printable(steps.map(showStep).join(', '))
 }
 
-function showStep({ action, node, by, zone, weight, replicas }: ChangeStep): string {
+function showStep({ action, node, by, zone, weight, replicas, force }: ChangeStep): string {
   const words = [
     action,
     node,
     by === undefined ? undefined : `by ${by}`,
     zone === undefined ? undefined : `zone ${zone || '""'}`,
     weight === undefined ? undefined : `weight ${weight}`,
-    replicas
+    replicas,
+    force ? '(forced)' : undefined
   ]
   return words.filter((word) => word !== undefined).join(' ')
 }

@@ -1,4 +1,10 @@
-import type { AnnealClient, ClusterStatus, RingStatus, RunningChange } from '../../client/index.ts'
+import type {
+  AnnealClient,
+  ClusterStatus,
+  RingStatus,
+  RunningChange,
+  TopologyStatus
+} from '../../client/index.ts'
 import { count } from '../common/format.ts'
 import { askMembers, isWaiting, memberClient, type Reply } from '../common/members.ts'
 import { showProgress, showSteps, showWaits } from '../node/wording.ts'
@@ -11,8 +17,8 @@ export interface Survey {
   readonly replies: readonly Reply<ClusterStatus>[]
   /** Null if the entry node did not return the ring. */
   readonly ring: RingStatus | null
-  /** The running change of the members. Null if there is none, or the entry node did not report it. */
-  readonly change: RunningChange | null
+  /** Null if the entry node did not return it, as an older release does not. */
+  readonly topology: TopologyStatus | null
 }
 
 export type StatusReport = ReturnType<typeof statusReport>
@@ -26,20 +32,21 @@ export async function surveyCluster(client: AnnealClient): Promise<Survey> {
   const replies = await askMembers(entry.cluster.members, async (member) =>
     member.id === entry.node.id ? entry : memberClient(member, memberTimeoutMs).status()
   )
-  return { entry, replies, ring: await ring, change: (await topology)?.change ?? null }
+  return { entry, replies, ring: await ring, topology: await topology }
 }
 
 /** Combines the views of all members. `problems` make the cluster degraded; `notes` do not. */
 export function statusReport(survey: Survey) {
   const members = survey.replies.map((reply) => memberReport(reply, survey))
-  const { change } = survey
+  const change = survey.topology?.change ?? null
   const inRing = members.filter(({ waiting }) => !waiting)
   const problems = [
     ...inRing.flatMap(reachabilityProblems),
     ...survey.replies.filter(({ member }) => !isWaiting(member)).flatMap(reportedProblems),
     // A change passes through several epochs, and the members do not answer at the same moment.
     ...(change === null ? epochMismatch(inRing) : []),
-    ...ringProblems(survey, members)
+    ...ringProblems(survey, members),
+    ...outsiderProblems(survey)
   ]
   const notes = [
     ...changeNotes(change),
@@ -129,6 +136,14 @@ function reportedProblems({ member: { id }, answer }: Reply<ClusterStatus>): str
     problems.push(`${id} and the node at ${address} refuse each other: ${detail}`)
   }
   return problems
+}
+
+/** The members omit a removed node, so its own answer is the only sign that the user has named one. */
+function outsiderProblems({ entry: { node }, replies }: Survey): string[] {
+  const isOutside = replies.length > 0 && replies.every(({ member }) => member.id !== node.id)
+  return isOutside && node.reason
+    ? [`${node.id} is no member and is not ready: ${node.reason}`]
+    : []
 }
 
 function epochMismatch(members: readonly MemberReport[]): string[] {

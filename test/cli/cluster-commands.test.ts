@@ -82,6 +82,13 @@ test('status and doctor show a waiting node as waiting to join, and not as a fau
   assert.match(doctor.stdout, /\nok +members +n2 is waiting to join/)
 })
 
+test('status says so if the node that it asks was removed', async (t) => {
+  const removed = { place: { state: 'removed', waiting: false }, reason: 'it was removed' }
+  const { exitCode, stdout } = await status(await startCluster(t, [removed, {}]))
+  assert.equal(exitCode, 3)
+  assert.match(stdout, /problem: n1 is no member and is not ready: it was removed/)
+})
+
 test('status notes a running change, in which epochs may differ', async (t) => {
   const joining = { place: { state: 'joining', waiting: false }, epoch: 'e2' }
   const { exitCode, stdout } = await status(await startCluster(t, [{ change: filling }, joining]))

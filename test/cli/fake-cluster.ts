@@ -72,7 +72,8 @@ export async function startCluster(
       }
       if (request.url === '/admin/hints') return sendJson(response, 200, member.hints ?? [])
       if (request.url === '/admin/topology') {
-        return sendJson(response, 200, { layout: 0, members: [], change: member.change ?? null })
+        const { change = null } = member
+        return sendJson(response, 200, { layout: 0, members: [], change, history: [] })
       }
       if (request.url === '/livez') return sendJson(response, 200, {})
       if (request.url === '/admin/ring') {

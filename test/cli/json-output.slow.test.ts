@@ -72,6 +72,12 @@ test('every command prints with --json the fields that the reference names', asy
   const plain = ['status', 'ring', 'doctor', 'quarantine', 'repair', 'repair --all']
   for (const command of plain) await assertAsDocumented(command)
   for (const command of ['status', 'pause', 'resume']) await assertAsDocumented(`repair ${command}`)
+  await assertAsDocumented('node remove --force', 'n3')
+  await assertAsDocumented('node discard')
+  await assertAsDocumented('node join', 'n3')
+  await runAnneal(['node', 'set', 'n3', '--weight', '2', '--node', cluster.node(1).url])
+  for (const command of ['plan', 'commit', 'cancel']) await assertAsDocumented(`node ${command}`)
+  await assertAsDocumented('node status', '--watch')
   await cluster.node(3).end('SIGKILL')
   const put = { method: 'PUT', body: 'x' }
   assert.equal((await fetch(`${cluster.node(1).url}/kv/shop/hinted?w=2`, put)).status, 204)

@@ -10,6 +10,7 @@ import { program } from '../../house/program.ts'
 import { type FakeMember, startCluster } from '../fake-cluster.ts'
 import { deadAddress } from '../fake-node.ts'
 import { type Outcome, run } from '../fake-terminal.ts'
+import { filling } from '../node/fake-topology.ts'
 
 const gibi = 1024 ** 3
 
@@ -259,10 +260,12 @@ test('stale repair: verified long ago, never verified, and paused', async (t) =>
   const untouched = { ...sound, repair: { background, summary: never } }
   const young = (await examine(t, [untouched]))('repair age')
   assert.equal(young.outcome, 'ok')
-  assert.match(young.finding, /n1 started recently; verification is not complete yet/)
+  assert.match(young.finding, /n1 started or changed recently; verification is not complete yet/)
   const grown = (await examine(t, [{ ...untouched, uptimeSeconds: 3600 }]))('repair age')
   assert.equal(grown.outcome, 'warn')
   assert.match(grown.finding, /n1 never verified 512 partitions/)
+  const changing = await examine(t, [{ ...untouched, uptimeSeconds: 3600, change: filling }])
+  assert.equal(changing('repair age').outcome, 'ok', 'a change brings new pairs of replicas')
 
   const held = await examine(t, [{ ...sound, repair: { background: paused, summary: never } }])
   assert.equal(held('repair age').outcome, 'warn', 'however young: it will not get there')

@@ -99,7 +99,7 @@ test('status shows the progress, what the change waits for, and the history', as
   assert.equal(exitCode, 0)
   assert.match(stdout, /\nfilling: 3 of 12 partitions, 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/)
   assert.match(stdout, /\nwaiting for n4 \(9 partitions\): down/)
-  assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +1m 5s +cancelled +join n4\n/)
+  assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +1m 5s +7 +cancelled +join n4\n/)
   assert.ok(!stdout.includes('\u001b'))
 })
 
@@ -115,7 +115,7 @@ test('status --watch outlasts the handover and a node that briefly does not answ
     topology: states
   })
   assert.deepEqual([exitCode, JSON.parse(stdout)], [0, topology('normal')])
-  assert.match(stderr, /^filling: 3 of 12.*\n.*retrying\n.*retrying\nhandover: /)
+  assert.match(stderr, /^filling: 3 of 12.*\n.*retrying\nhandover: /)
 })
 
 test('status --watch redraws its progress on a terminal', async (t) => {

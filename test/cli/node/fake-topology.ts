@@ -48,7 +48,7 @@ export const plan: ChangePlan = {
 
 export function past(layout: number, outcome: PastChange['outcome'], changes = joinN4): PastChange {
   const finished = outcome === 'running' ? null : '2026-01-01T12:01:05.000Z'
-  return { layout, changes, started, finished, outcome }
+  return { layout, changes, started, finished, rowsMoved: 7, bytesMoved: 70, outcome }
 }
 
 /** Returns a topology of n1 to n3, and of n4 in this state. */
