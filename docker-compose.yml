@@ -48,7 +48,8 @@ x-node: &node
 x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-  # Wait for all five members. A node that serves alone could found a second cluster.
+  # Wait for all five founders. A node that serves alone could found a second cluster.
+  # The number applies only until the first change of the members.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
@@ -113,6 +114,23 @@ services:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8805:8801'
     volumes:
       - n5:/var/lib/anneal
+
+  # More nodes, which join by themselves: docker compose up --detach --scale extra=2 extra
+  # Each must leave the cluster before its container is removed.
+  extra:
+    <<: *node
+    profiles:
+      - extra
+    # The id is the name of the first container. A recreated container finds it in the image's anonymous volume.
+    entrypoint:
+      - sh
+      - -c
+      - id=$$(ls /var/lib/anneal); exec node bin/anneal.js start --id "$${id:-$$HOSTNAME}"
+    environment:
+      <<: *environment
+      ANNEAL_DATA: /var/lib/anneal/{id}
+      ANNEAL_ZONE: c
+      ANNEAL_CLUSTER__AUTO_JOIN: 'true'
 
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { parseAddress } from '../../config/address.ts'
@@ -11,7 +13,7 @@ import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
 const compose = readOnlyYaml('docker-compose.yml')
 const services = compose.at('services')
 const nodeNames = services.keys.filter((name) => name.startsWith('n'))
-const otherNames = services.keys.filter((name) => !nodeNames.includes(name))
+const otherNames = services.keys.filter((name) => ![...nodeNames, 'extra'].includes(name))
 const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
@@ -38,6 +40,32 @@ test('five nodes in at least two zones have each other as seeds', () => {
       nodeNames.map((seed) => `${seed}:${port}`)
     )
   }
+})
+
+test('extra nodes start on demand, can be scaled and join by themselves', () => {
+  const extra = services.at('extra')
+  assert.deepEqual(extra.at('profiles').texts, ['extra'])
+  for (const unique of ['ports', 'hostname', 'container_name', 'volumes']) {
+    assert.equal(extra.at(unique).value, undefined, unique)
+  }
+  assert.equal(configOf('extra').cluster.autoJoin, true)
+  assert.deepEqual(configOf('extra').seeds, configOf('n1').seeds)
+})
+
+test('an extra node keeps its id if its container is recreated', (t) => {
+  const volume = mkdtempSync(join(tmpdir(), 'anneal-volume-'))
+  t.after(() => rmSync(volume, { recursive: true }))
+  const script = services
+    .at('extra', 'entrypoint', 2)
+    .text.replaceAll('$$', '$')
+    .replace('/var/lib/anneal', volume)
+    .replace('exec node', 'echo')
+  const start = (HOSTNAME: string) =>
+    execFileSync('sh', ['-c', script], { env: { ...process.env, HOSTNAME }, encoding: 'utf8' })
+  assert.equal(start('first'), 'bin/anneal.js start --id first\n')
+  assert.equal(services.at('extra', 'environment', 'ANNEAL_DATA').text, '/var/lib/anneal/{id}')
+  mkdirSync(join(volume, 'first'))
+  assert.equal(start('second'), 'bin/anneal.js start --id first\n')
 })
 
 test('HTTP is published on consecutive loopback ports', () => {

@@ -11,10 +11,11 @@ export interface CommandOutcome {
 /** Runs a command and returns its outcome. A missing program gives exit code 127, as in a shell. */
 export function tryCommand(
   command: readonly string[],
-  environment: Readonly<Record<string, string>> = {}
+  environment: Readonly<Record<string, string>> = {},
+  cwd = process.cwd()
 ): Promise<CommandOutcome> {
   const [program = '', ...args] = command
-  const options = { env: { ...process.env, ...environment }, maxBuffer: outputBytesMax }
+  const options = { cwd, env: { ...process.env, ...environment }, maxBuffer: outputBytesMax }
   return new Promise((resolve) => {
     execFile(program, args, options, (error, stdout, stderr) => {
       const failed = error?.code === 'ENOENT' ? 127 : 1

@@ -12,6 +12,7 @@ const root = join(import.meta.dirname, '../..')
 const folder = 'deploy/kubernetes/base'
 const kustomization = readOnlyYaml(`${folder}/kustomization.yaml`)
 const resources = kustomization.at('resources').texts
+const hooks = kustomization.at('configMapGenerator', 0)
 const objects = resources.flatMap((file) => readYaml(`${folder}/${file}`))
 
 function find(kind: string, name: string): YamlNode {
@@ -26,6 +27,7 @@ function find(kind: string, name: string): YamlNode {
 const set = find('StatefulSet', 'anneal').at('spec')
 const pod = set.at('template', 'spec')
 const container = pod.at('containers', 0)
+const preStop = container.at('lifecycle', 'preStop', 'exec', 'command', 2).text
 const podLabels = set.at('template', 'metadata', 'labels').record
 const peers = find('Service', 'anneal-peers')
 const client = find('Service', 'anneal')
@@ -56,7 +58,7 @@ function isSelected(selector: YamlNode, labels: Readonly<Record<string, string>>
 
 test('every manifest is applied, and every referenced folder exists', () => {
   const files = readdirSync(join(root, folder)).filter((name) => name !== 'kustomization.yaml')
-  assert.deepEqual(files.toSorted(), resources.toSorted())
+  assert.deepEqual(files.toSorted(), [...resources, ...hooks.at('files').texts].toSorted())
   const example = readOnlyYaml('deploy/kubernetes/example/kustomization.yaml')
   for (const path of example.at('resources').texts) {
     readOnlyYaml(join('deploy/kubernetes/example', path, 'kustomization.yaml'))
@@ -73,6 +75,7 @@ test('each pod is a distinct node that expects all others, with or without a zon
     assert.equal(config.node.id, podName)
     assert.equal(config.node.zone, 'eu-central-1a')
     assert.equal(config.cluster.expectedNodes, podNames.length)
+    assert.equal(config.cluster.autoJoin, true)
     assert.equal(configOf(podName, '').node.zone, '')
   }
 })
@@ -150,7 +153,7 @@ test('data and secret are mounted at the configured paths', () => {
   assert.equal(dirname(file?.at('value').text ?? ''), mounts.get('cluster-secret'))
 })
 
-test('pods meet the restricted profile and get no service links or API token', () => {
+test('pods meet the restricted profile and get no service links', () => {
   const whole = pod.at('securityContext')
   assert.equal(whole.at('runAsNonRoot').value, true)
   assert.equal(whole.at('seccompProfile', 'type').text, 'RuntimeDefault')
@@ -158,15 +161,37 @@ test('pods meet the restricted profile and get no service links or API token', (
   assert.equal(own.at('allowPrivilegeEscalation').value, false)
   assert.equal(own.at('readOnlyRootFilesystem').value, true)
   assert.deepEqual(own.at('capabilities', 'drop').texts, ['ALL'])
-  assert.equal(pod.at('automountServiceAccountToken').value, false)
   // With service links the pod would get ANNEAL_PORT and the like, and the node would refuse to start.
   assert.equal(pod.at('enableServiceLinks').value, false)
 })
 
-test('the grace period covers the pre-stop delay and the drain', () => {
-  const pauseSeconds = container.at('lifecycle', 'preStop', 'sleep', 'seconds').number
-  const { drainMs } = configOf('anneal-0', '').http
-  assert.ok(pod.at('terminationGracePeriodSeconds').number >= 2 * (pauseSeconds + drainMs / 1000))
+test('the token of a pod may read its own StatefulSet and nothing else', () => {
+  const account = pod.at('serviceAccountName').text
+  find('ServiceAccount', account)
+  const binding = find('RoleBinding', 'anneal')
+  assert.deepEqual(binding.at('subjects').value, [{ kind: 'ServiceAccount', name: account }])
+  assert.deepEqual(find('Role', binding.at('roleRef', 'name').text).at('rules').value, [
+    { apiGroups: ['apps'], resources: ['statefulsets'], resourceNames: ['anneal'], verbs: ['get'] }
+  ])
+})
+
+test('the pre-stop hook runs the mounted script', () => {
+  const named = (list: YamlNode) => list.list.find((each) => each.at('name').text === 'hooks')
+  assert.equal(named(pod.at('volumes'))?.at('configMap', 'name').text, hooks.at('name').text)
+  const script = `${named(container.at('volumeMounts'))?.at('mountPath').text}/${hooks.at('files', 0).text}`
+  assert.ok(preStop.startsWith(`node ${script} `), preStop)
+})
+
+test('the grace period covers the handover of a full volume; a failed probe gets only the drain', () => {
+  const { http, repair } = configOf('anneal-0', '')
+  const size = set.at('volumeClaimTemplates', 0, 'spec', 'resources', 'requests', 'storage').text
+  const handoverSeconds = (Number.parseInt(size, 10) * 2 ** 30) / repair.maxBytesPerSecond
+  assert.ok(pod.at('terminationGracePeriodSeconds').number >= 2 * handoverSeconds)
+  const stopSeconds = Number(/sleep (\d+)/.exec(preStop)?.[1]) + http.drainMs / 1000
+  for (const probe of ['startupProbe', 'livenessProbe']) {
+    const seconds = container.at(probe, 'terminationGracePeriodSeconds').number
+    assert.ok(seconds >= 2 * stopSeconds && seconds <= 120, probe)
+  }
 })
 
 test('the monitor scrapes every pod once', () => {

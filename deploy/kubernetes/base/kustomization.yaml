@@ -6,3 +6,8 @@ resources:
   - statefulset.yaml
   - pod-disruption-budget.yaml
   - network-policy.yaml
+  - rbac.yaml
+configMapGenerator:
+  - name: anneal-hooks
+    files:
+      - pre-stop.ts

@@ -1,4 +1,5 @@
 # Evict one pod at a time. With three replicas, a second eviction could leave some keys without a quorum.
+# The budget fits any number of pods. It does not apply to scaling, where the preStop hook protects the data.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -6,7 +6,7 @@ metadata:
     app.kubernetes.io/name: anneal
 spec:
   serviceName: anneal-peers
-  # Must match ANNEAL_CLUSTER__EXPECTED_NODES and the number of seeds.
+  # At the first start, this must match ANNEAL_CLUSTER__EXPECTED_NODES. Later, change only this number.
   replicas: 5
   # No pod is ready until all know each other, so an ordered start would never finish.
   podManagementPolicy: Parallel
@@ -25,9 +25,10 @@ spec:
     spec:
       # Nodes find each other by DNS and need no service variables.
       enableServiceLinks: false
-      automountServiceAccountToken: false
-      # Must exceed the preStop delay plus the drain (ANNEAL_HTTP__DRAIN_MS).
-      terminationGracePeriodSeconds: 60
+      serviceAccountName: anneal
+      # A pod that is scaled away must hand over its rows in this time: 50 GiB take about an hour at 16 MiB/s.
+      # Any other stop takes 20 seconds at most: the preStop delay plus the drain (ANNEAL_HTTP__DRAIN_MS).
+      terminationGracePeriodSeconds: 7200
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -88,8 +89,12 @@ spec:
               value: anneal
             - name: ANNEAL_CLUSTER_SECRET_FILE
               value: /run/secrets/anneal/cluster-secret
+            # Applies only until the first change of the members.
             - name: ANNEAL_CLUSTER__EXPECTED_NODES
               value: '5'
+            # A pod that is added by scaling joins by itself.
+            - name: ANNEAL_CLUSTER__AUTO_JOIN
+              value: 'true'
             - name: ANNEAL_HTTP__DRAIN_MS
               value: '15000'
           # No CPU limit: a throttled node misses heartbeats, and its peers consider it down.
@@ -107,6 +112,7 @@ spec:
               port: http
             periodSeconds: 2
             failureThreshold: 7200
+            terminationGracePeriodSeconds: 60
           livenessProbe:
             httpGet:
               path: /livez
@@ -114,6 +120,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A node that hangs must not get the long grace period of the pod.
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet:
               path: /readyz
@@ -122,10 +130,16 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Keep serving until proxies have removed this pod from their endpoints.
+            # Leave the cluster if this pod is scaled away, with the output in the container's log.
+            # Then keep serving until proxies have removed this pod from their endpoints.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - >-
+                    node /etc/anneal/hooks/pre-stop.ts /var/run/secrets/kubernetes.io/serviceaccount >/proc/1/fd/2 2>&1;
+                    status=$?; sleep 5; exit $status
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -138,7 +152,13 @@ spec:
             - name: cluster-secret
               mountPath: /run/secrets/anneal
               readOnly: true
+            - name: hooks
+              mountPath: /etc/anneal/hooks
+              readOnly: true
       volumes:
+        - name: hooks
+          configMap:
+            name: anneal-hooks
         - name: cluster-secret
           secret:
             secretName: anneal-cluster

@@ -7,6 +7,10 @@ resources:
 # With the Prometheus operator:
 # components:
 #   - ../components/service-monitor
+# To scale a running cluster, set the number here. `kubectl apply` would undo a `kubectl scale`.
+replicas:
+  - name: anneal
+    count: 5
 images:
   - name: anneal
     newName: registry.example.com/anneal
