@@ -48,9 +48,17 @@ export const configSchema = {
       address,
       'The peer address of the original, for a copy that cannot be detected as one, such as a disk snapshot.'
     ),
-    zone: setting(nameOrEmpty, '', 'The zone, such as a rack. Replicas are spread over zones.'),
+    zone: setting(
+      nameOrEmpty,
+      '',
+      'The zone, such as a rack. Replicas are spread over zones. For a member, use `anneal node set`.'
+    ),
     region: setting(nameOrEmpty, '', 'The region of this node.'),
-    weight: setting(integer(1, 1000), 1, 'The share of the ring, relative to the other nodes.')
+    weight: setting(
+      integer(1, 1000),
+      1,
+      'The share of the ring, relative to the other nodes. For a member, use `anneal node set`.'
+    )
   },
   seeds: setting(addressList, [], 'Peer addresses for finding the cluster. May include this node.'),
   cluster: {
