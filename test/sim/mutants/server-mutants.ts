@@ -176,8 +176,13 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/peer-service.ts',
-        find: 'if (origin.epoch !== cluster.ring.epoch) {',
-        replace: "if (origin.epoch === '') {"
+        find: 'if (origin.epoch !== cluster.ring.epoch) return respond(',
+        replace: "if (origin.epoch === '') return respond("
+      },
+      {
+        file: 'server/node/peer-service.ts',
+        find: 'isFenced && origin.epoch',
+        replace: 'false && origin.epoch'
       }
     ]
   },
@@ -233,7 +238,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/read/read-plan.ts',
-        find: 'hintHoldersOf(context, context.partitionOf(key))',
+        find: 'hintHoldersOf(context, partition)',
         replace: 'null'
       }
     ]

@@ -44,6 +44,7 @@ export const storageMutants: readonly Mutant[] = [
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
+    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
     const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)`,
         replace: `  async receive(
@@ -52,6 +53,7 @@ export const storageMutants: readonly Mutant[] = [
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
+    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
     const { store } = this.#options
     const { row: before } = store.mutate(key, () => ({ next: null, result: null }))
