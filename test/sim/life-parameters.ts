@@ -1,6 +1,7 @@
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
+import type { SimClusterOptions } from './world/sim-cluster.ts'
 
 /** Faults that lose synced data. They strike only one node, the victim. */
 export const lossyFaults = [
@@ -118,6 +119,16 @@ export interface LifeParameters {
   readonly meetingsPerMinute: number
   /** Whether the other cluster has data of its own, or runs on copied directories. */
   readonly meets: 'cluster' | 'copies'
+  /** The rate at which operators change the members. Zero means that there are no spare nodes either. */
+  readonly changesPerMinute: number
+  /** Nodes that can join. */
+  readonly spares: number
+  /** Whether spare nodes join by themselves. */
+  readonly autoJoin: boolean
+  /** Whether the victim dies for good, if the members change and a majority survives it. */
+  readonly victimDies: boolean
+  /** Whether operators only let the spare nodes join and leave. */
+  readonly onlySpares: boolean
   readonly lossyFault: LossyFault
   readonly faults: FaultRates
   readonly healing: HealingParameters
@@ -176,6 +187,7 @@ export function drawParameters(seed: number): LifeParameters {
     scarcePerMinute: new SeededRandom(seed).fork('scarce').pick([0, 0, 0, 0, 1, 4]),
     meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,
+    ...drawChanges(new SeededRandom(seed).fork('changes'), previousReleases),
     lossyFault,
     faults: drawFaults(random, lossyFault),
     healing: drawHealing(new SeededRandom(seed).fork('healing'), nodesAtMost)
@@ -230,6 +242,19 @@ function drawDuration(random: SeededRandom): number {
   return random.pick([30_000, 30_000, 60_000, 60_000, 60_000, 120_000])
 }
 
+/** Half of all lives have changes. Release 0.1 knows no layouts. */
+function drawChanges(random: SeededRandom, previousReleases: number) {
+  const hasChanges = random.chance(4 / 7) && previousReleases === 0
+  const perMinute = random.pick([2, 3, 4, 6, 10])
+  return {
+    changesPerMinute: hasChanges ? perMinute : 0,
+    spares: random.pick([1, 1, 2, 2, 3]),
+    autoJoin: random.chance(0.2),
+    victimDies: random.chance(0.3),
+    onlySpares: false
+  }
+}
+
 function drawPauses(random: SeededRandom): number {
   return random.chance(0.4) ? random.between(0.5, 3) : 0
 }
@@ -279,8 +304,30 @@ export function loosestMode({ mode, modeChangesPerMinute }: LifeParameters): Con
   return modeChangesPerMinute > 0 ? 'lww' : mode
 }
 
+export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions {
+  const { latencyMaxMs, diskMaxMs } = parameters
+  const places = new ReplicaPlacement(parameters.replicas)
+  const nodes = Math.max(parameters.nodes, places.total)
+  const spares = parameters.changesPerMinute > 0 ? parameters.spares : 0
+  return {
+    seed: parameters.seed,
+    nodes,
+    spares,
+    spareSettings: parameters.autoJoin ? ['cluster.autoJoin=true'] : [],
+    regions: places.regionsOf(nodes + spares),
+    partitions: parameters.partitions,
+    settings: settingsOf(parameters),
+    latencyMs: { minMs: Math.min(0.2, latencyMaxMs / 10), maxMs: latencyMaxMs },
+    diskMs: { min: 0.05, max: diskMaxMs },
+    clockOffsetMsMax: parameters.clockOffsetMaxMs,
+    driftPpmMax: parameters.driftPpmMax,
+    previousReleases: parameters.previousReleases,
+    contextEntriesMax: parameters.contextEntriesMax
+  }
+}
+
 /** Returns the node settings in `--set` syntax. */
-export function settingsOf(parameters: LifeParameters): string[] {
+function settingsOf(parameters: LifeParameters): string[] {
   const { healing, heartbeatMs, durability, rowCacheBytes } = parameters
   return [
     new ReplicaPlacement(parameters.replicas).setting,

@@ -1,28 +1,33 @@
 import { noBytes } from '../../core/bytes.ts'
+import { partitionOf } from '../../ring/token.ts'
 import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
+import { parseObjectKey } from '../../storage/rows/keys.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
 import { dotsWithTwoPayloads, orphanedValues } from './checks/disk-check.ts'
-import { keyNamed, writesOnDisk } from './checks/disk-inspection.ts'
+import { keyNamed, versionsOf, writesHandedOver, writesOnDisk } from './checks/disk-inspection.ts'
 import { HealingCheck, treeErrors } from './checks/healing-check.ts'
 import { watchIngest } from './checks/ingest-check.ts'
 import type { KeyHistory, WriteId } from './checks/key-history.ts'
+import { LayoutHistory } from './checks/layout-history.ts'
 import { emptyQuarantine, quarantineKey } from './checks/quarantine-check.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './checks/stale-peer.ts'
+import { probeRemovedNode, topologyErrors } from './checks/topology-check.ts'
 import { falseWatermarks, lostWithHint } from './checks/watermark-check.ts'
 import { DirectoryCopies } from './faults/directory-copies.ts'
 import { FaultInjector } from './faults/fault-injector.ts'
 import { OtherCluster } from './faults/other-cluster.ts'
 import {
+  clusterOptionsOf,
   describeParameters,
   drawParameters,
   type LifeParameters,
   loosestMode,
-  settingsOf,
   withCalm
 } from './life-parameters.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
+import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { Workload } from './workload/workload.ts'
@@ -88,6 +93,8 @@ class Life {
   readonly #faults: FaultInjector
   readonly #operators: Operators
   readonly #buckets: BucketChanges
+  readonly #members: MemberChanges
+  readonly #layouts: LayoutHistory
   readonly #workload: Workload
   readonly #healing: HealingCheck
   readonly #collected: CollectedTombstones
@@ -96,24 +103,16 @@ class Life {
 
   constructor(parameters: LifeParameters) {
     this.#parameters = parameters
-    const { latencyMaxMs, diskMaxMs } = parameters
-    const places = new ReplicaPlacement(parameters.replicas)
-    const nodes = Math.max(parameters.nodes, places.total)
-    const options = {
-      seed: parameters.seed,
-      nodes,
-      regions: places.regionsOf(nodes),
-      partitions: parameters.partitions,
-      settings: settingsOf(parameters),
-      latencyMs: { minMs: Math.min(0.2, latencyMaxMs / 10), maxMs: latencyMaxMs },
-      diskMs: { min: 0.05, max: diskMaxMs },
-      clockOffsetMsMax: parameters.clockOffsetMaxMs,
-      driftPpmMax: parameters.driftPpmMax,
-      previousReleases: parameters.previousReleases,
-      contextEntriesMax: parameters.contextEntriesMax
-    }
+    const options = clusterOptionsOf(parameters)
     this.#cluster = new SimCluster(options)
     this.#faults = new FaultInjector(this.#cluster, parameters)
+    this.#layouts = new LayoutHistory(this.#cluster, new ReplicaPlacement(parameters.replicas))
+    this.#members = new MemberChanges({
+      cluster: this.#cluster,
+      parameters,
+      faults: this.#faults,
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
     this.#collected = new CollectedTombstones(loosestMode(parameters))
     this.#workload = new Workload({
       collected: this.#collected,
@@ -121,6 +120,8 @@ class Life {
       parameters,
       violation: (invariant, detail, history) => this.#violate(invariant, detail, history),
       copiesLost: () => this.#copiesLost,
+      hasDied: () => this.#members.dead !== null,
+      layouts: this.#layouts,
       onAcknowledged: (history) => this.#checkCopies(history)
     })
     this.#operators = new Operators({
@@ -153,20 +154,33 @@ class Life {
 
   #watchNodes(): void {
     this.#cluster.onNodeUp = (node) => {
+      this.#layouts.follow(node)
       this.#watchIngest(node)
       this.#checkAllCopies()
       this.#checkTrees(node)
       this.#operators.checkReturned(node)
       this.#workload.askReturned(node)
     }
-    for (const { id, disk } of this.#cluster.nodes) {
+    for (const host of this.#cluster.nodes) {
+      const { id, disk } = host
       disk.onHintGone = (row, before) => this.#checkHintGone(id, row, before)
       disk.onTombstoneGone = (...row) => {
+        if (this.#mayBeHandedOver(host, row[0], row[1])) return
         const { nowMs } = this.#cluster.time
         for (const [name, text] of this.#collected.note(nowMs, ...row))
           this.#workload.histories.get(name)?.note(nowMs, text)
       }
     }
+  }
+
+  /** Whether a row that has vanished may have gone to other replicas, without being collected. */
+  #mayBeHandedOver(host: SimNode, rowId: string, before: Buffer): boolean {
+    const row = Buffer.from(rowId, 'latin1')
+    const key = parseObjectKey(row)
+    if (!this.#layouts.hasGivenUp(host, key)) return false
+    const partition = partitionOf(key.token, this.#cluster.partitions)
+    const isProven = ({ dot }: Version) => host.node?.replica.watermarks.atOrBelow(partition, dot)
+    return !versionsOf(row, before).every(isProven)
   }
 
   async run(): Promise<void> {
@@ -175,17 +189,19 @@ class Life {
       return this.#violate('liveness', 'the cluster did not become ready')
     }
     await this.#setMode()
-    const unready = await this.#other?.start()
+    const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
     this.#faults.start()
     this.#workload.start()
     this.#operators.start()
     this.#buckets.start()
+    this.#members.start()
     this.#watchBounds()
     this.#watchWatermarks()
     await time.run(this.#parameters.durationMs)
     this.#workload.stop()
     this.#buckets.stop()
+    this.#members.stop()
     this.#faults.heal()
     this.#other?.heal()
     if (this.#violations.length > 0) return
@@ -235,8 +251,11 @@ class Life {
     if (!(await this.#cluster.finishUpgrade(readyLimitMs))) {
       return this.#violate('liveness', 'a node did not become ready after its upgrade')
     }
+    const running = await this.#members.finish()
+    if (running !== null) return this.#violate('topology', running)
     await this.#heal()
-    await this.#buckets.check(this.#copiesLost)
+    if (this.#violations.length === 0) await this.#checkTopology()
+    await this.#buckets.check(this.#copiesGone)
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))
@@ -268,6 +287,13 @@ class Life {
     if (wrong.length === 0 && !hasForgotten) await this.#checkQuarantine()
   }
 
+  async #checkTopology(): Promise<void> {
+    const { dead } = this.#members
+    const wrong = dead === null ? [] : await probeRemovedNode(this.#cluster, dead)
+    for (const detail of [...wrong, ...(await topologyErrors(this.#cluster))])
+      this.#violate('topology', detail)
+  }
+
   /** Checks that a requested repair finds no work and that quarantined values can be restored. */
   async #operate(): Promise<void> {
     const { operatorsPerMinute, durationMs } = this.#parameters
@@ -279,7 +305,7 @@ class Life {
     await quarantineKey(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
     const { restored, wrong } = await emptyQuarantine(cluster)
     for (const detail of wrong) this.#violate('operators', detail)
-    for (const [name, id] of restored) this.#workload.restore(name, id)
+    for (const [node, name, id] of restored) this.#workload.restore(node, name, id)
   }
 
   /** Checks that only superseded versions are quarantined, unless a disk has lost data. */
@@ -309,7 +335,7 @@ class Life {
 
   /** Checks that the Merkle trees match the rows after a start. */
   #checkTrees({ id, node, lives }: SimNode): void {
-    if (node === null || (this.#faults.tampered > 0 && id === this.#faults.victim)) return
+    if (node === null || (this.#faults.tampered > 0 && id === this.#faults.victim.id)) return
     void treeErrors(node).then(
       ([wrong]) => {
         const isSame = this.#cluster.nodes.some((other) => other.id === id && other.lives === lives)
@@ -342,7 +368,7 @@ class Life {
     if (shown === null) {
       return { kind: 'failed', what: 'a read from all replicas failed after the faults' }
     }
-    for (const detail of history.judgeEnd(shown.ids, this.#copiesLost)) {
+    for (const detail of history.judgeEnd(shown.ids, this.#copiesGone)) {
       this.#violate('survival', detail, history)
     }
     const seen = history.closure(shown.ids)
@@ -384,6 +410,15 @@ class Life {
     return this.#parameters.durability === 'os' ? Number.POSITIVE_INFINITY : 1
   }
 
+  /** Also counts a dead victim. It takes its copies with it, but it cannot mislead a read. */
+  get #copiesGone(): number {
+    return Math.max(this.#copiesLost, this.#members.dead === null ? 0 : 1)
+  }
+
+  get #living(): SimNode[] {
+    return this.#cluster.nodes.filter((host) => host !== this.#members.dead)
+  }
+
   #checkAllCopies(): void {
     for (const history of this.#workload.histories.values()) this.#checkCopies(history)
   }
@@ -392,8 +427,12 @@ class Life {
   #checkCopies(history: KeyHistory): void {
     if (this.#parameters.durability === 'os') return
     const key = keyNamed(history.name)
-    const disks = this.#cluster.nodes.map(({ disk }) => writesOnDisk(disk, key))
-    for (const detail of history.judgeCopies(disks, this.#copiesLost)) {
+    const rows = this.#living.map(({ disk }) => writesOnDisk(disk, key))
+    const hints = this.#layouts.hasChanged
+      ? this.#living.map((host) => writesHandedOver(host, key))
+      : []
+    const disks = [...rows, ...hints.filter(({ length }) => length > 0)]
+    for (const detail of history.judgeCopies(disks, this.#copiesGone)) {
       this.#violate('copies', detail, history)
     }
   }
@@ -404,7 +443,11 @@ class Life {
     const { healing, lifeMs } = this.#parameters
     const mode = loosestMode(this.#parameters)
     const hintsExpire = healing.hintAgeMs < lifeMs
-    for (const detail of lostWithHint(this.#cluster.nodes, { row, bytes }, { mode, hintsExpire })) {
+    for (const detail of lostWithHint(
+      this.#cluster.nodes,
+      { row, bytes },
+      { mode, hintsExpire, layouts: this.#layouts }
+    )) {
       const name = Buffer.from(parseHintRowKey(row).key.key).toString()
       this.#violate('hints', `at ${id} ${detail}`, this.#workload.histories.get(name))
     }
@@ -434,7 +477,8 @@ class Life {
       const isSuperseded = (version: Version) =>
         this.#collected.mayHaveSuperseded(history.name, version)
       const mode = loosestMode(this.#parameters)
-      for (const detail of falseWatermarks(this.#cluster.nodes, key, { mode, isSuperseded })) {
+      const isFilled = (host: SimNode, partition: number) => this.#layouts.isFilled(host, partition)
+      for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, isFilled })) {
         this.#violate('claims', detail, history)
       }
     }
@@ -445,7 +489,7 @@ class Life {
     if (this.#faults.lostSynced || this.#faults.tampered > 0) return
     for (const { id, replica, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {
-        if (!replica.watermarks.isBehind(partition)) continue
+        if (!replica.watermarks.isBehind(partition) || !replica.filled.has(partition)) continue
         this.#violate('behind', `${id} mistakes its disk for an old copy in partition ${partition}`)
         return
       }
@@ -462,7 +506,8 @@ class Life {
       )
         this.#violate('bounds', `${id} exceeds its limit of anti-entropy sessions`)
       for (const { target, bytes } of handoff.store.backlog()) {
-        if (bytes > hintBytesMax)
+        // A hint for the node itself replaces a row of the same size.
+        if (bytes > hintBytesMax && target !== id)
           this.#violate('bounds', `${id} keeps ${bytes} bytes of hints for ${target}`)
       }
       const idle = inFlight === 0 ? this.#cluster.nodes.length * 4 : inFlight
@@ -484,18 +529,20 @@ class Life {
       atMs,
       invariant,
       detail,
-      timeline: history ? this.#timelineOf(history) : []
+      timeline: history || this.#layouts.hasChanged ? this.#timelineOf(history) : []
     })
   }
 
   /** Merges the key's events with the faults, by time. */
-  #timelineOf(history: KeyHistory): string[] {
+  #timelineOf(history: KeyHistory | undefined): string[] {
     return [
-      ...history.events,
-      ...[...this.#faults.events, ...this.#operators.events].map(({ atMs, text }) => ({
-        atMs,
-        text: `-- ${text}`
-      }))
+      ...(history?.events ?? []),
+      ...[...this.#faults.events, ...this.#operators.events, ...this.#layouts.events].map(
+        ({ atMs, text }) => ({
+          atMs,
+          text: `-- ${text}`
+        })
+      )
     ]
       .sort((a, b) => a.atMs - b.atMs)
       .map(({ atMs, text }) => `${(atMs / 1000).toFixed(3).padStart(9)} s  ${text}`)

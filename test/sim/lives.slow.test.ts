@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, describe, test } from 'node:test'
+import { drawParameters } from './life-parameters.ts'
 import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
 import { failedSeeds, lifeOf } from './seeds.ts'
+import { comingAndGoing } from './situations.ts'
 
 const freshLives = 4
 /** The nightly run covers their full length. */
@@ -17,6 +19,11 @@ describe('lives of whole clusters', () => {
     const from = Date.now()
     t.diagnostic(`seeds ${from} to ${from + freshLives - 1}`)
     await assertLivesPass(pool, from, freshLives, {})
+  })
+
+  test('no confirmed write is lost while two of five nodes join and leave and the network splits', async () => {
+    const tasks = [1, 2].map((seed) => ({ seed, override: comingAndGoing(drawParameters(seed)) }))
+    await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
   })
 
   test('the same seed gives the same life, to the last message', async () => {

@@ -300,7 +300,8 @@ const older: Partial<LifeParameters> = {
   conditional: 0,
   returning: 0,
   hasty: 0,
-  scarcePerMinute: 0
+  scarcePerMinute: 0,
+  changesPerMinute: 0
 }
 
 /** Returns the task for a regression seed. The nightly run starts with these; the tests run their first minute. */

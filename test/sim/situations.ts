@@ -11,7 +11,8 @@ const longAndBusy = {
   calm: 1,
   heartbeatMs: 1000,
   replicas: [3],
-  changedSettings: 0
+  changedSettings: 0,
+  changesPerMinute: 0
 }
 
 /** Node outages build up long-lived hints, with no other faults. */
@@ -197,6 +198,7 @@ export const busySessions: Situation = ({ faults, healing }) => ({
 
 /** Frequent upgrades and rollbacks. */
 export const mixedReleases: Situation = ({ faults }) => ({
+  changesPerMinute: 0,
   previousReleases: 0.5,
   meetingsPerMinute: 0,
   faults: { ...faults, crash: 3, restart: 6 }
@@ -264,6 +266,36 @@ export const twoClusters: Situation = ({ faults }) => ({
   faults: { ...faults, lossy: 0 }
 })
 
+/** The members change all the time. */
+export const manyChanges: Situation = () => ({
+  changesPerMinute: 10,
+  previousReleases: 0,
+  durationMs: 60_000
+})
+
+/** Five nodes with three replicas: two of them join and leave again and again, while the network splits. */
+export const comingAndGoing: Situation = ({ faults }) => ({
+  ...longAndBusy,
+  durationMs: 120_000,
+  nodes: 3,
+  spares: 2,
+  changesPerMinute: 8,
+  onlySpares: true,
+  autoJoin: false,
+  victimDies: false,
+  previousReleases: 0,
+  meetingsPerMinute: 0,
+  mode: 'siblings',
+  modeChangesPerMinute: 0,
+  durability: 'fsync',
+  deletes: false,
+  expiring: 0,
+  clients: 5,
+  pauseMs: 1000,
+  lossyFault: 'none',
+  faults: { ...faults, split: 3, lossy: 0 }
+})
+
 /** The situations by their `--situation` name. */
 export const situations: Readonly<Record<string, Situation>> = {
   copiedDirectories,
@@ -286,5 +318,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   bucketsThatChange,
   regionsThatFail,
   crashLoops,
+  manyChanges,
+  comingAndGoing,
   twoClusters
 }

@@ -11,6 +11,7 @@ import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimDisk } from '../world/sim-disk.ts'
+import type { SimNode } from '../world/sim-node.ts'
 import type { WriteId } from './key-history.ts'
 
 // Caching by buffer is safe because a rewritten row gets a new buffer.
@@ -45,6 +46,13 @@ export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] 
     })
   writesOfRow.set(bytes, writes)
   return writes
+}
+
+/** Like `writesOnDisk`, for a row that a former replica has turned into a hint for itself. */
+export function writesHandedOver({ id, disk }: SimNode, key: ObjectKey): readonly WriteId[] {
+  return hintOnDisk(disk, id, key).flatMap(({ tombstone, value }) =>
+    tombstone || value === null ? [] : [idOf(value)]
+  )
 }
 
 /** Returns the versions in a hint, including tombstones. Empty if the hint is missing or damaged. */

@@ -86,7 +86,7 @@ export class HealingCheck {
    */
   #watchRunningSessions(): () => string | null {
     const inProgress = () =>
-      this.#options.cluster.nodes.flatMap(({ id, node }) => {
+      this.#options.cluster.present.flatMap(({ id, node }) => {
         const { inFlight } = node?.repair.service.outgoing ?? { inFlight: [] }
         return inFlight.map(({ peer, startedAtMs }) => `${id} with ${peer} since ${startedAtMs}`)
       })
@@ -109,7 +109,7 @@ export class HealingCheck {
 
   async #treeErrors(): Promise<NotHealed[]> {
     const wrong: NotHealed[] = []
-    for (const { node } of this.#options.cluster.nodes) {
+    for (const { node } of this.#options.cluster.present) {
       if (node === null) continue
       for (const error of await this.#options.cluster.settle(treeErrors(node)))
         wrong.push({
@@ -121,7 +121,7 @@ export class HealingCheck {
   }
 
   #obstacle(): string | null {
-    for (const { id, node } of this.#options.cluster.nodes) {
+    for (const { id, node } of this.#options.cluster.present) {
       if (node === null) return `${id} is down`
       const [backlog] = node.handoff.store.backlog()
       if (backlog !== undefined)
@@ -135,11 +135,11 @@ export class HealingCheck {
   }
 
   #difference(): string | null {
-    const [first] = this.#options.cluster.nodes
+    const [first] = this.#options.cluster.present
     const ring = first?.node?.cluster.ring
     if (ring === undefined) return 'there is no ring'
     for (let partition = 0; partition < ring.partitions; partition++) {
-      const replicas = this.#options.cluster.nodes.filter(({ id }) =>
+      const replicas = this.#options.cluster.present.filter(({ id }) =>
         ring.replicas(partition).includes(id)
       )
       const difference = rowsDiffer(replicas, partition)
@@ -153,15 +153,15 @@ export class HealingCheck {
 
   #dueTombstone(): string | null {
     const { cluster } = this.#options
-    const graceMs = Math.max(...cluster.nodes.map(({ node }) => graceOf(node)))
-    for (const { id, node, disk } of cluster.nodes) {
+    const graceMs = Math.max(...cluster.present.map(({ node }) => graceOf(node)))
+    for (const { id, node, disk } of cluster.present) {
       if (node === null) return `${id} is down`
       for (const rowId of disk.rowsOf('t')) {
         const key = `o${rowId.slice(1)}`
         for (const version of versionsOnDisk(disk, key)) {
           const diedMs = diesAtMs(version)
           if (diedMs === null) continue
-          if (cluster.nodes.some((other) => ageOf(other, diedMs) < graceMs)) continue
+          if (cluster.present.some((other) => ageOf(other, diedMs) < graceMs)) continue
           const partition = partitionOf(
             Buffer.from(key.slice(1, 9), 'latin1'),
             node.cluster.ring.partitions
@@ -176,7 +176,7 @@ export class HealingCheck {
 
   #sent(): string {
     const sums = { rows: 0, hints: 0, quarantined: 0 }
-    for (const { node } of this.#options.cluster.nodes) {
+    for (const { node } of this.#options.cluster.present) {
       if (node === null) continue
       for (const { counters } of node.repair.service.totals.byPeer.values()) {
         sums.rows += counters.rowsSent + counters.rowsReceived

@@ -1,15 +1,7 @@
+import { type Confirmation, overlaps, type ReadQuorum } from './quorum-overlap.ts'
+
 /** Identifies a write within a life. The written value contains it. */
 export type WriteId = number
-
-/** Records how many replicas held a write at some time, together with the rest of the coordinator's row. */
-export interface Confirmation {
-  readonly atMs: number
-  readonly replicas: number
-  /** Replicas plus fallbacks that hold a hint. */
-  readonly copies: number
-  /** The minimum number of replicas in each region. */
-  readonly inRegions?: readonly number[]
-}
 
 /** A write as its client knows it. */
 export interface WriteRecord {
@@ -37,16 +29,11 @@ export interface KeyEvent {
   readonly text: string
 }
 
-export interface ReadObservation {
+export interface ReadObservation extends ReadQuorum {
   readonly node: string
   readonly invokedMs: number
   /** The writes that the read returned. */
   readonly shown: readonly WriteId[]
-  readonly replicas: number
-  /** Per region, the replicas that did not answer plus the nodes that lost data. Absent if regions are not checked. */
-  readonly unheard?: readonly number[]
-  /** Hints count as replicas of a write up to this total. Absent if hints may be unreachable. */
-  readonly copiesMax?: number
 }
 
 /**
@@ -290,17 +277,9 @@ export class KeyHistory {
     return !known.has(write.id) && [...known].some((id) => !write.seen.has(id))
   }
 
-  // Quorum intersection: a read of r replicas sees every write that more than n - r acknowledged before it began. The
-  // same holds per region.
   #mustHaveSeen(read: ReadObservation, n: number): WriteRecord[] {
-    const { unheard = [], copiesMax = 0 } = read
     return [...this.#writes.values()].filter(({ confirmations }) =>
-      confirmations.some(
-        ({ atMs, replicas, copies, inRegions = [] }) =>
-          atMs < read.invokedMs &&
-          (Math.max(replicas, Math.min(copies, copiesMax)) > n - read.replicas ||
-            unheard.some((count, i) => (inRegions[i] ?? 0) > count))
-      )
+      confirmations.some((write) => write.atMs < read.invokedMs && overlaps(write, read, n))
     )
   }
 
@@ -330,9 +309,13 @@ export class KeyHistory {
   }
 }
 
-/** Returns the largest replica count among the write's confirmations. */
+/** Returns the largest replica count among the write's confirmations, as far as later layouts had to keep it. */
 function mostReplicas({ confirmations }: WriteRecord): number {
-  return confirmations.reduce((most, { replicas }) => Math.max(most, replicas), 0)
+  return confirmations.reduce(
+    (most, { replicas, layout }) =>
+      Math.max(most, Math.min(replicas, layout?.copiesKept() ?? replicas)),
+    0
+  )
 }
 
 function list(ids: ReadonlySet<WriteId>): string {

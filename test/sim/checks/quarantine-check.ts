@@ -7,7 +7,7 @@ import type { WriteId } from './key-history.ts'
 
 export interface Emptied {
   /** The restored writes and their keys. */
-  readonly restored: readonly (readonly [name: string, id: WriteId])[]
+  readonly restored: readonly (readonly [by: Node, name: string, id: WriteId])[]
   readonly wrong: readonly string[]
 }
 
@@ -29,7 +29,7 @@ export async function quarantineKey(cluster: SimCluster, name: string): Promise<
 
 /** Restores each quarantined value once and drops the other entries. */
 export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
-  const restored = new Map<string, readonly [string, WriteId]>()
+  const restored = new Map<string, readonly [Node, string, WriteId]>()
   const wrong: string[] = []
   for (const { node } of cluster.nodes) {
     if (node === null) continue
@@ -37,7 +37,7 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
       const value = node.replica.quarantine.get(id)?.version.value ?? null
       const isWanted = value !== null && !restored.has(id)
       const failure = isWanted ? await restore(cluster, node, id) : null
-      if (isWanted && failure === null) restored.set(id, [key, idOf(value)])
+      if (isWanted && failure === null) restored.set(id, [node, key, idOf(value)])
       else await cluster.settle(node.quarantine.drop(id))
       if (failure !== null && !refusals.includes(failure))
         wrong.push(`${node.id} does not restore ${id} of ${key}: ${failure}`)

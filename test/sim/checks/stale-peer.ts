@@ -25,8 +25,8 @@ type Conversation = (ask: Ask, pause: () => Promise<void>) => Promise<string>
 
 /** Sends each node a read with an old ring epoch. Resolves with whether all refused it. */
 export async function probeWithOldEpoch(cluster: SimCluster): Promise<boolean> {
-  const probes = cluster.nodes.map((_, index) =>
-    converse(cluster, index, () => oldEpoch, askForRow)
+  const probes = cluster.nodes.map(({ isAbsent }, index) =>
+    isAbsent ? refused : converse(cluster, index, () => oldEpoch, askForRow)
   )
   const outcomes = await Promise.all(probes)
   return outcomes.every((outcome) => outcome === 'epoch' || outcome === refused)

@@ -1,4 +1,5 @@
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -6,77 +7,102 @@ import type { ConflictMode, Version, Versions } from '../../../storage/versions/
 import { compareDots, covers, formatDot } from '../../../storage/versions/version-vector.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { diesAtMs, hintOnDisk, versionsOfHint, versionsOnDisk } from './disk-inspection.ts'
+import type { LayoutHistory } from './layout-history.ts'
+
+export interface WatermarkCheckOptions {
+  readonly mode: ConflictMode
+  /** Identifies versions that a collected tombstone superseded. */
+  readonly isSuperseded: (version: Version) => boolean
+  readonly isFilled: (node: SimNode, partition: number) => boolean
+}
 
 /**
  * Checks watermarks against the synced contents of the disks. Reports each node whose watermark covers a version that
- * some replica has not seen. `isSuperseded` identifies versions that a collected tombstone superseded. Valid only while
- * no disk has lost acknowledged data.
+ * some filled replica has not seen. Valid only while no disk has lost acknowledged data.
  */
 export function falseWatermarks(
   nodes: readonly SimNode[],
   key: ObjectKey,
-  {
-    mode,
-    isSuperseded
-  }: { readonly mode: ConflictMode; readonly isSuperseded: (version: Version) => boolean }
+  { mode, isSuperseded, isFilled }: WatermarkCheckOptions
 ): string[] {
-  const ring = nodes.find(({ node }) => node !== null)?.node?.cluster.ring
-  if (ring === undefined) return []
-  const partition = partitionOf(key.token, ring.partitions)
-  const replicas = new Set(ring.replicas(partition))
-  const owners = nodes.filter(({ id }) => replicas.has(id))
-  const [first, ...others] = owners.map(({ disk }) => disk.peek(key.id))
-  const hinted = hintsFor(owners, nodes, key)
-  // Fast path: the rows are usually identical.
-  const isEqual = others.every((row) => row === first || (row && first?.equals(row)))
-  if (isEqual && hinted.length === 0) return []
-  const held = owners.map(({ id, disk }) => ({ id, versions: versionsOnDisk(disk, key.id) }))
+  const rows = nodes.map(({ id, disk }) => ({ id, versions: versionsOnDisk(disk, key.id) }))
+  const held = [...rows.filter(({ versions }) => versions.length > 0), ...hintsOf(nodes, key)]
+  const versions = held.flatMap(({ id, versions }) => versions.map((version) => ({ id, version })))
   const wrong: string[] = []
   for (const { node } of nodes) {
-    if (node === null) continue
+    if (node === null || versions.length === 0) continue
+    const { ring } = node.cluster
+    const partition = partitionOf(key.token, ring.partitions)
     const watermark = node.replica.watermarks.vector(partition)
     if (watermark.size === 0) continue
-    for (const { id, versions } of [...held, ...hinted]) {
-      for (const version of versions) {
-        if (!isAtOrBelow(watermark, version.dot)) continue
-        const lacking = held.filter((other) => !hasSeen(other.versions, version, mode))
-        if (lacking.length === 0 || isSuperseded(version)) continue
-        const names = lacking.map((other) => other.id).join(', ')
-        wrong.push(
-          `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
-        )
-      }
+    const owners = nodes.filter((one) => ring.holds(partition, one.id) && isFilled(one, partition))
+    if (isOnAll(owners, held, key)) continue
+    for (const { id, version } of versions) {
+      if (!isAtOrBelow(watermark, version.dot)) continue
+      const lacking = owners.filter(
+        ({ disk }) => !hasSeen(versionsOnDisk(disk, key.id), version, mode)
+      )
+      if (lacking.length === 0 || isSuperseded(version)) continue
+      const names = lacking.map((other) => other.id).join(', ')
+      wrong.push(
+        `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
+      )
     }
   }
   return wrong
 }
 
+/** The usual case: only the owners hold the key, and their rows are identical. */
+function isOnAll(
+  owners: readonly SimNode[],
+  held: readonly { id: string }[],
+  key: ObjectKey
+): boolean {
+  const [first, ...others] = owners.map(({ disk }) => disk.peek(key.id))
+  return (
+    first !== undefined &&
+    held.length === owners.length &&
+    others.every((row) => row?.equals(first))
+  )
+}
+
 /**
- * Reports the versions lost by deleting a hint. Each version must be on the target's disk, on a majority of the
- * replicas if hints expire, or covered by a watermark.
+ * Reports the versions lost by deleting a hint. Each version must be on the target's disk or covered by a watermark.
+ * If hints expire, or the target has stopped being a replica, a majority of every layout in force will do.
  */
 export function lostWithHint(
   nodes: readonly SimNode[],
   gone: { readonly row: Buffer; readonly bytes: Buffer },
-  { mode, hintsExpire }: { readonly mode: ConflictMode; readonly hintsExpire: boolean }
+  options: {
+    readonly mode: ConflictMode
+    readonly hintsExpire: boolean
+    readonly layouts: LayoutHistory
+  }
 ): string[] {
-  const ring = nodes.find(({ node }) => node !== null)?.node?.cluster.ring
-  if (ring === undefined) return []
+  const { mode, hintsExpire, layouts } = options
+  const rings = nodes.flatMap(({ node }) => node?.cluster.ring ?? [])
   const { target, key } = parseHintRowKey(gone.row)
-  const partition = partitionOf(key.token, ring.partitions)
-  const replicas = ring.replicas(partition)
+  const partition = partitionOf(key.token, rings[0]?.partitions ?? 1)
+  const isFormer = (ring: Ring) => !ring.replicas(partition).includes(target)
+  const hasGivenUp = nodes.some((node) => node.id === target && layouts.hasGivenUp(node, key))
+  const mayGoElsewhere = hintsExpire || hasGivenUp || (layouts.hasChanged && rings.some(isFormer))
   const isSafe = (version: Version): boolean => {
-    const holders = nodes.filter(({ disk }) => hasSeen(versionsOnDisk(disk, key.id), version, mode))
-    if (holders.some(({ id }) => id === target)) return true
-    const count = holders.filter(({ id }) => replicas.includes(id)).length
-    return hintsExpire && 2 * count > replicas.length
+    const holds = ({ id, disk }: SimNode) =>
+      hasSeen(versionsOnDisk(disk, key.id), version, mode) ||
+      (layouts.hasChanged && hasSeen(hintOnDisk(disk, id, key), version, mode))
+    const holders = nodes.filter(holds).map(({ id }) => id)
+    const isMajority = (replicas: readonly string[] = []) =>
+      2 * replicas.filter((id) => holders.includes(id)).length > replicas.length
+    const isOnMajorities = ({ inForce }: Ring) =>
+      inForce.every(({ replicas }) => isMajority(replicas[partition]))
+    return holders.includes(target) || (mayGoElsewhere && rings.some(isOnMajorities))
   }
   return versionsOfHint(gone.row, gone.bytes)
     .filter((version) => {
       const isProven = nodes.some(
         ({ node }) => node?.replica.watermarks.atOrBelow(partition, version.dot) === true
       )
-      return !isProven && !isSafe(version)
+      return rings.length > 0 && !isProven && !isSafe(version)
     })
     .map(
       ({ dot }) =>
@@ -84,16 +110,12 @@ export function lostWithHint(
     )
 }
 
-function hintsFor(
-  owners: readonly SimNode[],
-  nodes: readonly SimNode[],
-  key: ObjectKey
-): { id: string; versions: Versions }[] {
+function hintsOf(nodes: readonly SimNode[], key: ObjectKey): { id: string; versions: Versions }[] {
   const keepers = nodes.filter(({ disk }) => disk.hasHints)
-  return owners.flatMap((owner) =>
-    keepers.flatMap(({ id, disk }) => {
-      const versions = id === owner.id ? [] : hintOnDisk(disk, owner.id, key)
-      return versions.length === 0 ? [] : [{ id: `${id} for ${owner.id}`, versions }]
+  return keepers.flatMap(({ id, disk }) =>
+    nodes.flatMap((target) => {
+      const versions = hintOnDisk(disk, target.id, key)
+      return versions.length === 0 ? [] : [{ id: `${id} for ${target.id}`, versions }]
     })
   )
 }

@@ -14,7 +14,7 @@ export class DirectoryCopies {
 
   constructor(options: OtherClusterOptions) {
     this.#options = options
-    this.#copies = new SimCluster({ ...options.options, beside: options.cluster })
+    this.#copies = new SimCluster({ ...options.options, spares: 0, beside: options.cluster })
     const seeds = [...options.cluster.nodes, ...this.#copies.nodes].map(({ address }) => address)
     for (const copy of this.#copies.nodes) copy.changeSettings([`seeds=${seeds.join()}`])
   }

@@ -47,8 +47,8 @@ export class FaultInjector {
   }
 
   /** The only node whose disk loses synced data. */
-  get victim(): string {
-    return this.#victim.id
+  get victim(): SimNode {
+    return this.#victim
   }
 
   start(): void {
@@ -184,20 +184,21 @@ export class FaultInjector {
     this.note(
       `split into ${names(left)} and ${names(right)}${bridge ? `, ${bridge.id} between` : ''}`
     )
-    this.#cutBetween(left, right)
+    this.cutBetween(left, right)
   }
 
   #cutRegion(): void {
     const { region } = this.#anyNode()
     const { nodes } = this.#cluster
     this.note(`region ${region} is cut off`)
-    this.#cutBetween(
+    this.cutBetween(
       nodes.filter((node) => node.region === region),
       nodes.filter((node) => node.region !== region)
     )
   }
 
-  #cutBetween(left: readonly SimNode[], right: readonly SimNode[]): void {
+  /** Cuts all links between the two sides for a while. */
+  cutBetween(left: readonly SimNode[], right: readonly SimNode[]): void {
     const { network } = this.#cluster
     const pairs = left.flatMap((a) => right.map((b) => [a.id, b.id] as const))
     for (const [a, b] of pairs) network.cut(a, b)

@@ -30,7 +30,7 @@ export class OtherCluster {
 
   constructor(options: OtherClusterOptions) {
     this.#options = options
-    this.#cluster = new SimCluster({ ...options.options, beside: options.cluster })
+    this.#cluster = new SimCluster({ ...options.options, spares: 0, beside: options.cluster })
     this.#random = this.#cluster.random.fork('meetings')
   }
 

@@ -43,15 +43,15 @@ export class BucketChanges {
     const { cluster, violation } = this.#options
     if (this.#options.perMinute === 0) return
     const digests = () =>
-      new Set(cluster.nodes.map(({ node }) => String(node?.cluster.metadata.buckets.digest)))
+      new Set(cluster.present.map(({ node }) => String(node?.cluster.metadata.buckets.digest)))
     if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
       return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
     }
     // A majority may be just two disks.
     if (copiesLost > 1) return
-    const { buckets } = cluster.nodeAt(0).cluster.metadata
+    const buckets = cluster.present[0]?.node?.cluster.metadata.buckets
     for (const [name, acknowledged] of this.#acknowledged) {
-      const found = buckets.get(name)
+      const found = buckets?.get(name)
       if (found !== undefined && compareBucketRecords(found, acknowledged) >= 0) continue
       const [before, now] = [acknowledged, found].map((record) => JSON.stringify(record))
       violation('buckets', `${name} was acknowledged as ${before} and is ${now}`)

@@ -33,6 +33,8 @@ export class Operators {
   readonly #random: SeededRandom
   /** Each node's last acknowledged pause state of background repair. */
   readonly #paused = new Map<string, boolean>()
+  /** The directory of each node at its last start. A new one has no pause state. */
+  readonly #directories = new Map<string, string>()
   /** Since when each repair run has had neither a session nor a reason to wait. */
   readonly #silentSince = new Map<string, number>()
   #stopped = false
@@ -57,7 +59,9 @@ export class Operators {
   }
 
   /** Checks that the pause state has survived a restart. */
-  checkReturned({ id, node }: SimNode): void {
+  checkReturned({ id, node, directoryMark }: SimNode): void {
+    if (this.#directories.get(id) !== directoryMark) this.#paused.delete(id)
+    this.#directories.set(id, directoryMark)
     const told = this.#paused.get(id)
     if (node === null || told === undefined || this.#options.mayForget()) return
     if (node.repair.service.isPaused === told) return

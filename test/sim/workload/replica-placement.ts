@@ -1,5 +1,6 @@
 import { majority } from '../../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { Replication } from '../../../ring/replication.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
 export class ReplicaPlacement {
@@ -9,6 +10,23 @@ export class ReplicaPlacement {
   constructor(counts: readonly number[]) {
     this.#counts = counts
     this.total = counts.reduce((sum, count) => sum + count, 0)
+  }
+
+  static of(replication: Replication): ReplicaPlacement {
+    if ('n' in replication) return new ReplicaPlacement([replication.n])
+    const { regions } = replication
+    return new ReplicaPlacement([...regions.keys()].map((_, i) => regions.get(regionName(i)) ?? 0))
+  }
+
+  /** The placement after an operator has set the number of replicas. */
+  withReplicas(count: number): ReplicaPlacement {
+    return new ReplicaPlacement(this.#counts.map(() => count))
+  }
+
+  /** The number of replicas that nodes of this region hold. */
+  countIn(region: string | null): number {
+    if (!this.hasRegions) return this.total
+    return this.#counts.find((_, i) => regionName(i) === region) ?? 0
   }
 
   get hasRegions(): boolean {
@@ -64,6 +82,11 @@ export class ReplicaPlacement {
   /** Returns the maximum number of replicas per region that did not answer. */
   unheard(heard: readonly number[]): number[] {
     return this.#counts.map((count, i) => count - (heard[i] ?? 0))
+  }
+
+  /** Returns for each region whether a majority of its replicas answered. */
+  majorities(heard: readonly number[]): boolean[] {
+    return this.#counts.map((count, i) => this.hasRegions && (heard[i] ?? 0) >= majority(count))
   }
 
   #inRegions(quorum: QuorumSpec, region: string | null): number[] {

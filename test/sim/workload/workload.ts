@@ -7,12 +7,9 @@ import { keyOf } from '../../../server/replica/object-key.ts'
 import type { KeyView, WriteReceipt } from '../../../server/requests/data-service.ts'
 import type { CollectedTombstones } from '../checks/collected-tombstones.ts'
 import { keepsHintsOf, keyNamed } from '../checks/disk-inspection.ts'
-import {
-  type Confirmation,
-  KeyHistory,
-  type WriteId,
-  type WriteRecord
-} from '../checks/key-history.ts'
+import { KeyHistory, type WriteId, type WriteRecord } from '../checks/key-history.ts'
+import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
+import type { Confirmation } from '../checks/quorum-overlap.ts'
 import { type LifeParameters, loosestMode } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -55,8 +52,15 @@ interface Asked {
   /** How many replicas had to answer. */
   readonly r: QuorumSpec
   readonly isAnyAlone: () => boolean
-  /** See `ReadObservation`. */
-  readonly copiesMax: () => number
+  /** Whether the node reached all holders of the key's hints throughout. */
+  readonly reachesHints: () => boolean
+  readonly layouts: () => RequestLayouts
+}
+
+/** The state at the start of a write. */
+interface Started {
+  readonly lives: ReadonlyMap<string, number>
+  readonly layouts: () => RequestLayouts
 }
 
 export interface WorkloadReport {
@@ -71,6 +75,9 @@ export interface WorkloadOptions {
   readonly violation: (invariant: string, detail: string, history?: KeyHistory) => void
   /** The number of nodes that have lost acknowledged data. */
   readonly copiesLost: () => number
+  /** Whether a node has died for good. */
+  readonly hasDied: () => boolean
+  readonly layouts: LayoutHistory
   readonly onAcknowledged: (history: KeyHistory) => void
   readonly collected: CollectedTombstones
 }
@@ -155,7 +162,7 @@ export class Workload {
   }
 
   #startLister(index: number): void {
-    const { cluster, parameters, copiesLost, violation } = this.#options
+    const { cluster, parameters, layouts, copiesLost, hasDied, violation } = this.#options
     const random = cluster.random.fork(`lister/${index}`)
     const mayHint = parameters.healing.hints || parameters.changedSettings > 0
     const lister = new Lister({
@@ -166,11 +173,19 @@ export class Workload {
       answerOf: (node, answer, withinMs) =>
         this.#answerOf(node, undefined, answer, withinMs + lateMsMax),
       places: this.#places,
-      n: () => this.#places.total + copiesLost(),
-      hasFallbacks: cluster.nodes.length > this.#places.total && mayHint,
+      layouts,
+      copiesLost,
+      hasDied,
+      hasFallbacks: ({ total }) => cluster.nodes.length > total && mayHint,
       // The previous release cannot list the keys of its hints.
-      copiesMax: parameters.previousReleases > 0 ? 0 : this.#copiesMax,
-      watchOthers: (node) => watchUp(node, cluster.nodes),
+      copiesMax: (places) => (parameters.previousReleases > 0 ? 0 : this.#copiesMax(places)),
+      watchOthers: (node) =>
+        watchUp(
+          node,
+          cluster.nodes.filter(
+            ({ id }) => node.cluster.member(id) !== undefined || !layouts.hasChanged
+          )
+        ),
       violation
     })
     this.#later(random, async () => {
@@ -223,7 +238,7 @@ export class Workload {
       const answer = node.data.get(bucket, history.name, request)
       const withinMs = timeoutMs === undefined ? waitLimitMs : timeoutMs + lateMsMax
       const view = await this.#answerOf(node, history, answer, withinMs)
-      this.#checkQuorum(node, history, `a read with r=${r}`, r, view.answered)
+      this.#checkQuorum(node, history, `a read with r=${r}`, r, view.answered, asked.layouts())
       const shown = this.#judge(node, history, view, asked, `read r=${r}`, before?.seen)
       this.#remember(history, view.context, history.closure(shown))
       return { ids: shown, context: view.context ?? undefined }
@@ -240,8 +255,16 @@ export class Workload {
 
   #ask(node: Node, { name }: KeyHistory, r: QuorumSpec): Asked {
     const isAnyAlone = this.#watchAlone(node, name)
-    const copiesMax = this.#watchHints(node, name)
-    return { invokedMs: this.#nowMs, clockMs: node.clock.now(), r, isAnyAlone, copiesMax }
+    const reachesHints = this.#watchHints(node, name)
+    const layouts = this.#options.layouts.watch(node)
+    return {
+      invokedMs: this.#nowMs,
+      clockMs: node.clock.now(),
+      r,
+      isAnyAlone,
+      reachesHints,
+      layouts
+    }
   }
 
   #checkQuorum(
@@ -249,9 +272,10 @@ export class Workload {
     history: KeyHistory,
     what: string,
     quorum: QuorumSpec,
-    answered: number
+    answered: number,
+    layouts: RequestLayouts
   ): void {
-    if (answered < this.#places.needed(quorum, this.#regionOf(id)))
+    if (answered < layouts.needed(quorum, this.#regionOf(id)))
       this.#options.violation('quorum', `${what} was answered by ${answered} replicas`, history)
   }
 
@@ -264,21 +288,31 @@ export class Workload {
     what: string,
     seen: Iterable<WriteId> = []
   ): readonly WriteId[] {
-    const { violation, copiesLost } = this.#options
+    const { violation, copiesLost, hasDied } = this.#options
     const shown = idsOf(view)
     history.note(
       this.#nowMs,
       `${node.id}: ${what} shows ${shown.join(', ') || view.state} (${view.answered} of ${view.asked})`
     )
     const { invokedMs } = asked
-    const heard = this.#places.heard(asked.r, this.#regionOf(node.id), view)
-    const unheard = this.#places.unheard(heard).map((count) => count + copiesLost())
+    const region = this.#regionOf(node.id)
+    const { places, era, isSettled, isMajority } = asked.layouts()
+    const heard = places.heard(asked.r, region, view)
+    const unheard = places.unheard(heard).map((count) => count + copiesLost())
     const replicas = view.answered - view.hinted
-    const copiesMax = asked.copiesMax()
-    const observed = { node: node.id, invokedMs, shown, replicas, unheard, copiesMax }
+    const copiesMax = asked.reachesHints() ? this.#copiesMax(places) : 0
+    const layout = {
+      era,
+      isSettled,
+      regions: places.majorities(heard),
+      total: places.total,
+      hasDied: hasDied(),
+      isMajority: view.asked > 0 && view.hinted === 0 && isMajority(asked.r, region)
+    }
+    const observed = { node: node.id, invokedMs, shown, replicas, unheard, copiesMax, layout }
     const wrong = [
-      ...history.judge(observed, this.#places.total + copiesLost()),
-      ...history.judgeNewness(shown, seen, copiesLost())
+      ...history.judge(observed, places.total + copiesLost()),
+      ...history.judgeNewness(shown, seen, Math.max(copiesLost(), Number(hasDied())))
     ]
     for (const detail of wrong) violation('read', `${node.id}: ${what} ${detail}`, history)
     if (!this.#conditions.note(history, view.etag, shown))
@@ -352,25 +386,21 @@ export class Workload {
     return () => wasAnyAlone || isAnyAlone() || wereDown.some(({ node }) => node !== null)
   }
 
-  /**
-   * Returns a probe for `copiesMax`. It is zero unless the node could reach all holders of the key's hints throughout.
-   * Expiring hints count only up to a majority, at which they are deleted.
-   */
-  #watchHints(node: Node, name: string): () => number {
+  #watchHints(node: Node, name: string): () => boolean {
     const key = keyNamed(name)
     const { ring } = node.cluster
     const replicas = ring.replicas(partitionOf(key.token, ring.partitions))
     const { nodes } = this.#options.cluster
-    const areUp = watchUp(
+    return watchUp(
       node,
       nodes.filter(({ disk }) => keepsHintsOf(disk, replicas, key))
     )
-    return () => (areUp() ? this.#copiesMax : 0)
   }
 
-  get #copiesMax(): number {
+  /** Expiring hints count only up to a majority, at which they are deleted. */
+  #copiesMax({ total }: ReplicaPlacement): number {
     const { healing, lifeMs } = this.#options.parameters
-    return healing.hintAgeMs < lifeMs ? majority(this.#places.total) : this.#places.total
+    return healing.hintAgeMs < lifeMs ? majority(total) : total
   }
 
   async #write(node: Node, history: KeyHistory): Promise<void> {
@@ -400,7 +430,7 @@ export class Workload {
     const asked = this.#ask(node, history, r)
     let record: WriteRecord | undefined
     const precondition = (view: KeyView) => {
-      this.#checkQuorum(node, history, `${what} with r=${r}`, r, view.answered)
+      this.#checkQuorum(node, history, `${what} with r=${r}`, r, view.answered, asked.layouts())
       const shown = this.#judge(node, history, view, asked, `${what} looks, r=${r},`)
       if (!condition.holds(view)) throw new AnnealError('precondition_failed', 'as expected')
       const isBlind = kind === 'put' && !condition.replaces
@@ -417,7 +447,7 @@ export class Workload {
       precondition,
       replacesChecked: condition.replaces
     }
-    const lives = this.#lives()
+    const started = this.#start(node)
     try {
       const put = { ...request, value: payloadOf(id, false), contentType: 'text/plain', meta: [] }
       const writing =
@@ -425,7 +455,7 @@ export class Workload {
           ? node.data.put(bucket, history.name, put)
           : node.data.delete(bucket, history.name, request)
       const receipt = await this.#answerOf(node, history, writing)
-      if (record !== undefined) this.#acknowledged(history, record, receipt, w, lives)
+      if (record !== undefined) this.#acknowledged(history, record, receipt, w, started)
       else
         this.#options.violation(
           'condition',
@@ -449,7 +479,7 @@ export class Workload {
       record.id,
       this.#options.parameters.largeValues && this.#random.chance(0.3)
     )
-    const lives = this.#lives()
+    const started = this.#start(node)
     try {
       const sloppy = this.#sloppy()
       const returnObject =
@@ -458,7 +488,7 @@ export class Workload {
       const put = { ...rest, value, returnObject }
       const asked = this.#ask(node, history, 'one')
       const receipt = await this.#answerOf(node, history, node.data.put(bucket, history.name, put))
-      this.#acknowledged(history, record, receipt, w, lives)
+      this.#acknowledged(history, record, receipt, w, started)
       if (receipt.view !== null) this.#judgeReturned(node, history, record, receipt.view, asked)
       return true
     } catch (thrown) {
@@ -480,9 +510,9 @@ export class Workload {
     asked: Asked
   ): void {
     const replicas = record.coordinator === null ? 0 : 1
-    const own = { ...view, answered: replicas, hinted: 0 }
+    const own = { ...view, answered: replicas, hinted: 0, asked: 0 }
     // A coordinator answers with its own row.
-    const alone = { ...asked, copiesMax: () => 0 }
+    const alone = { ...asked, reachesHints: () => false }
     const shown = this.#judge(node, history, own, alone, `put ${record.id}`, [
       ...record.seen,
       record.id
@@ -495,7 +525,7 @@ export class Workload {
     const known = this.#pick(history, 0.8)
     const record = this.#begin(node, history, 'delete', known, known === null)
     const w = this.#quorum()
-    const lives = this.#lives()
+    const started = this.#start(node)
     try {
       const request = { context: known?.token, w, sloppy: this.#sloppy() }
       const receipt = await this.#answerOf(
@@ -503,7 +533,7 @@ export class Workload {
         history,
         node.data.delete(bucket, history.name, request)
       )
-      this.#acknowledged(history, record, receipt, w, lives)
+      this.#acknowledged(history, record, receipt, w, started)
     } catch (thrown) {
       history.fail(
         record,
@@ -522,7 +552,7 @@ export class Workload {
       const value = payloadOf(record.id, false)
       const put = { value, contentType: 'text/plain', meta: [], context: foreign.token }
       const receipt = await this.#answerOf(node, history, node.data.put(bucket, history.name, put))
-      this.#acknowledged(history, record, receipt, 'quorum', new Map())
+      this.#acknowledged(history, record, receipt, 'quorum', this.#start(node))
       this.#options.violation(
         'context',
         `${node.id} accepted a context of ${foreign.key} for ${history.name}`,
@@ -580,17 +610,31 @@ export class Workload {
     record: WriteRecord,
     { context, answered, hinted, coordinator }: WriteReceipt,
     w: QuorumSpec,
-    livesBefore: ReadonlyMap<string, number>
+    started: Started
   ): void {
     this.report.acknowledged++
-    this.#checkQuorum({ id: record.node }, history, `write ${record.id} with w=${w}`, w, answered)
+    const layouts = started.layouts()
+    this.#checkQuorum(
+      { id: record.node },
+      history,
+      `write ${record.id} with w=${w}`,
+      w,
+      answered,
+      layouts
+    )
     // Fallbacks deliver their hints later, to replicas that are unknown here.
-    const confirmation = this.#confirmation(w, this.#regionOf(record.node), { answered, hinted })
+    const confirmation = this.#confirmation(
+      w,
+      this.#regionOf(record.node),
+      { answered, hinted },
+      layouts
+    )
     history.acknowledge(record, confirmation)
-    const life = livesBefore.get(coordinator)
-    const isReplica = this.#replicasOf(history).includes(coordinator)
+    const life = started.lives.get(coordinator)
+    const isReplica =
+      layouts.isSettled && this.#replicasOf(record.node, history).includes(coordinator)
     if (isReplica && life !== undefined && life === this.#lives().get(coordinator)) {
-      record.coordinator = `${coordinator}/${life}`
+      record.coordinator = `${coordinator}/${life}/${layouts.era}`
       if (this.#options.copiesLost() === 0) history.confirmEarlierWrites(record, confirmation)
     }
     this.#options.onAcknowledged(history)
@@ -600,16 +644,30 @@ export class Workload {
   #confirmation(
     w: QuorumSpec,
     region: string | null,
-    { answered, hinted }: Pick<WriteReceipt, 'answered' | 'hinted'>
+    { answered, hinted }: Pick<WriteReceipt, 'answered' | 'hinted'>,
+    { places, era, isSettled, copiesKept, ...layouts }: RequestLayouts
   ): Confirmation {
-    const inRegions = this.#places.heard(w, region, { answered, hinted })
-    return { atMs: this.#nowMs, replicas: answered - hinted, copies: answered, inRegions }
+    const replicas = answered - hinted
+    const inRegions = places.heard(w, region, { answered, hinted })
+    const isMajority = isSettled
+      ? replicas >= majority(places.total)
+      : hinted === 0 && layouts.isMajority(w, region)
+    const layout = {
+      era,
+      isSettled,
+      copiesKept,
+      isMajority,
+      regions: isSettled ? places.majorities(inRegions) : [],
+      isAll: replicas >= places.total
+    }
+    return { atMs: this.#nowMs, replicas, copies: answered, inRegions, layout }
   }
 
   /** Records that an operator restored a quarantined write with a quorum. */
-  restore(name: string, id: WriteId): void {
-    const answered = this.#places.needed('quorum', null)
-    const confirmation = this.#confirmation('quorum', null, { answered, hinted: 0 })
+  restore(node: Node, name: string, id: WriteId): void {
+    const layouts = this.#options.layouts.watch(node)()
+    const answered = layouts.needed('quorum', null)
+    const confirmation = this.#confirmation('quorum', null, { answered, hinted: 0 }, layouts)
     this.histories.get(name)?.restore(id, confirmation)
   }
 
@@ -618,12 +676,16 @@ export class Workload {
   }
 
   /** Only replicas keep the writes they coordinate. A fallback deletes them after handoff. */
-  #replicasOf(history: KeyHistory): readonly string[] {
-    const up = this.#options.cluster.nodes.find(({ node }) => node !== null)?.node
+  #replicasOf(asked: string, history: KeyHistory): readonly string[] {
+    const up = this.#options.cluster.nodes.find(({ id }) => id === asked)?.node
     if (up === undefined || up === null) return []
     const { ring } = up.cluster
     const key = keyOf(Buffer.from(bucket), Buffer.from(history.name))
     return ring.replicas(partitionOf(key.token, ring.partitions))
+  }
+
+  #start(node: Node): Started {
+    return { lives: this.#lives(), layouts: this.#options.layouts.watch(node) }
   }
 
   #lives(): Map<string, number> {

@@ -15,6 +15,10 @@ const partitionsUsually = 16
 export interface SimClusterOptions {
   readonly seed: number | string
   readonly nodes: number
+  /** Further nodes, which are absent at first. */
+  readonly spares?: number
+  /** Additional settings of the spare nodes. */
+  readonly spareSettings?: readonly string[]
   /** Another cluster that shares the network and has the same node ids. */
   readonly beside?: SimCluster
   /** How many members a node waits for before it serves. Defaults to all. */
@@ -69,12 +73,10 @@ export class SimCluster {
     const { seedNames = [] } = options
     const named = Map.groupBy(seedNames.keys(), (i) => seedNames[i] ?? '')
     for (const [name, indices] of named) network.alias(name, ...indices.map(peerAddress))
-    const addresses = Array.from(
-      { length: options.nodes },
-      (_, i) => seedNames[i] ?? peerAddress(i)
-    )
+    const length = options.nodes + (options.spares ?? 0)
+    const addresses = Array.from({ length }, (_, i) => seedNames[i] ?? peerAddress(i))
     const seeds = addresses.join(',')
-    this.nodes = Array.from({ length: options.nodes }, (_, i) => {
+    this.nodes = Array.from({ length }, (_, i) => {
       const disk = new SimDisk({
         image: new Map(),
         random: random.fork(`disk/${i}`),
@@ -101,6 +103,12 @@ export class SimCluster {
         ...ports
       })
     })
+    for (const spare of this.nodes.slice(options.nodes)) spare.isAbsent = true
+  }
+
+  /** The nodes in service, running or not. */
+  get present(): SimNode[] {
+    return this.nodes.filter(({ isAbsent }) => !isAbsent)
   }
 
   /** Starts all nodes and returns whether they became ready in time. */
@@ -121,7 +129,10 @@ export class SimCluster {
 
   untilReady(limitMs: number): Promise<boolean> {
     return this.time.runUntil(
-      () => this.nodes.every(({ node }) => node?.isReady === true && this.#seesAll(node)),
+      () =>
+        this.nodes.every(
+          ({ node, isAbsent }) => isAbsent || (node?.isReady === true && this.#seesAll(node))
+        ),
       limitMs
     )
   }
@@ -146,7 +157,7 @@ export class SimCluster {
   }
 
   #seesAll({ peers, id }: { peers: { isUp(id: string): boolean }; id: string }): boolean {
-    return this.nodes.every((other) => other.id === id || peers.isUp(other.id))
+    return this.nodes.every((other) => other.id === id || other.isAbsent || peers.isUp(other.id))
   }
 }
 
@@ -173,6 +184,7 @@ function simConfig(
     `cluster.partitions=${options.partitions}`
   ]
   const set = [...usual.filter((text) => !names.has(settingOf(text))), ...settings]
+  if (index >= options.nodes) set.push(...(options.spareSettings ?? []))
   const region = options.regions?.[index]
   if (region !== undefined) set.push(`node.region=${region}`)
   const id = `n${index + 1}`

@@ -40,6 +40,8 @@ export class SimNode {
   readonly disk: SimDisk
   /** Changes when the disk is replaced, as the inode of a real directory does. */
   directoryMark: string
+  /** A machine that is not in service: it has yet to be set up, has been switched off, or is dead. It does not start. */
+  isAbsent = false
   readonly #options: SimNodeOptions
   #config: Config
   #node: Node | null = null
@@ -84,7 +86,7 @@ export class SimNode {
 
   /** Starts the node. The caller must advance virtual time while it waits. */
   async start(): Promise<void> {
-    if (this.#state !== 'down') return
+    if (this.#state !== 'down' || this.isAbsent) return
     const life = ++this.#lives
     this.#state = 'starting'
     const { time, network, random, driftPpm, log, contextEntriesMax } = this.#options

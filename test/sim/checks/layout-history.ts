@@ -1,0 +1,158 @@
+import { majority } from '../../../ring/bucket-record.ts'
+import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import { partitionOf } from '../../../ring/token.ts'
+import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
+import type { Node } from '../../../server/node/node.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { FaultEvent } from '../faults/fault-injector.ts'
+import { ReplicaPlacement } from '../workload/replica-placement.ts'
+import type { SimCluster } from '../world/sim-cluster.ts'
+import type { SimNode } from '../world/sim-node.ts'
+import type { Era } from './quorum-overlap.ts'
+
+/** The layouts under which a request ran. */
+export interface RequestLayouts extends Era {
+  /** The replica counts of the newest layout. */
+  readonly places: ReplicaPlacement
+  /** The fewest answers that this quorum needs in any of the layouts. */
+  readonly needed: (quorum: QuorumSpec, region: string | null) => number
+  /** Whether this quorum is a majority in each of the layouts. */
+  readonly isMajority: (quorum: QuorumSpec, region: string | null) => boolean
+  /** See `ConfirmedIn`. */
+  readonly copiesKept: () => number
+}
+
+interface Epoch {
+  /** The order in which the epochs were first seen. */
+  readonly index: number
+  /** Null unless the epoch is settled. */
+  readonly era: number | null
+  /** For each layout in force, the oldest first. */
+  readonly placements: readonly ReplicaPlacement[]
+  readonly smallestMajority: number
+  readonly hasDead: boolean
+}
+
+const founding = 'founding'
+
+/** Records every epoch that a node enters, so that the checks know what a request was promised. */
+export class LayoutHistory {
+  readonly events: FaultEvent[] = []
+  readonly #cluster: SimCluster
+  readonly #epochs = new Map<string, Epoch>()
+  /** The latest process of each node. After a crash it still shows what the node believed. */
+  readonly #processes = new Map<string, Node>()
+  /** The partitions that each node has held, and those that it has given up at least once. */
+  readonly #held = new Map<string, { ever: Set<number>; lost: Set<number> }>()
+  readonly #founding: Epoch
+  #eras = 1
+
+  constructor(cluster: SimCluster, places: ReplicaPlacement) {
+    this.#cluster = cluster
+    const smallestMajority = majority(places.total)
+    this.#founding = { index: 0, era: 0, placements: [places], smallestMajority, hasDead: false }
+    this.#epochs.set(founding, this.#founding)
+  }
+
+  /** Whether any node has announced a layout. */
+  get hasChanged(): boolean {
+    return this.#epochs.size > 1
+  }
+
+  /** Follows a node that has just started. */
+  follow({ node }: SimNode): void {
+    if (node === null) return
+    this.#processes.set(node.id, node)
+    let last = ''
+    const note = () => {
+      const state = node.cluster
+      if (state.metadata.sealed) this.#noteHeld(node.id, state.ring)
+      if (nameOf(state) === last) return
+      last = nameOf(state)
+      this.#epochOf(state)
+      if (last === founding) return
+      const text = `${node.id} enters ${describe(state)}`
+      this.events.push({ atMs: this.#cluster.time.nowMs, text })
+    }
+    node.cluster.onChange(note)
+    note()
+  }
+
+  /** Call when a request starts, and call the result when it ends. Further nodes may take part. */
+  watch(node: Node): () => RequestLayouts {
+    const first = this.#epochOf(node.cluster)
+    return () => this.#layoutsBetween(first, this.#epochOf(node.cluster))
+  }
+
+  /** Whether the node, running or not, last believed that it was a filled replica. */
+  isFilled({ id }: SimNode, partition: number): boolean {
+    if (!this.hasChanged) return true
+    const node = this.#processes.get(id)
+    if (node === undefined) return false
+    return node.cluster.ring.holds(partition, id) && node.replica.filled.has(partition)
+  }
+
+  /** Whether the node has ever stopped being a replica of the key, and so may have deleted its row. */
+  hasGivenUp({ id }: SimNode, key: ObjectKey): boolean {
+    if (!this.hasChanged) return false
+    return this.#held.get(id)?.lost.has(partitionOf(key.token, this.#cluster.partitions)) === true
+  }
+
+  #noteHeld(id: string, ring: Ring): void {
+    const held = this.#held.get(id) ?? { ever: new Set(), lost: new Set() }
+    this.#held.set(id, held)
+    for (let partition = 0; partition < ring.partitions; partition++) {
+      if (ring.holds(partition, id)) held.ever.add(partition)
+      else if (held.ever.has(partition)) held.lost.add(partition)
+    }
+  }
+
+  #epochOf(state: ClusterState): Epoch {
+    const { ring } = state
+    const known = this.#epochs.get(nameOf(state))
+    if (known !== undefined) return known
+    const lists = ring.inForce.flatMap(({ replicas }) => replicas)
+    const epoch = {
+      index: this.#epochs.size,
+      era: ring.phase === 'settled' ? this.#eras++ : null,
+      placements: ring.inForce.map(({ replication }) => ReplicaPlacement.of(replication)),
+      smallestMajority: majority(Math.min(...lists.map(({ length }) => length))),
+      hasDead: ring.dead.size > 0
+    }
+    this.#epochs.set(nameOf(state), epoch)
+    return epoch
+  }
+
+  #layoutsBetween(first: Epoch, last: Epoch): RequestLayouts {
+    const since = () => [...this.#epochs.values()].slice(Math.min(first.index, last.index))
+    const era = first === last ? first.era : null
+    const epochs = era === null ? since() : [first]
+    const placements = epochs.flatMap((epoch) => epoch.placements)
+    // A quorum does not wait for the one node that may be dead.
+    const dead = epochs.some(({ hasDead }) => hasDead) ? 1 : 0
+    return {
+      era: era ?? this.#eras,
+      isSettled: era !== null,
+      places: last.placements.at(-1) ?? new ReplicaPlacement([]),
+      needed: (quorum, region) =>
+        Math.min(...placements.map((places) => places.needed(quorum, region))) - dead,
+      isMajority: (quorum, region) =>
+        placements.every((places) => places.needed(quorum, region) >= majority(places.total)),
+      copiesKept: () => {
+        if (era !== null && first.index === this.#epochs.size - 1) return Number.POSITIVE_INFINITY
+        return Math.min(...since().map(({ smallestMajority }) => smallestMajority))
+      }
+    }
+  }
+}
+
+/** The founding ring has many epochs while its members meet. */
+function nameOf({ metadata, ring }: ClusterState): string {
+  return metadata.layouts.length === 0 ? founding : ring.epoch
+}
+
+function describe({ metadata, ring }: ClusterState): string {
+  const { number, id = '' } = metadata.layouts.at(-1) ?? {}
+  return `phase ${ring.phase} of layout ${number} (${id.slice(0, 4)})`
+}

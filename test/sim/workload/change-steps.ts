@@ -1,0 +1,89 @@
+import type { Static } from 'typebox'
+import type { stageSchema } from '../../../api/topology.ts'
+import { majority } from '../../../ring/bucket-record.ts'
+import type { Node } from '../../../server/node/node.ts'
+import type { SeededRandom } from '../world/seeded-random.ts'
+import type { ReplicaPlacement } from './replica-placement.ts'
+
+export type Steps = Static<typeof stageSchema>
+export type Plan = Awaited<ReturnType<Node['topology']['plan']>>
+export type Status = Awaited<ReturnType<Node['topology']['status']>>
+
+/** What an operator can choose from. */
+export interface Choices {
+  /** The members that do not leave yet. */
+  readonly members: readonly string[]
+  /** The members that can be replaced without declaring a living node dead. */
+  readonly replaceable: readonly string[]
+  /** Running nodes outside the ring. */
+  readonly outside: readonly string[]
+  /** The dead victim, if the cluster still lists it. */
+  readonly dead: string | null
+  readonly replicas: readonly number[]
+}
+
+const zones = ['', 'a', 'b', 'c']
+
+/** Draws up to three steps about different nodes. */
+export function drawSteps(random: SeededRandom, choices: Choices): Steps {
+  const used = new Set<string>()
+  const take = (ids: readonly string[]): string[] => {
+    const left = ids.filter((id) => !used.has(id))
+    if (left.length === 0) return []
+    const id = random.pick(left)
+    used.add(id)
+    return [id]
+  }
+  const steps: Steps = {}
+  const replace = (old: string) => {
+    for (const by of take(choices.outside)) steps.replace = { ...steps.replace, [old]: by }
+  }
+  if (choices.dead !== null && random.chance(0.7)) {
+    used.add(choices.dead)
+    if (random.chance(0.5)) replace(choices.dead)
+    if (steps.replace === undefined) steps.remove = [choices.dead]
+  }
+  for (let left = random.pick([1, 1, 1, 2, 2, 3]) - Number(used.size > 0); left > 0; left--) {
+    const dice = random.int(100)
+    if (dice < 35) steps.join = [...(steps.join ?? []), ...take(choices.outside)]
+    else if (dice < 60) steps.leave = [...(steps.leave ?? []), ...take(choices.members)]
+    else if (dice < 75) for (const old of take(choices.replaceable)) replace(old)
+    else if (dice < 88) {
+      const change = random.chance(0.5)
+        ? { zone: random.pick(zones) }
+        : { weight: 1 + random.int(4) }
+      for (const id of take(choices.members)) steps.set = { ...steps.set, [id]: change }
+    } else if (choices.replicas.length > 0) steps.replicas = random.pick(choices.replicas)
+  }
+  return steps
+}
+
+/** Lets each of these nodes join or leave, or stay as it is. */
+export function toggle(
+  random: SeededRandom,
+  ids: readonly string[],
+  { members, outside }: Choices
+): Steps {
+  const chosen = ids.filter(() => random.chance(0.7))
+  return {
+    join: chosen.filter((id) => outside.includes(id)),
+    leave: chosen.filter((id) => members.includes(id))
+  }
+}
+
+/** Whether every partition keeps a majority of its replicas after the plan, even if `doomed` dies. */
+export function keepsMajorities(
+  plan: Plan,
+  status: Status,
+  places: ReplicaPlacement,
+  doomed: string | null
+): boolean {
+  const count = plan.changes.find((step) => step.action === 'replicas')?.replicas
+  const needed = majority(count === undefined ? status.replicas : places.withReplicas(count).total)
+  const holders = plan.nodes
+    .filter(({ partitionsAfter }) => partitionsAfter > 0)
+    .map(({ id }) => id)
+  return [holders, ...plan.partitions.map(({ after }) => after)].every(
+    (ids) => ids.filter((id) => id !== doomed).length >= needed
+  )
+}
