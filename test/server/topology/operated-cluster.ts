@@ -20,7 +20,7 @@ export class OperatedCluster {
   readonly log: string[] = []
   readonly keys: string[] = []
 
-  private constructor({ founders = 3, settings = [], ...options }: Options) {
+  protected constructor({ founders = 3, settings = [], ...options }: Options) {
     const note = (_fields: object, message: string) => void this.log.push(message)
     this.sim = new SimCluster({
       seed: 1,

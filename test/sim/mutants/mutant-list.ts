@@ -5,6 +5,7 @@ import { repairMutants } from './repair-mutants.ts'
 import { restartMutants } from './restart-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
+import { topologyMutants } from './topology-mutants.ts'
 import { writeOrderMutants } from './write-order-mutants.ts'
 
 /** Every mutant; names are unique. */
@@ -15,5 +16,6 @@ export const mutants: readonly Mutant[] = [
   ...repairMutants,
   ...restartMutants,
   ...identityMutants,
-  ...operatorMutants
+  ...operatorMutants,
+  ...topologyMutants
 ]

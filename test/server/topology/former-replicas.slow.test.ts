@@ -1,0 +1,127 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
+import { key, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
+
+const onlyAntiEntropy = ['hints.enabled=false', 'readRepair.mode=off']
+
+/** n1 alone has a write, and has reported it. While n1 is down, n4 takes its place and is proven equal with the rest. */
+async function withLastCopyOnFormerReplica() {
+  const cluster = await ScriptedCluster.open(3, 1, onlyAntiEntropy)
+  const setRepair = async (how: 'pause' | 'resume', ids: string[]) => {
+    for (const id of ids) await cluster.sim.settle(cluster.node(id).repair.service[how]())
+  }
+  await setRepair('pause', ['n1', 'n2', 'n3'])
+  await cluster.cut(['n1'], ['n2', 'n3'])
+  assert.equal(await cluster.write('n1', 'x', 1), 'n1')
+  const dot = cluster.node('n1').store.read(key)?.versions[0]?.dot ?? assert.fail()
+  cluster.sim.network.healAll()
+  await cluster.sim.time.advance(20_000)
+  assert.deepEqual(cluster.holders, ['n1'])
+  await cluster.kill('n1')
+  await cluster.change('n2', { leave: ['n1'], join: ['n4'] })
+  await cluster.untilPhase('handover')
+  await setRepair('resume', ['n2', 'n3'])
+  await cluster.sim.time.advance(40_000)
+  await setRepair('pause', ['n2', 'n3', 'n4'])
+  return { cluster, dot }
+}
+
+describe('a former replica with the last copy of a write', () => {
+  it('hands it over, and no watermark passes it before all replicas have it', async () => {
+    const { cluster, dot } = await withLastCopyOnFormerReplica()
+    await cluster.cut(['n1'], ['n4'])
+    await cluster.restart('n1')
+    await cluster.untilPhase('settled')
+    await cluster.sim.time.advance(10_000)
+    assert.deepEqual(cluster.holders, ['n2', 'n3'])
+    for (const id of ['n2', 'n3', 'n4'])
+      assert.equal(
+        isAtOrBelow(cluster.node(id).replica.watermarks.floor(partition), dot),
+        false,
+        id
+      )
+    assert.equal(await cluster.read('n4', 'all'), 'x')
+  })
+
+  it('keeps it until a majority of the replicas has it', async () => {
+    const { cluster } = await withLastCopyOnFormerReplica()
+    await cluster.fillDisks('n3', 'n4')
+    await cluster.restart('n1')
+    await cluster.sim.time.advance(20_000)
+    assert.ok(cluster.holders.includes('n1'))
+    assert.equal(cluster.phaseOf('n2'), 'handover')
+  })
+})
+
+it('a row that only one of the replicas has is sent to the others before it is deleted', async () => {
+  const cluster = await ScriptedCluster.open(3, 1)
+  await cluster.change('n2', { leave: ['n1'], join: ['n4'] })
+  await cluster.untilPhase('settled')
+  // As if it came from an old disk.
+  const { store } = cluster.node('n1')
+  await cluster.cut(['n2'], ['n3', 'n4'])
+  await cluster.write('n2', 'x', 1)
+  const versions = cluster.node('n2').store.read(key)?.versions ?? assert.fail()
+  await cluster.sim.settle(
+    store.mutate(key, () => ({ next: { versions, localActor: null }, result: null })).durable
+  )
+  cluster.sim.network.healAll()
+  await cluster.until('n1 is empty', () => !cluster.holders.includes('n1'))
+  assert.ok(cluster.holders.length >= 2, `${cluster.holders}`)
+})
+
+it('a node has not left while it keeps a hint', async () => {
+  const cluster = await ScriptedCluster.open(4, 0, ['repair.enabled=false'])
+  const { ring } = cluster.node('n1').cluster
+  const [coordinator = '', , down = '', fallback = ''] = ring.preferenceList(partition)
+  await cluster.kill(down)
+  const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 3 }
+  await cluster.sim.settle(cluster.node(coordinator).data.put('b', 'k', put))
+  await cluster.change(coordinator, { leave: [fallback] })
+  await cluster.untilPhase('handover')
+  await cluster.sim.time.advance(20_000)
+  assert.equal(cluster.node(fallback).cluster.self?.state, 'leaving')
+  await cluster.restart(down)
+  await cluster.until('it leaves', () => cluster.node(fallback).cluster.self?.state === 'left')
+  assert.deepEqual(
+    cluster.holders,
+    ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== fallback)
+  )
+})
+
+describe('a replica that gives a partition up', () => {
+  const ids = ['n1', 'n2', 'n3', 'n4']
+  const droppedBy = (cluster: ScriptedCluster) =>
+    ids.find((id) => !cluster.node(id).cluster.ring.holds(partition, id)) ?? assert.fail()
+
+  it('is a new replica when it returns: it answers no read and coordinates no write until it is filled', async () => {
+    const cluster = await ScriptedCluster.open(4, 0, [...noRepair, 'replication.n=4'])
+    await cluster.write('n1', 'x', 'all')
+    await cluster.change('n1', { replicas: 3 })
+    await cluster.untilPhase('settled')
+    const id = droppedBy(cluster)
+    const others = ids.filter((other) => other !== id)
+    const [other = ''] = others
+    await cluster.cut([id], others)
+    await cluster.change(other, { replicas: 4 })
+    await cluster.untilPhase('handover', others)
+    cluster.node(id).cluster.merge(cluster.node(other).cluster.metadata)
+    assert.equal(await cluster.read(id, 1), 'quorum_unavailable')
+    assert.equal(await cluster.write(id, 'y', 1), 'quorum_unavailable')
+    cluster.sim.network.healAll()
+    await cluster.until('it is filled', () => cluster.holders.includes(id))
+    assert.equal(await cluster.read(id, 1), 'x')
+  })
+
+  it('forgets its watermark', async () => {
+    const cluster = await ScriptedCluster.open(4, 0, ['replication.n=4'])
+    const hasWatermark = (id: string) =>
+      cluster.node(id).replica.watermarks.vector(partition).size > 0
+    await cluster.write('n1', 'x', 'all')
+    await cluster.until('the write is proven', () => ids.every(hasWatermark))
+    await cluster.change('n1', { replicas: 3 })
+    await cluster.untilPhase('settled')
+    assert.equal(hasWatermark(droppedBy(cluster)), false)
+  })
+})
