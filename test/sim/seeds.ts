@@ -5,6 +5,8 @@ import type { LifeTask } from './runner/messages.ts'
 export interface FailedSeed {
   readonly seed: number
   readonly override: Partial<LifeParameters>
+  /** The life changes its members, so it is newer than the parameters in `older`. */
+  readonly hasChanges?: true
   /** The bug that it found. */
   readonly found: string
 }
@@ -278,6 +280,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     },
     found:
       'a shortened context was stale on a replica that had collected a tombstone before the others'
+  },
+  {
+    seed: 147,
+    override: { durationMs: 30_000 },
+    hasChanges: true,
+    found:
+      'a new node with few reports adopted too low a watermark, and took its disk for an old copy'
   }
 ]
 
@@ -305,6 +314,6 @@ const older: Partial<LifeParameters> = {
 }
 
 /** Returns the task for a regression seed. The nightly run starts with these; the tests run their first minute. */
-export function lifeOf({ seed, override }: FailedSeed): LifeTask {
-  return { seed, override: { ...older, ...override } }
+export function lifeOf({ seed, override, hasChanges }: FailedSeed): LifeTask {
+  return { seed, override: { ...(hasChanges ? {} : older), ...override } }
 }

@@ -79,6 +79,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     ),
     newestLayout: () => undefined,
     refusal: () => null,
+    isBehind: () => false,
     flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
     isFar: () => false,
