@@ -11,6 +11,9 @@ const tmpfsType = 0x01021994
 export type Durability = 'fsync' | 'os'
 export type Cluster = readonly [NodeProcess, NodeProcess, NodeProcess]
 
+/** Starts a further node that has the first three as its seeds. */
+export type AddNode = (id: string) => Promise<NodeProcess>
+
 export interface ClusterOptions {
   readonly program: string
   readonly durability: Durability
@@ -30,7 +33,7 @@ export interface Watcher {
 export async function withCluster<T>(
   options: ClusterOptions,
   { progress, signal }: Watcher,
-  work: (cluster: Cluster) => Promise<T>
+  work: (cluster: Cluster, addNode: AddNode) => Promise<T>
 ): Promise<T> {
   const { directory, durability } = options
   progress(`starting 3 nodes with durability ${durability}`)
@@ -41,26 +44,42 @@ export async function withCluster<T>(
     )
   }
   const data = await mkdtemp(join(directory, 'anneal-bench-'))
-  const cluster = await createNodes(options, data)
+  const addresses = await withAnyPorts(Array(6).fill('127.0.0.1:0'))
+  const seeds = addresses.filter((_, index) => index % 2 === 1).join(',')
+  const nodes: NodeProcess[] = []
+  const create = (id: string, [http = '', peer = '']: readonly string[]) => {
+    const flags = { id, data: join(data, id), http, peer, seeds }
+    const node = new NodeProcess({ program: options.program, flags, env: environmentOf(options) })
+    nodes.push(node)
+    return node
+  }
+  const cluster: Cluster = [
+    create('n1', addresses),
+    create('n2', addresses.slice(2)),
+    create('n3', addresses.slice(4))
+  ]
+  const addNode: AddNode = async (id) => {
+    const node = create(id, await withAnyPorts(Array(2).fill('127.0.0.1:0')))
+    await node.start(signal)
+    return node
+  }
   const onExit = (): void => {
-    for (const node of cluster) void node.stop('SIGKILL')
+    for (const node of nodes) void node.stop('SIGKILL')
     rmSync(data, { recursive: true, force: true })
   }
   process.on('exit', onExit)
   try {
     await Promise.all(cluster.map((node) => node.start(signal)))
-    return await work(cluster)
+    return await work(cluster, addNode)
   } finally {
-    await Promise.all(cluster.map((node) => node.stop()))
+    await Promise.all(nodes.map((node) => node.stop()))
     await rm(data, { recursive: true, force: true })
     process.off('exit', onExit)
   }
 }
 
-async function createNodes(options: ClusterOptions, directory: string): Promise<Cluster> {
-  const addresses = await withAnyPorts(Array(6).fill('127.0.0.1:0'))
-  const peers = addresses.slice(3)
-  const env = {
+function environmentOf(options: ClusterOptions): NodeJS.ProcessEnv {
+  return {
     ANNEAL_LOG__LEVEL: 'warn',
     // The user's settings reach the nodes, so that their cost can be measured.
     ...process.env,
@@ -68,12 +87,6 @@ async function createNodes(options: ClusterOptions, directory: string): Promise<
     ANNEAL_CLUSTER__EXPECTED_NODES: '3',
     ANNEAL_DURABILITY: options.durability
   }
-  const create = (id: string, index: number) => {
-    const listen = { http: `${addresses[index]}`, peer: `${peers[index]}` }
-    const flags = { id, data: join(directory, id), ...listen, seeds: peers.join(',') }
-    return new NodeProcess({ program: options.program, flags, env })
-  }
-  return [create('n1', 0), create('n2', 1), create('n3', 2)]
 }
 
 /** Sets the conflict mode of a bucket and waits until every node knows it. */

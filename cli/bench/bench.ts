@@ -3,6 +3,7 @@ import { addCommand } from '../common/command.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { registerHintsBench } from './hints.ts'
 import { registerLoadBench } from './load.ts'
+import { registerMembersBench } from './members.ts'
 import { registerRepairBench } from './repair.ts'
 
 export function registerBench(program: Command, terminal: Terminal): void {
@@ -13,4 +14,5 @@ export function registerBench(program: Command, terminal: Terminal): void {
   registerLoadBench(bench, terminal)
   registerRepairBench(bench, terminal)
   registerHintsBench(bench, terminal)
+  registerMembersBench(bench, terminal)
 }
