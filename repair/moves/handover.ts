@@ -1,5 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { isMajorityInForce } from '../../ring/topology.ts'
@@ -9,6 +9,7 @@ import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
+import { batches } from '../anti-entropy/session-worker.ts'
 import type { Governor } from '../pacing/governor.ts'
 
 export interface HandoverOptions {
@@ -40,7 +41,6 @@ interface Compared {
 }
 
 const leafDigestBytes = 8
-const rowsPerSlice = 64
 /** The time after which the task returns, so that a stopping node need not wait for it. */
 const runMsMax = 500
 const hintsMax = 16_384
@@ -144,13 +144,16 @@ export class Handover {
     // The record that this node is no replica must not be lost while the deletions are kept.
     if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
-    const { rows, next } = await store.scan({ from: compared.from ?? from, to }, rowsPerSlice)
-    if (ring !== this.#options.ring()) return
-    const sinceMs = clock.monotonic()
-    for (const { key } of rows) this.#delete(key, compared.isSafe[trees.leafOf(key).leaf] === true)
-    compared.from = next
+    const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
+    let sinceMs = clock.monotonic()
+    for (const batch of batches(rows)) {
+      if (ring !== this.#options.ring()) return
+      for (const { key } of batch)
+        this.#delete(key, compared.isSafe[trees.leafOf(key).leaf] === true)
+      sinceMs = await governor.budget.giveWay(sinceMs)
+    }
     governor.budget.worked(sinceMs)
-    await governor.budget.rest()
+    compared.from = next
     if (next !== null) return
     this.#compared.delete(partition)
     // The tree still counts rows that were lost.
