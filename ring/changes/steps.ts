@@ -8,8 +8,6 @@ import type { Replication } from '../replication.ts'
 export interface Membership extends Pick<Placement, 'members' | 'replication'> {
   /** The nodes that the steps declare dead. */
   readonly dead: readonly string[]
-  /** Maps a member to the node that takes its place. */
-  readonly replacements: ReadonlyMap<string, string>
 }
 
 export interface StepContext {
@@ -45,7 +43,6 @@ export function applySteps(
 ): Membership {
   const living = before.members.filter(({ id }) => records.get(id)?.state !== 'removed')
   const members = new Map(living.map((member) => [member.id, member]))
-  const replacements = new Map<string, string>()
   const dead: string[] = []
   let { replication } = before
   // Attributes come last, so that they also apply to the nodes that join.
@@ -64,7 +61,6 @@ export function applySteps(
       if (members.has(step.by))
         refuse(`node ${step.by} cannot replace ${id}: it is a member already`)
       members.set(step.by, successor(before, id, newcomer(step.by, records)))
-      replacements.set(id, step.by)
     }
     if (step.action === 'remove' || (step.action === 'replace' && !isUp(id))) dead.push(id)
   }
@@ -72,7 +68,7 @@ export function applySteps(
   if (!sorted.some((member) => holdsData(replication, member))) {
     refuse('this change would leave no node to hold the data')
   }
-  return { members: sorted, replication, dead, replacements }
+  return { members: sorted, replication, dead }
 }
 
 export function holdsData(replication: Replication, { region }: Claimant): boolean {

@@ -14,7 +14,7 @@ import {
 import { nextVersion } from '../member.ts'
 import type { Ring } from '../ring.ts'
 import { targetOf } from '../topology.ts'
-import { applySteps } from './steps.ts'
+import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */
 export type Proposal = Pick<Layout, 'members' | 'replication' | 'replicas' | 'steps' | 'dead'>
@@ -36,16 +36,25 @@ export function propose(
   steps: readonly Step[],
   isUp: (id: string) => boolean
 ): Proposal {
-  const { replacements, ...next } = applySteps(targetOf(ring), steps, { records, isUp })
+  const next = applySteps(targetOf(ring), steps, { records, isUp })
   const unfinished = ring.filling === null ? undefined : layouts.at(-1)
-  const replaced = (unfinished?.steps ?? []).flatMap((step) =>
+  const all = addSteps(carriedSteps(unfinished), steps)
+  const replaced = all.flatMap((step) =>
     step.action === 'replace' ? [[step.node, step.by] as const] : []
   )
   const { replicas: previous = [], members: former } = ring.inForce.at(-1) ?? {}
-  const replicas = rebalance(previous, next, new Map([...replaced, ...replacements]), former)
+  const replicas = rebalance(previous, next, new Map(replaced), former)
   const named = [...new Set([...(unfinished?.dead ?? []), ...next.dead])].sort()
-  const proposal = { ...next, replicas, steps }
+  const proposal = { ...next, replicas, steps: all }
   return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
+}
+
+/** The force of an earlier removal does not cover the dangers of the next commit. */
+function carriedSteps(unfinished: Layout | undefined): Step[] {
+  const steps = unfinished === undefined || isCancel(unfinished) ? [] : unfinished.steps
+  return steps.map((step) =>
+    step.action === 'remove' ? { action: 'remove', node: step.node } : step
+  )
 }
 
 /** Returns the layout that the running change started from, without the nodes that are dead now. Null if none runs. */

@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { advance, announce, type Proposal, propose } from '../../ring/changes/transitions.ts'
+import type { Progress } from '../../wire/frames.ts'
 import { type Holdups, holdupsOf } from './holdups.ts'
 import { describePlan } from './plan.ts'
 import {
@@ -10,6 +11,12 @@ import {
   type TopologyParts,
   totalMoved
 } from './progress.ts'
+
+export interface Survey {
+  readonly answers: Answers
+  readonly holdups: Holdups
+  readonly moved: ReturnType<typeof totalMoved>
+}
 
 const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
 /** Longer than a restart. */
@@ -25,6 +32,8 @@ export class ChangeDriver {
   readonly #parts: TopologyParts
   /** When each node was first found silent, by the monotonic clock. */
   readonly #silentSinceMs = new Map<string, number>()
+  /** The latest answer of each node about the newest layout, so that the totals do not fall while one is down. */
+  #latest = { layout: '', answers: new Map<string, Progress>() }
   #joiners = { ids: '', sinceMs: 0, hasWarned: false }
   #logged: string
 
@@ -44,13 +53,13 @@ export class ChangeDriver {
     if (phase === 'settled' || phase === 'handover') await this.#autoJoin()
     const { ring } = cluster
     if (ring.phase === 'settled') return pollMs
-    const { answers, holdups } = await this.survey()
-    if (cluster.ring === ring && holdups.size === 0) this.#advance(nextState[ring.phase], answers)
+    const { moved, holdups } = await this.survey()
+    if (cluster.ring === ring && holdups.size === 0) this.#advance(nextState[ring.phase], moved)
     return cluster.ring === ring && ring.phase !== 'joint' ? pollMs / 2 : pollMs / 5
   }
 
   /** Asks all nodes what the running change waits for. The result is void if the ring has changed meanwhile. */
-  async survey(): Promise<{ answers: Answers; holdups: Holdups }> {
+  async survey(): Promise<Survey> {
     const { cluster, clock } = this.#parts
     const { ring, metadata, digest: metadataDigest } = cluster
     const reachable = reachableNodes(this.#parts)
@@ -60,9 +69,13 @@ export class ChangeDriver {
       if (answers.has(id)) this.#silentSinceMs.delete(id)
       else this.#silentSinceMs.set(id, this.#silentSinceMs.get(id) ?? nowMs)
     }
+    const layout = metadata.layouts.at(-1)?.id ?? ''
+    const earlier = layout === this.#latest.layout ? this.#latest.answers : []
+    if (cluster.ring === ring) this.#latest = { layout, answers: new Map([...earlier, ...answers]) }
     const isLongGone = (id: string) => nowMs - (this.#silentSinceMs.get(id) ?? nowMs) >= longGoneMs
     return {
       answers,
+      moved: totalMoved(this.#latest.answers),
       holdups: holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
     }
   }
@@ -79,10 +92,10 @@ export class ChangeDriver {
     return Math.max(0, Math.floor(this.#parts.clock.now()))
   }
 
-  #advance(state: (typeof nextState)[keyof typeof nextState], answers: Answers): void {
+  #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
     const { cluster } = this.#parts
     const finishedMs = state === 'complete' ? this.#nowMs : 0
-    cluster.update(advance(cluster.metadata, { state, finishedMs, ...totalMoved(answers) }))
+    cluster.update(advance(cluster.metadata, { state, finishedMs, ...moved }))
   }
 
   /** A node that has handed everything over may be stopped, even if the change still waits for another. */

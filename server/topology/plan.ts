@@ -31,14 +31,18 @@ export function describePlan(parts: TopologyParts, proposal: Proposal, answers: 
   )
   const { members, replicas, steps, dead } = proposal
   const base = cluster.metadata.layouts.at(-1)?.id ?? ring.epoch
+  const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
+  // Force must not accept a danger that the operator has not seen. The figures after the colon may drift.
+  const dangers = warnings.map((warning) => warning.split(':')[0])
+  const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
   return {
-    digest: toHex(hash128(Buffer.from(JSON.stringify([base, steps, dead, members, replicas])))),
+    digest: toHex(hash128(Buffer.from(shown))),
     changes: steps,
     moves: movesOf(ring, proposal, shifts, answers),
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
     etaSeconds: steps.length === 0 ? 0 : Math.ceil(secondsMin + Math.max(0, ...seconds)),
-    warnings: steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
+    warnings
   }
 }
 

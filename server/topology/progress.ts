@@ -114,7 +114,7 @@ export function rowsIn(answers: Answers, partition: number): number {
   return Math.max(0, ...answers.values().map(({ rows }) => rows[partition] ?? 0))
 }
 
-/** What all nodes have received for the newest layout. */
+/** Adds up what the nodes have received for the newest layout. */
 export function totalMoved(answers: Answers): { rowsMoved: number; bytesMoved: number } {
   const sum = (field: 'rowsMoved' | 'bytesMoved') => {
     const total = answers.values().reduce((sum, progress) => sum + progress[field], 0)

@@ -3,13 +3,8 @@ import { hasReached, type Layout } from '../../ring/layout.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/topology.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import type { Holdups } from './holdups.ts'
-import { type Answers, rowsIn, type TopologyParts, totalMoved } from './progress.ts'
-
-interface Survey {
-  readonly answers: Answers
-  readonly holdups: Holdups
-}
+import type { Survey } from './change-driver.ts'
+import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
 
 const work = {
   filling: 'is being filled',
@@ -58,7 +53,7 @@ function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
   const before = metadata.layouts.slice(0, -1).findLast((one) => hasReached(one, 'complete'))
   const moving = { ...ring, inForce: [...(before ? [before] : []), ...ring.inForce] }
   const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
-  const moved = totalMoved(survey.answers)
+  const { moved } = survey
   const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
   return {
     changes: layout.steps,
@@ -85,7 +80,7 @@ function reasonFor(
   const answer = answers.get(node)
   if (answer !== undefined) return answer.reason === '' ? doing : `${doing}; ${answer.reason}`
   if (peers.isUp(node)) return 'has not answered yet'
-  return `is down: start it, or run \`anneal node remove ${node}\` if it is dead`
+  return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
 /** Extrapolates the rate so far. Null while the change waits for a node that is down, or has no rate yet. */

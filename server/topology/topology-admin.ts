@@ -49,12 +49,20 @@ export class TopologyAdmin {
   /** Adds steps and resolves with all that are staged. Errors: `impossible_change` if they are impossible. */
   async stage(request: StageRequest): Promise<readonly Step[]> {
     await this.#prepare()
-    const steps = addSteps(this.#parts.cluster.metadata.staged.steps, stepsOf(request))
-    if (steps.length > 2 * membersMax) throw new AnnealError('impossible_change', 'too many steps')
-    this.#propose(steps)
-    this.#setStaged(steps)
-    await this.#spread()
-    return steps
+    const { selfId, cluster } = this.#parts
+    for (let attempt = 1; ; attempt++) {
+      const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request))
+      if (steps.length > 2 * membersMax)
+        throw new AnnealError('impossible_change', 'too many steps are staged')
+      this.#propose(steps)
+      this.#setStaged(steps)
+      const { version } = cluster.metadata.staged
+      await this.#spread()
+      // Another node may have staged its steps at the same moment, and won the merge.
+      const { staged } = cluster.metadata
+      const hasLost = staged.version === version && staged.writer !== selfId
+      if (!hasLost || attempt === attemptsMax) return steps
+    }
   }
 
   async discard(): Promise<void> {
@@ -84,7 +92,7 @@ export class TopologyAdmin {
     const { warnings, ...plan } = describePlan(this.#parts, proposal, answers)
     if (plan.digest !== digest) {
       const message =
-        'the staged steps or the members have changed since that plan: look at the plan again'
+        'the staged steps, the members or the dangers have changed since that plan: look at the plan again'
       throw new AnnealError('plan_changed', message)
     }
     if (proposal.steps.length === 0) {

@@ -110,6 +110,7 @@ interface Operation {
 const apiCalls = [
   'delete /admin/quarantine/{id}',
   'delete /admin/repair/{id}',
+  'delete /admin/topology/stage',
   'delete /buckets/{bucket}',
   'delete /kv/{bucket}/{key}',
   'get /admin/events',
@@ -120,6 +121,8 @@ const apiCalls = [
   'get /admin/repair/{id}',
   'get /admin/ring',
   'get /admin/status',
+  'get /admin/topology',
+  'get /admin/topology/plan',
   'get /admin/trees',
   'get /buckets',
   'get /buckets/{bucket}',
@@ -136,6 +139,9 @@ const apiCalls = [
   'post /admin/repair',
   'post /admin/repair/pause',
   'post /admin/repair/resume',
+  'post /admin/topology/cancel',
+  'post /admin/topology/commit',
+  'post /admin/topology/stage',
   'post /kv/batch',
   'put /buckets/{bucket}',
   'put /kv/{bucket}/{key}'

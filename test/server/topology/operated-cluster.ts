@@ -131,8 +131,7 @@ export class OperatedCluster {
 
   /** Asserts that every replica has every key, and that no other node has a copy. */
   async assertComplete(copies = 3): Promise<void> {
-    const [node] = this.running
-    assert.ok(node)
+    const node = this.node(this.running[0]?.id ?? 'n1')
     const count = () => this.running.reduce((sum, { id }) => sum + this.rowsOn(id), 0)
     await this.until('all copies exist', () => count() === copies * this.keys.length)
     for (const key of this.keys) {

@@ -64,6 +64,40 @@ test('a commit carries out only the plan that was shown, on any node', async () 
   for (const { id, after } of next.partitions) assert.deepEqual(ring.replicas(id), after)
 })
 
+test('force does not accept a danger that arose after the plan was shown', async () => {
+  const cluster = await OperatedCluster.start({ founders: 4, keys: 1 })
+  const { digest } = await cluster.plan({ leave: ['n4'] })
+  await cluster.kill('n2')
+  const commit = cluster.node('n1').topology.commit({ digest, force: true })
+  await assert.rejects(cluster.sim.settle(commit), { code: 'plan_changed' })
+})
+
+test('steps that are staged on two nodes at once are both kept', async () => {
+  const cluster = await OperatedCluster.start({ keys: 1 })
+  await cluster.startNodes('n4', 'n5')
+  const stage = (id: string, joiner: string) => cluster.node(id).topology.stage({ join: [joiner] })
+  await cluster.sim.settle(Promise.all([stage('n1', 'n4'), stage('n2', 'n5')]))
+  const { staged } = await cluster.status('n3')
+  assert.deepEqual(staged.map((step) => 'node' in step && step.node).sort(), ['n4', 'n5'])
+})
+
+test('a commit during the filling carries the earlier steps along', async () => {
+  const cluster = await OperatedCluster.start({
+    settings: ['repair.maxBytesPerSecond=1KiB'],
+    keys: 200
+  })
+  await cluster.startNodes('n4', 'n5')
+  await cluster.commit({ join: ['n4'] })
+  const { changes } = await cluster.commit({ join: ['n5'] })
+  assert.deepEqual(
+    changes,
+    ['n4', 'n5'].map((node) => ({ action: 'join', node }))
+  )
+  await cluster.settled()
+  assert.deepEqual(await cluster.outcomes(), ['superseded', 'completed'])
+  await cluster.assertComplete()
+})
+
 test('an impossible step is refused, and stages nothing', async () => {
   const cluster = await OperatedCluster.start({ keys: 1 })
   await cluster.startNodes('n4')
