@@ -25,6 +25,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
   readonly size: number
   /** The number of records that have properties. */
   readonly configured: number
+  #groupDigests: Uint8Array | null = null
   #digest: Uint8Array | null = null
 
   private constructor(groups: readonly Group[], size: number, configured: number) {
@@ -40,6 +41,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
       const group = groups.get(index) ?? new Map()
       groups.set(index, group.set(name, record))
     }
+    if (groups.size === 0) return BucketTable.empty
     return BucketTable.empty.#change((group, index) => groups.get(index) ?? group)
   }
 
@@ -57,7 +59,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
   }
 
   *[Symbol.iterator](): Generator<[string, BucketRecord]> {
-    for (const group of this.groups) yield* group
+    if (this.size > 0) for (const group of this.groups) yield* group
   }
 
   /**
@@ -65,6 +67,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
    * that nodes can decode.
    */
   merge(other: BucketTable): BucketTable {
+    if (other.size === 0) return this
     let room = metadataBucketsMax - this.size
     return this.#change((ours, index) => {
       const theirs = other.groups[index] ?? emptyGroup
@@ -76,6 +79,7 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
   /** Returns the records that differ from `before`, with null for deleted ones. */
   changesSince(before: BucketTable): ReadonlyMap<string, BucketRecord | null> {
     const changes = new Map<string, BucketRecord | null>()
+    if (before === this) return changes
     for (const [index, group] of this.groups.entries()) {
       const old = before.groups[index] ?? emptyGroup
       if (group === old) continue
@@ -86,7 +90,8 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
   }
 
   get groupDigests(): Uint8Array {
-    return Buffer.concat(this.groups.map(digestOf))
+    this.#groupDigests ??= Buffer.concat(this.groups.map(digestOf))
+    return this.#groupDigests
   }
 
   get digest(): Uint8Array {
@@ -103,6 +108,8 @@ export class BucketTable implements Iterable<[string, BucketRecord]> {
     from: number,
     bytesMax: number
   ): { readonly buckets: BucketTable; readonly next: number } {
+    if (compareBytes(this.groupDigests, theirs) === 0)
+      return { buckets: BucketTable.empty, next: 0 }
     let bytes = 0
     let next = 0
     const buckets = BucketTable.empty.#change((empty, index) => {

@@ -277,6 +277,7 @@ export class ClusterState {
   }
 
   #replace(changed: ClusterMetadata): void {
+    if (changed === this.#metadata) return
     const metadata = this.#completed(changed)
     const digest = digestWithoutBuckets(metadata)
     const onlyBuckets = digest === this.#digest

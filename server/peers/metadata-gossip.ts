@@ -1,5 +1,5 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
-import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
+import { type ClusterMetadata, metadataDigest } from '../../ring/cluster-metadata.ts'
 import type { Pong } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
@@ -41,6 +41,10 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
         return finish()
       }
       cluster.announceSelf()
+      // Layouts make the metadata large, and each command of an operator gossips with all nodes.
+      if (cluster.hasLayouts && metadataDigest(pulled.metadata) === cluster.digest) {
+        return fetchBuckets(cluster, remote, 0, finish)
+      }
       const metadata = metadataFor(small.version, cluster)
       small.request({ kind: 'gossip', metadata }, timeoutMs, (pushed) => {
         if (pushed.kind !== 'gossiped' || !cluster.merge(pushed.metadata)) return finish()
@@ -53,9 +57,9 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
 /** Gossips if the digests in a heartbeat reply differ from ours. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pong: Pong): void {
   if (remote.nextGossip !== null) return
-  const { metadataDigest, bucketsDigest } = digestsFor(remote.small.version, cluster)
-  if (pong.metadataDigest !== metadataDigest) gossip(cluster, remote)
-  else if (!equalBytes(pong.bucketsDigest, bucketsDigest)) {
+  const ours = digestsFor(remote.small.version, cluster)
+  if (pong.metadataDigest !== ours.metadataDigest) gossip(cluster, remote)
+  else if (!equalBytes(pong.bucketsDigest, ours.bucketsDigest)) {
     exclusively(cluster, remote, null, (finish) => fetchBuckets(cluster, remote, 0, finish))
   }
 }
