@@ -66,12 +66,15 @@ export class Handover {
 
   /** The partitions of other replicas in which this node may have rows. */
   get leftovers(): number[] {
-    const { selfId, trees, keeper } = this.#options
+    const { selfId, store, trees, keeper } = this.#options
     const ring = this.#options.ring()
+    // A tree does not count damaged rows.
+    const mayHaveRows = (partition: number) =>
+      trees.keysIn(partition) !== 0 ||
+      !keeper.isReady(partition) ||
+      store.hasDamage(trees.rangeOf(partition, 0, leavesPerPartition))
     return Array.from({ length: ring.partitions }, (_, partition) => partition).filter(
-      (partition) =>
-        !ring.holds(partition, selfId) &&
-        (trees.keysIn(partition) !== 0 || !keeper.isReady(partition))
+      (partition) => !ring.holds(partition, selfId) && mayHaveRows(partition)
     )
   }
 
@@ -156,6 +159,11 @@ export class Handover {
     compared.from = next
     if (next !== null) return
     this.#compared.delete(partition)
+    // A scan skips the damaged rows that it cannot even find.
+    for (const key of store.damagedKeys(sliceRowsMax)) {
+      const isOwn = this.#options.ring().holds(partition, this.#options.selfId)
+      if (trees.leafOf(key).partition === partition && !isOwn) this.#delete(key, false)
+    }
     // The tree still counts rows that were lost.
     if (trees.keysIn(partition) !== 0) await keeper.verify(partition)
   }
@@ -174,7 +182,7 @@ export class Handover {
       })
       this.rowsDeleted++
     } catch (thrown) {
-      // The next pass takes the row without its damaged value.
+      // The row counts as damaged from now on, and the next pass deletes it.
       if (!(thrown instanceof DamagedRowError)) throw thrown
     }
   }

@@ -71,6 +71,20 @@ it('a row that only one of the replicas has is sent to the others before it is d
   assert.ok(cluster.holders.length >= 2, `${cluster.holders}`)
 })
 
+it('a former replica deletes a row that turns out to be damaged', async () => {
+  const cluster = await ScriptedCluster.open(3, 1)
+  await cluster.cut(['n1'], ['n2', 'n3'])
+  await cluster.write('n1', 'large'.repeat(4000), 1)
+  const host = cluster.host('n1')
+  await cluster.sim.settle(host.stop())
+  host.disk.replace(new Map([...host.disk.copy()].filter(([row]) => !row.startsWith('v'))))
+  cluster.sim.network.healAll()
+  await cluster.startNodes('n1')
+  await cluster.change('n2', { leave: ['n1'], join: ['n4'] })
+  await cluster.settled()
+  assert.deepEqual(host.disk.rowsOf('o'), [])
+})
+
 it('a node has not left while it keeps a hint', async () => {
   const cluster = await ScriptedCluster.open(4, 0, ['repair.enabled=false'])
   const { ring } = cluster.node('n1').cluster
