@@ -57,7 +57,7 @@ async function tryCommit(invocation: Now, request: ChangeRequest, before: Topolo
     return await commitStaged(invocation, before)
   } catch (thrown) {
     if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
-    if (!hasCode(thrown, 'bad_parameter')) throw thrown
+    if (!hasCode(thrown, 'impossible_change')) throw thrown
     // The step is no mistake if a rival has committed it meanwhile.
     if ((await readTopology(invocation)).layout === before.layout) throw thrown
     return false

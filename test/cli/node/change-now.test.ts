@@ -29,7 +29,7 @@ test('--now tries again if the plan has changed', async (t) => {
 test('--now only waits if a rival has committed its step', async (t) => {
   const { exitCode, writes } = await runNode(t, 'join n4 --now', {
     topology: [waiting, joining, joining, joined],
-    commit: [problem(400, 'bad_parameter')]
+    commit: [problem(409, 'impossible_change')]
   })
   assert.deepEqual([exitCode, writes], [0, [stage, commit]])
 })
@@ -50,10 +50,10 @@ test('--now fails if an operator cancels its change', async (t) => {
 })
 
 test('--now reports an impossible step without retrying', async (t) => {
-  const script = { topology: [waiting], stage: [problem(400, 'bad_parameter')] }
+  const script = { topology: [waiting], stage: [problem(409, 'impossible_change')] }
   for (const line of ['join n9 --now', 'remove n9 --now']) {
     const { exitCode, writes } = await runNode(t, line, script)
-    assert.deepEqual([exitCode, writes.length], [2, 1])
+    assert.deepEqual([exitCode, writes.length], [1, 1])
   }
 })
 
