@@ -82,25 +82,28 @@ export class CatchUp {
     return { layout, rows, bytes }
   }
 
-  /** Starts the sessions that are due and returns the time until the next step. */
+  /** Starts the sessions that are due and returns the time until a backoff ends. The end of a session causes a step too. */
   step(): number {
     const { clock, filled, refusal } = this.#options
     const findings = this.#current()
-    if (findings.size === 0 || refusal() !== null) return Number.POSITIVE_INFINITY
+    const isIdle = findings.size === 0 || this.#outgoing.freeSlots <= 0 || refusal() !== null
+    if (isIdle) return Number.POSITIVE_INFINITY
+    const nowMs = clock.monotonic()
     const free = [...findings].filter(([partition]) => this.#outgoing.isFree(partition))
     const byPeer = Map.groupBy(free, ([partition, found]) => this.#nextPeer(partition, found))
     // The peer with the most partitions goes first, so that all sources finish together.
     for (const [peer, entries] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
       const partitions = entries.map(([partition]) => partition)
       if (peer === null) this.#withoutPeer(partitions)
-      else if (this.#mayStart(peer, clock.monotonic())) {
+      else if (this.#mayStart(peer, nowMs)) {
         const { fills = [], proofs = [] } = Object.groupBy(partitions, (partition) =>
           filled.has(partition) ? 'proofs' : 'fills'
         )
         void this.#run(peer, [...fills.slice(0, fillsPerSession), ...proofs])
       }
     }
-    return retry.minMs
+    const waitsMs = this.#backoffs.values().map(({ untilMs }) => untilMs - nowMs)
+    return Math.min(...waitsMs.filter((waitMs) => waitMs > 0))
   }
 
   #mayStart(peer: string, nowMs: number): boolean {
