@@ -142,11 +142,13 @@ export class HintDelivery {
 
   /** Scans only if some hint may leave: the target is back, the ring changed, or a hint expired. */
   #startPass(target: string, queue: TargetQueue): void {
-    const { hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
+    const { selfId, hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
     if (queue.pass !== null || this.#isHalted(queue)) return
     const hasExpired = () =>
       clock.monotonic() >= queue.nextExpiryCheckMs && (hints.oldestMs(target) ?? -1) >= maxAgeMs
-    if (!canTake(target, 'delete') && queue.epoch === ringEpoch() && !hasExpired()) return
+    // Hints for this node are leftover rows, which go to the replicas even if this disk is full.
+    const isBack = target === selfId || canTake(target, 'delete')
+    if (!isBack && queue.epoch === ringEpoch() && !hasExpired()) return
     queue.pass = this.#runPass(target, queue)
       .catch((error: unknown) => log.warn({ target, error }, 'hint delivery failed; will retry'))
       .finally(() => {
