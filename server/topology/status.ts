@@ -83,7 +83,7 @@ function reasonFor(
   return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
-/** Extrapolates the rate so far. Null while the change waits for a node that is down, or has no rate yet. */
+/** Extrapolates the rate so far. Null while the change waits for a node that is down, and for the first 5 %. */
 function secondsLeft(
   { cluster, clock }: TopologyParts,
   { startedMs, finishedMs }: Layout,
@@ -94,7 +94,7 @@ function secondsLeft(
   if ([...holdups.keys()].some((id) => !answers.has(id))) return null
   if (phase === 'joint' || waiting === 0) return 1
   const extrapolate = (sinceMs: number, done: number, left: number) =>
-    done === 0 ? null : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
+    done <= left / 20 ? null : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
   if (phase === 'handover') return extrapolate(finishedMs, total - waiting, waiting)
   const sizes = Array.from({ length: partitions }, (_, partition) => rowsIn(answers, partition))
   let rowsLeft = 0
