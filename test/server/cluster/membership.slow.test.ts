@@ -239,7 +239,10 @@ test('a member whose expectedNodes cannot be reached suggests the right number',
   }
   assert.equal(await restart(), 'members: 3 known, 5 expected', 'two more may come')
   await cluster.settle(cluster.nodeAt(1).data.put('b', 'key', write))
-  assert.match((await restart()) ?? '', /3 known, 5 expected, .*: set cluster.expectedNodes to 3$/)
+  assert.match(
+    (await restart()) ?? '',
+    /3 known, 5 expected: .*`anneal node join`, or set cluster.expectedNodes to 3$/
+  )
 })
 
 test('a member whose record has the highest possible version restarts', async () => {
