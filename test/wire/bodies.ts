@@ -172,6 +172,9 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('survey') }, plain),
+  fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
+  fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
+  fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record({ kind: kind('fetchBuckets'), groupDigests: bytes, from: uint32 }, plain),
   fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain),
   fc.record(
