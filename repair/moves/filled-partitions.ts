@@ -33,7 +33,8 @@ export class FilledPartitions {
     this.#options = options
     if (!hasLayouts) return
     const stored = JSON.parse(options.store.readMeta(row)?.toString() ?? '{}')
-    this.#filled = new Set(this.#heldIn(options.ring(), stored.filled ?? []))
+    const listed: number[] = stored.filled ?? []
+    this.#filled = new Set(listed.filter((one) => options.ring().holds(one, options.selfId)))
     this.#moved = stored.moved ?? this.#moved
   }
 
@@ -51,11 +52,11 @@ export class FilledPartitions {
     return this.#moved.layout === layout ? this.#moved : { layout, rows: 0, bytes: 0 }
   }
 
-  /** Keeps only the partitions that the next ring gives this node. `hasData`: it knew that the cluster has data. */
-  enter(next: Ring, hasData: boolean): void {
+  /** Keeps only the partitions that this node goes on holding. `hasData`: it knew that the cluster has data. */
+  enter(isKept: (partition: number) => boolean, hasData: boolean): void {
     const ring = this.#options.ring()
     const founded = hasData ? Array.from({ length: ring.partitions }, (_, i) => i) : []
-    this.#filled = new Set(this.#heldIn(next, this.#heldIn(ring, [...(this.#filled ?? founded)])))
+    this.#filled = new Set([...(this.#filled ?? founded)].filter(isKept))
     this.#save()
   }
 
@@ -67,10 +68,6 @@ export class FilledPartitions {
     for (const partition of news) this.#filled?.add(partition)
     this.#moved = { layout, rows: before.rows + rows, bytes: before.bytes + bytes }
     this.#save()
-  }
-
-  #heldIn(ring: Ring, partitions: readonly number[]): number[] {
-    return partitions.filter((partition) => ring.holds(partition, this.#options.selfId))
   }
 
   // A failed batch stops the node. A change made while the store closes is lost, as in a crash.

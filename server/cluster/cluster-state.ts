@@ -11,6 +11,7 @@ import {
   type Member,
   metadataDigest
 } from '../../ring/cluster-metadata.ts'
+import type { Layout } from '../../ring/layout.ts'
 import { learnFromPeer } from '../../ring/learn-from-peer.ts'
 import { nextVersion } from '../../ring/member.ts'
 import type { Replication } from '../../ring/replication.ts'
@@ -49,7 +50,7 @@ export class ClusterState {
   #members: ReadonlyMap<string, Member>
   readonly #ownRecord: OwnRecord
   readonly #listeners: (() => void)[] = []
-  readonly #epochListeners: ((next: Ring) => void)[] = []
+  readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
   #lastBucket = new Uint8Array()
   #lastMode: ConflictMode | null = null
   #persisted: Promise<void> = Promise.resolve()
@@ -73,7 +74,7 @@ export class ClusterState {
    * Calls the listener before a layout changes the ring, while `ring` is still the old one. Rows that it stages reach
    * the disk before the new metadata.
    */
-  beforeNewLayout(listener: (next: Ring) => void): void {
+  beforeNewLayout(listener: (next: Ring, layouts: readonly Layout[]) => void): void {
     this.#epochListeners.push(listener)
   }
 
@@ -285,7 +286,7 @@ export class ClusterState {
     if (onlyBuckets && buckets.size === 0) return
     const ring = onlyBuckets ? this.#ring : ringOf(metadata, this.#options.ring, this.#ring)
     if (ring !== this.#ring && metadata.layouts.length > 0) {
-      for (const listener of this.#epochListeners) listener(ring)
+      for (const listener of this.#epochListeners) listener(ring, metadata.layouts)
     }
     this.#metadata = metadata
     this.#lastMode = null

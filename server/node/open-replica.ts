@@ -8,6 +8,7 @@ import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-ages.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import { type Layout, layoutsSince } from '../../ring/layout.ts'
 import type { Member } from '../../ring/member.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/token.ts'
@@ -34,7 +35,7 @@ export async function openReplica(core: NodeCore) {
   const watermarkAges = new WatermarkAges(clock)
   const filled = new FilledPartitions(core, cluster.hasLayouts)
   const watermarks = await openNodeWatermarks(core, filled, watermarkAges)
-  cluster.beforeNewLayout((next) => enterLayout(core, watermarks, filled, next))
+  cluster.beforeNewLayout((...next) => enterLayout(core, watermarks, filled, ...next))
   cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
@@ -95,12 +96,19 @@ function enterLayout(
   core: NodeCore,
   watermarks: Watermarks,
   filled: FilledPartitions,
-  next: Ring
+  next: Ring,
+  layouts: readonly Layout[]
 ): void {
   const { selfId, cluster, trees, store } = core
   const { ring, metadata } = cluster
-  watermarks.endEpoch((partition) => next.holds(partition, selfId))
-  filled.enter(next, metadata.sealed)
+  // A cancel does not wait for a new node. One that was down may learn of it only when it joins again.
+  const [base] = layoutsSince(layouts, 'complete')
+  const isKnown = layoutsSince(metadata.layouts, 'complete').some(({ id }) => id === base?.id)
+  const isKept = (partition: number) =>
+    next.holds(partition, selfId) &&
+    (isKnown ? ring.holds(partition, selfId) : ring.replicas(partition).includes(selfId))
+  watermarks.endEpoch(isKept)
+  filled.enter(isKept, metadata.sealed)
   // A leftover row lacks the writes that this node has since coordinated as a fallback.
   const regainsRows = Array.from({ length: ring.partitions }).some(
     (_, i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0

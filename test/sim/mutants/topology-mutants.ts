@@ -232,9 +232,17 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/moves/filled-partitions.ts',
-        find: 'this.#heldIn(next, this.#heldIn(ring, [...(this.#filled ?? founded)]))',
+        find: '[...(this.#filled ?? founded)].filter(isKept)',
         replace: 'this.#filled ?? founded'
       }
+    ]
+  },
+  {
+    name: 'filled-despite-missed-cancel',
+    rule: 'A new node that has missed the end of its change is filled again.',
+    test: formerReplicas,
+    edits: [
+      { file: 'server/node/open-replica.ts', find: '(isKnown ? ring', replace: '(true ? ring' }
     ]
   },
   {
@@ -244,7 +252,7 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/open-replica.ts',
-        find: 'watermarks.endEpoch((partition) => next.holds(partition, selfId))',
+        find: 'watermarks.endEpoch(isKept)',
         replace: 'watermarks.endEpoch(() => true)'
       }
     ]
