@@ -4,6 +4,7 @@ import type { Mutant } from './mutant.ts'
 const jointQuorums = 'test/server/topology/joint-quorums.slow.test.ts'
 const completion = 'test/server/topology/completion.slow.test.ts'
 const formerReplicas = 'test/server/topology/former-replicas.slow.test.ts'
+const abstention = 'test/server/topology/abstention.slow.test.ts'
 const failures = 'test/server/topology/failures.slow.test.ts'
 
 /** Mutants of the rules for changing the members. */
@@ -278,6 +279,30 @@ export const topologyMutants: readonly Mutant[] = [
         file: 'server/requests/write/forwarding.ts',
         find: ' || ingest.isUnfilled(key)) return false',
         replace: ') return false'
+      }
+    ]
+  },
+  {
+    name: 'old-disk-fills',
+    rule: 'A replica that is behind fills no other.',
+    test: abstention,
+    edits: [
+      {
+        file: 'repair/anti-entropy/responder/responder-session.ts',
+        find: 'catchesUp && replica.isBehind(partition) ?',
+        replace: 'false ?'
+      }
+    ]
+  },
+  {
+    name: 'unfilled-votes',
+    rule: 'A replica that is not filled abstains from a peer check.',
+    test: abstention,
+    edits: [
+      {
+        file: 'repair/ingest/ingest.ts',
+        find: "if (this.isUnfilled(key)) return { floor, votes: dots.map(() => 'unfilled') }",
+        replace: ''
       }
     ]
   },

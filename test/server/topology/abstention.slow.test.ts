@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
+
+async function deleteAndCollect(cluster: ScriptedCluster): Promise<void> {
+  await cluster.sim.settle(cluster.node('n2').data.delete('b', 'k', { w: 'all' }))
+  await cluster.until('the tombstone is collected', () => cluster.holders.length === 0)
+}
+
+it('an old disk does not give a deleted value to a new replica', async () => {
+  const cluster = await ScriptedCluster.open(3, 1, [])
+  const pause = (id: string) => cluster.sim.settle(cluster.node(id).repair.service.pause())
+  await cluster.write('n1', 'x', 'all')
+  await pause('n1')
+  const image = cluster.host('n1').disk.copy()
+  await cluster.sim.settle(cluster.node('n1').repair.service.resume())
+  await deleteAndCollect(cluster)
+  for (const id of ['n2', 'n3']) await pause(id)
+  await cluster.kill('n1')
+  cluster.host('n1').replaceDisk(image)
+  await cluster.startNodes('n1')
+  await cluster.until('n1 is behind', () =>
+    cluster.node('n1').replica.watermarks.isBehind(partition)
+  )
+  await cluster.cut(['n4'], ['n2', 'n3'])
+  await cluster.change('n1', { replace: { n2: 'n4' } })
+  await cluster.sim.time.advance(10_000)
+  assert.deepEqual(cluster.holders, ['n1'])
+})
+
+it('a replica that is not filled does not keep the others from deciding that a value was deleted', async () => {
+  const ids = ['n1', 'n2', 'n3', 'n4']
+  const cluster = await ScriptedCluster.open(4, 0, [])
+  const { ring } = cluster.node('n1').cluster
+  const [first = '', , , last = ''] = ring.preferenceList(partition)
+  const others = ids.filter((id) => id !== last)
+  await cluster.write(first, 'x', 'all')
+  const versions = cluster.node(first).store.read(key)?.versions ?? assert.fail()
+  await deleteAndCollect(cluster)
+  await cluster.cut([last], others)
+  await cluster.change(first, { replicas: 4 })
+  await cluster.untilPhase('handover', others)
+  await cluster.fillDisks(last)
+  cluster.sim.network.healAll()
+  await cluster.untilPhase('settled')
+  await cluster.sim.time.advance(5000)
+  assert.equal(cluster.node(last).replica.filled.has(partition), false)
+  // As if an old hint arrived.
+  await cluster.sim.settle(cluster.node(first).replica.ingest.receive(key, versions, null))
+  assert.equal(cluster.node(first).replica.quarantine.count, 1)
+})
