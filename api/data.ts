@@ -1,7 +1,7 @@
 import { type Static, Type } from 'typebox'
 import type { Config } from '../config/schema.ts'
 import { batchOperationsMax, replicasMax } from '../core/limits.ts'
-import { quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
+import { quorumChoices, quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
 import {
   count,
   dateTime,
@@ -29,8 +29,7 @@ export function quorumText(replicas: number) {
   const counts = Array.from({ length: replicas }, (_, index) => index + 1)
   return {
     pattern: `^(${[...counts, ...quorumNames].join('|')})$`,
-    'x-takes':
-      'a number from 1 to the number of replicas, or one, quorum, all, local_quorum or each_quorum'
+    'x-takes': quorumChoices('N')
   }
 }
 

@@ -5,6 +5,7 @@ import Fastify, { type FastifyReply } from 'fastify'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import type { Config } from '../../config/schema.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { replicaCount } from '../../ring/replication.ts'
 import type { Node } from '../node/node.ts'
 import { connectionsWithin } from '../process/open-file-limit.ts'
 import { tokenCharactersMax } from '../requests/context-token.ts'
@@ -128,7 +129,7 @@ function addHooks(app: App, http: HttpContext): void {
     done(null, admission.holdChunks(raw))
   })
   parseJsonBodies(app)
-  validateRequests(app)
+  validateRequests(app, () => replicaCount(node.cluster.ring.replication))
   // Response schemas only document the API. They do not filter responses.
   app.setSerializerCompiler(() => (body) => JSON.stringify(body))
   // `onResponse` would not run if the client has disconnected.

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { majority } from '../../ring/bucket-record.ts'
+import { majority, quorumChoices } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import { type Replication, replicaCount } from '../../ring/replication.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
@@ -68,7 +68,7 @@ export function checkQuorum(
   if (typeof spec !== 'number') return
   const total = replicaCount(replication)
   if (spec >= 1 && spec <= total) return
-  const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
+  const message = `${parameter} is "${spec}": it must be ${quorumChoices(total)}`
   throw new AnnealError('bad_parameter', message, { parameter })
 }
 

@@ -19,7 +19,7 @@ async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promis
   const limits = { maxInFlightRequests: 10, maxInFlightBytes, maxValueBytes: 1024 * 1024 }
   const admission = new Admission(limits)
   const app = Fastify({ forceCloseConnections: true })
-  validateRequests(app)
+  validateRequests(app, () => 3)
   const node = { servesData: true, data: { get }, config: { replication: { n: 3, regions: null } } }
   registerBatchRoute(app, node as unknown as Node, admission)
   const url = await app.listen({ port: 0, host: '127.0.0.1' })
