@@ -29,6 +29,13 @@ interface Intruder {
 }
 
 const intruders: readonly Intruder[] = [
+  // Comes before the first write. After it, the cluster tells a new node the number of replicas.
+  {
+    what: 'another number of replicas',
+    set: ['cluster.secret=one', 'replication.n=3'],
+    code: 'replicas',
+    says: /has replication\.n 3, .* has replication\.n 2/
+  },
   {
     what: 'another secret',
     set: ['replication.n=2', 'cluster.secret=two'],
@@ -46,12 +53,6 @@ const intruders: readonly Intruder[] = [
     set: [...same, 'cluster.partitions=64'],
     code: 'partitions',
     says: /cluster\.partitions 64.*256/
-  },
-  {
-    what: 'another number of replicas',
-    set: ['cluster.secret=one', 'replication.n=3'],
-    code: 'replicas',
-    says: /has replication\.n 3, .* has replication\.n 2/
   },
   {
     what: 'the id of a node that is there',
