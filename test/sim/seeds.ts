@@ -287,6 +287,12 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'a new node with few reports adopted too low a watermark, and took its disk for an old copy'
+  },
+  {
+    seed: 2221,
+    override: { durationMs: 60_000 },
+    hasChanges: true,
+    found: 'the checker took a forwarded write for abandoned when its first node stopped'
   }
 ]
 

@@ -494,7 +494,7 @@ export class Workload {
     } catch (thrown) {
       history.fail(
         record,
-        this.#nowMs,
+        this.#givenUpMs(node, record),
         this.#failed(history, thrown, `${node.id}: put ${record.id}`)
       )
       return false
@@ -537,7 +537,7 @@ export class Workload {
     } catch (thrown) {
       history.fail(
         record,
-        this.#nowMs,
+        this.#givenUpMs(node, record),
         this.#failed(history, thrown, `${node.id}: delete ${record.id}`)
       )
     }
@@ -703,6 +703,11 @@ export class Workload {
       this.#options.violation('deadline', detail, history)
     }
     return answerInTime(this.#options.cluster, node, answer, { withinMs, onLate })
+  }
+
+  /** A simulated node stops without draining its clients, so a write that it has forwarded runs until its timeout. */
+  #givenUpMs({ isStopping, config }: Node, { invokedMs }: WriteRecord): number {
+    return Math.max(this.#nowMs, isStopping ? invokedMs + config.http.defaultTimeoutMs : 0)
   }
 
   #failed(history: KeyHistory, thrown: unknown, what: string): string {
