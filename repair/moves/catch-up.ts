@@ -18,8 +18,6 @@ export interface CatchUpOptions {
   readonly isUp: (peer: string) => boolean
   /** Why this node takes no rows now; null if it does. */
   readonly refusal: () => string | null
-  /** Whether a peer's watermark exceeds this node's floor. */
-  readonly isBehind: (partition: number) => boolean
   /** Stages the watermarks that sessions have brought. */
   readonly flushWatermarks: () => void
 }
@@ -31,8 +29,6 @@ class Findings {
   readonly unfilled = new Set<string>()
   /** Peers to try again only after all others. */
   readonly failed = new Set<string>()
-  /** A session has ended equal and has left this node behind. */
-  wasBehind = false
 }
 
 const runName = 'topology'
@@ -198,12 +194,6 @@ export class CatchUp {
   #note(peer: string, partition: number, { end, partitions }: SessionOutcome): boolean {
     const found = this.#findings.get(partition)
     const { verdict, reason } = partitions.get(partition) ?? {}
-    // A session passes on a watermark only up to the reports that this node had at its start, and a new node has few.
-    // It has learned the others by now, so one more session keeps it from refusing reads as if its disk were old.
-    if (verdict === 'equal' && found?.wasBehind === false && this.#options.isBehind(partition)) {
-      found.wasBehind = true
-      return false
-    }
     if (verdict === 'equal') found?.equal.add(peer)
     else if (end !== 'busy' && verdict !== 'busy') found?.failed.add(peer)
     if (reason === peerIsUnfilled) found?.unfilled.add(peer)

@@ -19,8 +19,8 @@ export interface SessionRequest {
 export interface OutgoingSessionsOptions {
   readonly clock: Clock
   readonly concurrency: number
-  /** Fetches the members' reports, which bound what the next session can prove. */
-  readonly refreshReports: () => Promise<unknown>
+  /** Fetches the members' reports, which bound what the next session can prove. Resolves with the silent members. */
+  readonly refreshReports: () => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
 }
 
@@ -116,8 +116,12 @@ export class OutgoingSessions {
   async #perform(entry: Entry, request: SessionRequest): Promise<SessionOutcome> {
     try {
       // Reports must be older than the snapshots that prove them, so they come first.
-      if (!request.dryRun) await this.#options.refreshReports()
+      const silent = request.dryRun ? [] : await this.#options.refreshReports()
       if (entry.cancelReason !== null) return notStarted('cancelled', entry.cancelReason)
+      // A new replica adopts the peer's floor only up to these reports. With old ones, it would be behind at once.
+      if (request.catchesUp && silent.includes(request.peer)) {
+        return notStarted('busy', 'the peer has not sent its reports yet')
+      }
       entry.session = this.#options.startSession(request)
       return await entry.session.ended
     } catch (thrown) {
@@ -126,6 +130,6 @@ export class OutgoingSessions {
   }
 }
 
-function notStarted(end: 'cancelled' | 'failed', reason: string): SessionOutcome {
+function notStarted(end: 'cancelled' | 'failed' | 'busy', reason: string): SessionOutcome {
   return { end, reason, partitions: new Map(), recomputed: [], counters: noCounters }
 }

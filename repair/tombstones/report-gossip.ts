@@ -77,10 +77,12 @@ export class ReportGossip {
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 
-  /** Fetches new reports from all reachable members. */
-  async refresh(): Promise<void> {
+  /** Fetches new reports from all reachable members, and resolves with the members that gave none. */
+  async refresh(): Promise<string[]> {
     this.#reporter.report()
-    await Promise.all(this.#options.members().others.map((peer) => this.gossipWith(peer)))
+    const { others } = this.#options.members()
+    const answered = await Promise.all(others.map((peer) => this.gossipWith(peer)))
+    return others.filter((_, i) => !answered[i])
   }
 
   /** Resolves with false if the peer gave no valid answer. */

@@ -138,7 +138,6 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     filled: replica.filled,
     newestLayout: () => core.cluster.metadata.layouts.at(-1),
     refusal: () => core.writesRefused('value')?.message ?? null,
-    isBehind: (partition) => replica.watermarks.isBehind(partition),
     flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),
     needsUpgrade: (peer) => {

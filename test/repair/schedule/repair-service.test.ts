@@ -79,7 +79,6 @@ function setUp(options: { readonly answer?: Script } = {}) {
     ),
     newestLayout: () => undefined,
     refusal: () => null,
-    isBehind: () => false,
     flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
     isFar: () => false,
@@ -98,7 +97,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
         world.paused = paused
       }
     },
-    refreshReports: async () => {},
+    refreshReports: async () => [],
     startSession: (request) => startSession(request, time, begun, options.answer),
     keysIn: () => 0,
     createResponder: () => ({
