@@ -1,7 +1,6 @@
 import { type Static, Type } from 'typebox'
-import type { Config } from '../config/schema.ts'
-import { batchOperationsMax, replicasMax } from '../core/limits.ts'
-import { quorumChoices, quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
+import { batchOperationsMax } from '../core/limits.ts'
+import { quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
 import {
   count,
   dateTime,
@@ -19,28 +18,31 @@ export const keyParams = Type.Object({
   key: text('Percent-encoded UTF-8; %2F for a slash')
 })
 
-/** The most replicas that a key can be given while the node runs. */
-export function replicasCeiling({ replication }: Config): number {
-  return replicasMax * Math.max(1, Object.keys(replication.regions ?? {}).length)
-}
+const quorumChoices = (replicas: number | 'N') =>
+  `a number of the ${replicas} replicas of a key, 1 to ${replicas}, or one, quorum, all, local_quorum or each_quorum`
 
-/** The schema keywords of a quorum in text form. Requests check the number against the replicas of the moment. */
-export function quorumText(replicas: number) {
+/** Marks a schema as a quorum, whose limits `withReplicas` adds. */
+export const quorumMark = { 'x-takes': quorumChoices('N') }
+
+/** Copies a schema or a document and limits its quorums. The number of replicas can change while a node runs. */
+export function withReplicas<Schema>(schema: Schema, replicas: number): Schema {
   const counts = Array.from({ length: replicas }, (_, index) => index + 1)
-  return {
-    pattern: `^(${[...counts, ...quorumNames].join('|')})$`,
-    'x-takes': quorumChoices('N')
+  const limits: Record<string, object> = {
+    string: { pattern: `^(${[...counts, ...quorumNames].join('|')})$` },
+    integer: { maximum: replicas }
   }
+  const limited = (_name: string, value: { type?: string; 'x-takes'?: string } | null) =>
+    value?.['x-takes'] === quorumMark['x-takes']
+      ? { ...value, ...limits[value.type ?? ''], 'x-takes': quorumChoices(replicas) }
+      : value
+  return JSON.parse(JSON.stringify(schema, limited))
 }
 
-function dataQuery(config: Config) {
-  const quorum = quorumText(replicasCeiling(config))
-  return {
-    r: Type.String({ ...quorum, description: `The read quorum: ${quorum['x-takes']}` }),
-    w: Type.String({ ...quorum, description: `The write quorum: ${quorum['x-takes']}` }),
-    sloppy: Type.Boolean({ description: 'false: fallbacks do not count towards the quorum' }),
-    timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
-  }
+const dataQuery = {
+  r: Type.String({ ...quorumMark, description: `The read quorum: ${quorumMark['x-takes']}` }),
+  w: Type.String({ ...quorumMark, description: `The write quorum: ${quorumMark['x-takes']}` }),
+  sloppy: Type.Boolean({ description: 'false: fallbacks do not count towards the quorum' }),
+  timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
 }
 
 const ttl = Type.Integer({
@@ -102,7 +104,7 @@ const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout']
 const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as const
 const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 
-export function getSchema(config: Config) {
+export function getSchema() {
   const responses = {
     200: oneValue,
     300: siblings,
@@ -111,7 +113,7 @@ export function getSchema(config: Config) {
   return {
     ...operation('data', 'Read a key', responses, ...keyErrors, 'not_found', 'stale'),
     params: keyParams,
-    querystring: optionalFields({ ...dataQuery(config), sibling: text('The ETag of one sibling') }),
+    querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
     headers: optionalFields({
       ...requestHeaders,
       'If-None-Match': text('304 if the key still has this ETag'),
@@ -120,7 +122,7 @@ export function getSchema(config: Config) {
   }
 }
 
-export function putSchema(config: Config) {
+export function putSchema() {
   const headers = { ...oneValue.headers, ...hinted }
   const responses = {
     200: { ...oneValue, headers, description: 'With ?return=body: the current value' },
@@ -131,26 +133,26 @@ export function putSchema(config: Config) {
   return {
     ...operation('data', 'Write a key', responses, ...writeErrors, 'value_too_large'),
     params: keyParams,
-    querystring: optionalFields({ ...dataQuery(config), ttl, return: returnBody }),
+    querystring: optionalFields({ ...dataQuery, ttl, return: returnBody }),
     headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
     consumes: ['*/*'],
     body: bytes
   }
 }
 
-export function deleteSchema(config: Config) {
+export function deleteSchema() {
   const deleted = empty('Deleted, or the key had no value', { ...keyHeaders, ...hinted })
   return {
     ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
     params: keyParams,
-    querystring: optionalFields(dataQuery(config)),
+    querystring: optionalFields(dataQuery),
     headers: optionalFields(writeConditions)
   }
 }
 
 export const listLimitDefault = 1000
 
-export function listSchema(config: Config) {
+export function listSchema() {
   const cursor = nullable(Type.String(), { description: 'null on the last page' })
   const page = {
     description: 'Keys in no particular order',
@@ -164,7 +166,7 @@ export function listSchema(config: Config) {
   return {
     ...operation('data', summary, { 200: page }, ...quorumErrors),
     querystring: optionalFields({
-      ...dataQuery(config),
+      ...dataQuery,
       prefix: text('Only keys with this prefix'),
       limit: Type.Integer({
         minimum: 1,
@@ -200,14 +202,14 @@ const batchResult = Type.Object(
   }
 )
 
-export function batchSchema(config: Config) {
+export function batchSchema() {
   const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
   const responses = { 200: json('One result per operation, in order', results) }
   const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
   const summary = 'Run several operations in one request; not atomic'
   return {
     ...operation('data', summary, responses, 'bad_body', 'value_too_large', ...dataErrors),
-    querystring: optionalFields(dataQuery(config)),
+    querystring: optionalFields(dataQuery),
     body: Type.Object({ ops }, { additionalProperties: false })
   }
 }

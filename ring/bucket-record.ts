@@ -5,11 +5,6 @@ import { isMemberId } from './member.ts'
 
 export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
 
-/** The allowed quorums, in words. */
-export function quorumChoices(replicas: number | 'N'): string {
-  return `a number of the ${replicas} replicas of a key, 1 to ${replicas}, or one, quorum, all, local_quorum or each_quorum`
-}
-
 /** How many replicas must respond. `quorum` is a majority. */
 export type QuorumSpec = number | (typeof quorumNames)[number]
 

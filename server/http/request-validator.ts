@@ -1,8 +1,8 @@
-import type { FastifyInstance, FastifySchemaCompiler } from 'fastify'
+import type { FastifyInstance } from 'fastify'
 import { Check, Compile } from 'typebox/schema'
 import { optionalFields } from '../../api/common.ts'
+import { withReplicas } from '../../api/data.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { quorumChoices } from '../../ring/bucket-record.ts'
 
 /** The JSON Schema keywords that error messages use. */
 interface Schema {
@@ -34,33 +34,33 @@ const shownCharactersMax = 64
 
 /** Validates queries and JSON bodies. An error names the field, its value and the allowed values. */
 export function validateRequests(app: FastifyInstance, replicas: () => number): void {
-  app.setValidatorCompiler(validatorCompiler(replicas))
+  app.setValidatorCompiler<Schema>(({ schema, httpPart }) => {
+    const isQuery = httpPart === 'querystring'
+    // The schemas of paths, headers and values are only documentation.
+    if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
+    const byReplicas: ReturnType<typeof compileValidator>[] = []
+    return (value) => {
+      const count = replicas()
+      byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
+      return byReplicas[count](value)
+    }
+  })
   // An administrative call with a mistyped parameter must not run as if it had none.
   app.addHook('onRoute', ({ url, schema }) => {
     if (schema && /^\/(admin|buckets)\b/.test(url)) schema.querystring ??= optionalFields({})
   })
 }
 
-const validatorCompiler =
-  (replicas: () => number): FastifySchemaCompiler<Schema> =>
-  ({ schema, httpPart }) => {
-    const isQuery = httpPart === 'querystring'
-    // The schemas of paths, headers and values are only documentation.
-    if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
-    const validator = Compile(schema as object)
-    return (value) => {
-      // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
-      if (isQuery) coerceQuery(schema, value)
-      if (validator.Check(value)) return true
-      const found = findViolation(schema, value ?? undefined, '') ?? { path: '', value, schema }
-      // The number of replicas can change while the node runs, so no schema has it.
-      const isQuorum = found.schema['x-takes'] === quorumChoices('N')
-      const violation = isQuorum
-        ? { ...found, schema: { 'x-takes': quorumChoices(replicas()) } }
-        : found
-      return { error: isQuery ? parameterError(violation) : bodyError(violation) }
-    }
+function compileValidator(schema: Schema, isQuery: boolean) {
+  const validator = Compile(schema as object)
+  return (value: Record<string, unknown>) => {
+    // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
+    if (isQuery) coerceQuery(schema, value)
+    if (validator.Check(value)) return true
+    const violation = findViolation(schema, value ?? undefined, '') ?? { path: '', value, schema }
+    return { error: isQuery ? parameterError(violation) : bodyError(violation) }
   }
+}
 
 function coerceQuery({ properties }: Schema, query: Record<string, unknown>): void {
   for (const name in query) {

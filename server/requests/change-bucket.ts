@@ -4,7 +4,6 @@ import type { Clock } from '../../core/ports.ts'
 import { type BucketProperties, type BucketRecord, majority } from '../../ring/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
-import { checkQuorum } from './quorum.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState
@@ -36,9 +35,6 @@ export async function changeBucket(
     )
   }
   const { cluster, peers, clock } = node
-  for (const name of ['r', 'w'] as const) {
-    checkQuorum(name, properties?.[name] ?? null, cluster.ring.replication)
-  }
   const write = async () => {
     node.checkDisk()
     const record = cluster.setBucket(bucket, properties)

@@ -18,7 +18,7 @@ import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { type ClientContext, decodeContext, encodeContext } from './context-token.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import { checkQuorum, type ReplicaCounts } from './quorum.ts'
+import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import type { WriteCoordinator } from './write/write-coordinator.ts'
@@ -153,11 +153,9 @@ export class DataService {
   }
 
   #read(bucket: string, key: ObjectKey, request: RequestOptions, atLeast: ClientContext | null) {
-    const { cluster, config } = this.#context
-    const { http, replication } = config
+    const { http, replication } = this.#context.config
     const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
     const r = this.readQuorum(bucket, request)
-    checkQuorum('w', request.w ?? null, cluster.ring.replication)
     return this.#reads.read(key, { r, timeoutMs, sloppy, atLeast })
   }
 
@@ -165,7 +163,6 @@ export class DataService {
     const { cluster, config, clock } = this.#context
     const { timeoutMs = config.http.defaultTimeoutMs } = request
     const startedMs = clock.monotonic()
-    checkQuorum('r', request.r ?? null, cluster.ring.replication)
     let write = given
     if (request.precondition !== undefined) {
       write = await this.#checkPrecondition(bucket, key, given, request)

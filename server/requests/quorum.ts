@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { majority, quorumChoices } from '../../ring/bucket-record.ts'
+import { majority } from '../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import { type Replication, replicaCount } from '../../ring/replication.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
@@ -60,15 +60,11 @@ export function resolveQuorum(
 }
 
 /** Errors: `bad_parameter` for a number outside 1 to N. */
-export function checkQuorum(
-  parameter: 'r' | 'w',
-  spec: QuorumSpec | null,
-  replication: Replication
-): void {
+function checkQuorum(parameter: 'r' | 'w', spec: QuorumSpec, replication: Replication): void {
   if (typeof spec !== 'number') return
   const total = replicaCount(replication)
   if (spec >= 1 && spec <= total) return
-  const message = `${parameter} is "${spec}": it must be ${quorumChoices(total)}`
+  const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
   throw new AnnealError('bad_parameter', message, { parameter })
 }
 

@@ -14,7 +14,7 @@ import { joinBatch, requestsPerTick } from '../tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
 export function registerBatchRoute(app: App, node: Node, admission: Admission): void {
-  const route = { schema: batchSchema(node.config), onRequest: requireReady(node) }
+  const route = { schema: batchSchema(), onRequest: requireReady(node) }
   app.post('/kv/batch', route, ({ raw, query, body }, reply) =>
     admission.admit(async () => {
       const stillWanted = () => checkStillWanted(node, raw, true)

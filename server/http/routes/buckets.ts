@@ -1,8 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { Type } from 'typebox'
 import { empty, json, nullable, operation, optionalFields, text } from '../../../api/common.ts'
-import { bucketParams as params, quorumText, replicasCeiling } from '../../../api/data.ts'
-import type { Config } from '../../../config/schema.ts'
+import { bucketParams as params, quorumMark } from '../../../api/data.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
@@ -14,7 +13,7 @@ import type { App } from '../response.ts'
 /** `/buckets`: bucket properties, which every node holds. */
 export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
-  const { list, get, put, reset, body } = bucketSchemas(node.config)
+  const { list, get, put, reset, body } = bucketSchemas()
 
   app.get('/buckets', { schema: list }, () => ({
     buckets: [...cluster.metadata.buckets]
@@ -57,12 +56,9 @@ function describe(bucket: string, { conflict, ttlSeconds, r, w }: BucketProperti
   return { bucket, conflict, ttl: ttlSeconds, r, w }
 }
 
-function bucketSchemas(config: Config) {
-  const asText = quorumText(replicasCeiling(config))
-  const asNumber = Type.Integer({ minimum: 1, maximum: replicasCeiling(config), title: 'Replicas' })
-  const quorum = Type.Union([asNumber, Type.String(asText), Type.Null()], {
-    'x-takes': asText['x-takes']
-  })
+function bucketSchemas() {
+  const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
+  const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
   const fields = {
     bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
     conflict: Type.Enum(['siblings', 'lww']),
@@ -76,7 +72,7 @@ function bucketSchemas(config: Config) {
   const one = { 200: json('The properties', bucket) }
   const all = { 200: json('The buckets', Type.Object({ buckets: Type.Array(bucket) })) }
   const errors = ['bad_key', 'not_ready', 'overloaded', 'quorum_unavailable', 'disk_full'] as const
-  const putErrors = [...errors, 'bad_body', 'bad_parameter', 'value_too_large'] as const
+  const putErrors = [...errors, 'bad_body', 'value_too_large'] as const
   return {
     list: operation('buckets', 'List the buckets with non-default properties', all),
     get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),

@@ -20,7 +20,7 @@ const ndjson = 'application/x-ndjson'
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
 export function registerListRoutes(app: App, node: Node, admission: Admission): void {
   const onRequest = requireReady(node)
-  const common = listSchema(node.config)
+  const common = listSchema()
   const schema = { ...common, params: bucketParams }
   app.get('/kv/:bucket', { schema, onRequest }, ({ params, query }, reply) =>
     admission.admit(() => listKeys(node, params.bucket, query, reply))

@@ -1,5 +1,5 @@
 import fastifySwagger from '@fastify/swagger'
-import { quorumText, replicasCeiling } from '../../../api/data.ts'
+import { withReplicas } from '../../../api/data.ts'
 import { replicaCount } from '../../../ring/replication.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
@@ -28,19 +28,7 @@ export async function registerOpenApi(app: App, node: Node): Promise<void> {
       return document.openapiObject
     }
   })
-  app.get('/openapi.json', { schema: { hide: true } }, (_request, reply) =>
-    reply.type('application/json').send(JSON.stringify(app.swagger(), withCurrentQuorums(node)))
+  app.get('/openapi.json', { schema: { hide: true } }, () =>
+    withReplicas(app.swagger(), replicaCount(node.cluster.ring.replication))
   )
-}
-
-/** Narrows the quorums in the document to the number of replicas, which can change while the node runs. */
-function withCurrentQuorums({ config, cluster }: Node) {
-  const replicas = replicaCount(cluster.ring.replication)
-  const { pattern } = quorumText(replicasCeiling(config))
-  return (_name: string, value: { title?: string } | string | null) => {
-    if (value === pattern) return quorumText(replicas).pattern
-    return typeof value === 'object' && value?.title === 'Replicas'
-      ? { ...value, maximum: replicas }
-      : value
-  }
 }

@@ -128,13 +128,20 @@ test('a refused process leaves the crash markers in place', async (t) => {
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('a data directory belongs to one node of one cluster, with its partitions and replicas', async () => {
+test('a data directory belongs to one node of one cluster, with its partitions', async () => {
   const { data } = stopped.settings
   const id = 'stopped'
   await assertMisset({ data }, data, /node\.id/, /stopped/, /refused/)
   await assertMisset({ id, data, set: ['cluster.name=b'] }, data, /cluster\.name/, /anneal/, /"b"/)
   await assertMisset({ id, data, set: ['cluster.partitions=64'] }, data, /partitions/, /64/, /256/)
-  await assertMisset({ id, data, set: ['replication.n=2'] }, data, /replication\.n 1/, /\.n 2/)
+})
+
+test('a number of replicas that contradicts the cluster is a warning that names the command', async (t) => {
+  const node = new ServerProcess({ ...stopped.settings, set: ['replication.n=2'] })
+  t.after(() => node.end('SIGTERM'))
+  await node.start()
+  assert.equal((await node.logged(/anneal node replicas 2/)).level, 'warn')
+  assert.equal((await put(node.url, '/kv/b/one-copy?w=all', 'value')).status, 204)
 })
 
 test('a data directory that cannot be written is refused', async () => {
