@@ -106,9 +106,11 @@ function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): Fu
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */
 export function memberShortage(context: CoordinatorContext): string | null {
   const { config, cluster, region } = context
-  const { replication, memberIds } = cluster.ring
+  const { replication } = cluster.ring
+  // Every partition has the same number of replicas.
+  const holders = cluster.ring.replicas(0)
   const missed = (['r', 'w'] as const)
-    .flatMap((name) => groupsOf(context, replication, config.replication[name], memberIds, region))
+    .flatMap((name) => groupsOf(context, replication, config.replication[name], holders, region))
     .find(({ replicas, needed }) => replicas.length < needed)
   if (missed === undefined) return null
   const { replicas, needed } = missed

@@ -15,6 +15,14 @@ async function startOf(replicas: string, regions: readonly string[]): Promise<Si
   return cluster
 }
 
+it('a region without nodes is reported as a shortage, however many members the others have', async () => {
+  const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'eu'])
+  assert.match(
+    up(cluster.nodes[0] ?? assert.fail()).requests.shortage() ?? '',
+    /a quorum is 2 replicas/
+  )
+})
+
 function up({ node }: SimNode): Node {
   assert.ok(node)
   return node
