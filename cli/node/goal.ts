@@ -20,8 +20,17 @@ export function isCommitted(request: ChangeRequest, topology: TopologyStatus): b
         member.weight === (weight ?? member.weight)
       )
     }) &&
-    (replicas === undefined || [replicas, replicas * regions].includes(topology.replicas))
+    (replicas === undefined ||
+      replicas === (regions > 1 ? replicasPerRegion(topology) : topology.replicas))
   )
+}
+
+/** The status adds up the replicas of all regions, so only the history has the number that was asked for. */
+function replicasPerRegion({ history }: TopologyStatus): number | undefined {
+  return history
+    .filter(({ outcome }) => outcome === 'running' || outcome === 'completed')
+    .flatMap(({ changes }) => changes)
+    .findLast(({ action }) => action === 'replicas')?.replicas
 }
 
 /** A member that leaves looks like one that is being removed, so the history decides. */

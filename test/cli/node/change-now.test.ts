@@ -41,6 +41,15 @@ test('--now commits again if a rival has superseded its change', async (t) => {
   assert.deepEqual([exitCode, writes], [0, [stage, commit, stage, commit]])
 })
 
+test('--now does not mistake the replicas of all regions for those of one', async (t) => {
+  const members = joined.members.map((member, i) => ({ ...member, region: i < 2 ? 'eu' : 'us' }))
+  const before = { ...joined, members, replicas: 2 }
+  const history = [past(2, 'completed', [{ action: 'replicas', replicas: 2 }])]
+  const script = { topology: [before, { ...before, replicas: 4, history }] }
+  const { exitCode, writes } = await runNode(t, 'replicas 2 --now', script)
+  assert.deepEqual([exitCode, writes], [0, ['POST stage {"replicas":2}', commit]])
+})
+
 test('--now fails if an operator cancels its change', async (t) => {
   const history = [past(1, 'cancelled'), past(2, 'completed', [{ action: 'cancel' }])]
   const script = { topology: [waiting, joining, topology('waiting', { history })] }
