@@ -92,7 +92,11 @@ export class Handover {
     this.#ring = ring
     this.problem = ''
     const { leftovers } = this
-    if (leftovers.length === 0 || !isRingKnown() || governor.pace.state === 'paused') return pollMs
+    if (leftovers.length === 0 || !isRingKnown()) return pollMs
+    if (governor.pace.state === 'paused') {
+      this.problem = 'repair is paused'
+      return pollMs
+    }
     const endMs = clock.monotonic() + runMsMax
     const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
     // All comparisons come first: with every write to the replicas, one more leaf differs.
