@@ -88,7 +88,7 @@ export class OwnRecord {
         JSON.stringify(one)
       )
       const command = name === 'region' ? `leave ${self.id}` : `set ${self.id} --${name} ${value}`
-      if (value === fact) continue
+      if (value === fact || self[name] === '') continue
       overruled(
         `node.${name} ${value}`,
         `${name} ${fact} for this node`,
