@@ -6,6 +6,9 @@ import { test } from 'node:test'
 import type { MembersReport } from '../../bench/members-report.ts'
 import { runBench } from './run-bench.ts'
 
+// The nodes inherit it. Each partition that moves has a fixed cost.
+process.env['ANNEAL_CLUSTER_PARTITIONS'] = '16'
+
 test('nodes join, leave and are replaced under load, and no request fails', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))
   try {
