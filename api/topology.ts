@@ -108,6 +108,9 @@ export const topologySchema = Type.Object({
 export const planSchema = Type.Object({
   digest: text('Identifies this plan in a commit'),
   changes: steps,
+  removed: Type.Array(
+    text('A node that counts as dead: it hands nothing over, and its id can never return')
+  ),
   moves: Type.Array(
     Type.Object({
       from: nullable(text('null: no replica of these partitions is left')),

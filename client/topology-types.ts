@@ -90,6 +90,8 @@ export interface ChangePlan {
   /** Identifies this plan in a commit. */
   readonly digest: string
   readonly changes: readonly ChangeStep[]
+  /** The nodes that count as dead. They hand nothing over, and their ids can never return. */
+  readonly removed: readonly string[]
   readonly moves: readonly {
     /** Null if no replica of these partitions is left. */
     readonly from: string | null

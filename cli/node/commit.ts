@@ -54,6 +54,8 @@ export function registerDiscard(node: Command, terminal: Terminal): void {
 export function registerCancel(node: Command, terminal: Terminal): void {
   const command = addCommand(node, 'cancel', {
     summary: 'go back to the members before the running change',
+    details:
+      'A change that has reached its handover is complete. To undo it, or a cancel, commit a new change.',
     examples: ['node cancel']
   })
   clusterAction(command, terminal, async ({ client, options, print }) => {

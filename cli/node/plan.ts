@@ -20,14 +20,23 @@ export function registerPlan(node: Command, terminal: Terminal): void {
 }
 
 /** Returns the steps and the totals of a plan, in two lines. */
-export function planSummary({ changes, moves, partitions, etaSeconds }: ChangePlan): string {
+export function planSummary({
+  changes,
+  removed,
+  moves,
+  partitions,
+  etaSeconds
+}: ChangePlan): string {
   const sum = (field: 'partitions' | 'rows' | 'bytes') =>
     moves.reduce((total, move) => total + move[field], 0)
   const copies = `${count(sum('partitions'), 'new replica')} of ${count(partitions.length, 'partition')}`
   const data = `${count(sum('rows'), 'row')} (${showSize(sum('bytes'))})`
   const time = showDuration(Math.max(1, Math.ceil(etaSeconds)))
   const totals = moves.length === 0 ? 'no rows move' : `${copies}: ${data} move in about ${time}`
-  return `plan: ${showSteps(changes)}\n${totals}\n`
+  const dead = removed.map(
+    (id) => `${printable(id)} counts as dead: it hands nothing over and can never return\n`
+  )
+  return `plan: ${showSteps(changes)}\n${totals}\n${dead.join('')}`
 }
 
 function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Paint): string {

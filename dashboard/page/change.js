@@ -76,7 +76,8 @@ export function showChange({ change, history, members }, nowMs) {
         ...withCode(reason)
       )
     )
-  byId('cancel-change').hidden = change.changes[0]?.action === 'cancel'
+  byId('cancel-change').hidden =
+    change.phase === 'handover' || change.changes[0]?.action === 'cancel'
   show('change-title', `Changing the members: ${describeSteps(change.changes)}`)
   show('change-phase', element('ol', {}, ...steps), note(phases[phase][1] ?? ''))
   show(

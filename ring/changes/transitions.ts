@@ -12,6 +12,7 @@ import {
   type Step
 } from '../layout.ts'
 import { nextVersion } from '../member.ts'
+import { replicaCount } from '../replication.ts'
 import type { Ring } from '../ring.ts'
 import { targetOf } from '../topology.ts'
 import { addSteps, applySteps } from './steps.ts'
@@ -44,7 +45,10 @@ export function propose(
   )
   const { replicas: previous = [], members: former } = ring.inForce.at(-1) ?? {}
   const replicas = rebalance(previous, next, new Map(replaced), former)
-  const named = [...new Set([...(unfinished?.dead ?? []), ...next.dead])].sort()
+  // A new step decides again whether its node is dead.
+  const isRestaged = (id: string) => steps.some((step) => 'node' in step && step.node === id)
+  const stillDead = unfinished?.dead.filter((id) => !isRestaged(id)) ?? []
+  const named = [...new Set([...stillDead, ...next.dead])].sort()
   const proposal = { ...next, replicas, steps: all }
   return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
 }
@@ -57,15 +61,24 @@ function carriedSteps(unfinished: Layout | undefined): Step[] {
   )
 }
 
-/** Returns the layout that the running change started from, without the nodes that are dead now. Null if none runs. */
+/**
+ * Returns the layout that the running change started from, without the nodes that are dead now. Null if the newest
+ * layout is complete or a cancel itself.
+ *
+ * Errors: `impossible_change` if too few of those members are left for a majority.
+ */
 export function proposeCancel({ members, layouts }: ClusterMetadata): Proposal | null {
   const newest = layouts.at(-1)
-  if (newest === undefined || newest.state === 'settled' || isCancel(newest)) return null
+  if (newest === undefined || hasReached(newest, 'complete') || isCancel(newest)) return null
   const before = layouts.slice(0, -1).findLast((layout) => hasReached(layout, 'complete'))
-  const living = before?.members.filter(({ id }) => members.get(id)?.state !== 'removed') ?? []
-  if (before === undefined || living.length === 0) return null
+  if (before === undefined) return null
+  const living = before.members.filter(({ id }) => members.get(id)?.state !== 'removed')
   const next = { members: living, replication: before.replication }
   const isIntact = living.length === before.members.length
+  if (!isIntact && 2 * living.length <= replicaCount(before.replication)) {
+    const problem = `only ${living.length} of the previous members can return, which is too few for a quorum: let the change finish, or remove the nodes that it waits for`
+    throw new AnnealError('impossible_change', problem)
+  }
   const replicas = isIntact
     ? before.replicas
     : rebalance(before.replicas, next, new Map(), before.members)

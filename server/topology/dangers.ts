@@ -27,7 +27,7 @@ export function dangersOf(
   const { ring } = parts.cluster
   return [
     ...lostMajorities(ring, proposal, answers),
-    ...nodeDangers(ring, proposal, answers),
+    ...nodeDangers(parts, proposal, answers),
     ...nodes.flatMap((node) => receiverDangers(node, answers)),
     ...spreadDangers(targetOf(ring), proposal),
     ...quorumDangers(parts, proposal)
@@ -57,13 +57,15 @@ function lostMajorities(ring: Ring, proposal: Proposal, answers: Answers): strin
   ].filter((danger) => typeof danger === 'string')
 }
 
-function nodeDangers(ring: Ring, proposal: Proposal, answers: Answers): string[] {
-  const current = targetOf(ring)
+function nodeDangers({ cluster }: TopologyParts, proposal: Proposal, answers: Answers): string[] {
+  const current = targetOf(cluster.ring)
+  const { dead = [] } = cluster.metadata.layouts.at(-1) ?? {}
+  const startsToLeave = (id: string) => includesMember(current, id) || dead.includes(id)
   const dangers = proposal.steps.flatMap((step) => {
     if (step.action === 'remove' && answers.has(step.node)) {
       return `${step.node} is running: a removed node hands nothing over and can never return; use \`anneal node leave\``
     }
-    if (step.action === 'leave' && !answers.has(step.node) && includesMember(current, step.node)) {
+    if (step.action === 'leave' && !answers.has(step.node) && startsToLeave(step.node)) {
       return `${step.node} does not answer and cannot hand over its rows: start it, or use \`anneal node remove\` if it is dead`
     }
     return []
@@ -104,7 +106,9 @@ function spreadDangers(before: Placement, after: Placement): string[] {
     if (copies - now.nodes > Math.max(0, copiesBefore - was.nodes)) {
       const effect =
         2 * now.nodes > copies ? 'keys have fewer copies' : 'majority quorums always fail'
-      return `${copies} replicas need ${copies} nodes${place}, and there would be ${now.nodes}: ${effect}. Join nodes, or use \`anneal node replicas\``
+      const advice =
+        now.nodes === 0 ? 'A region cannot be retired' : 'Join nodes, or use `anneal node replicas`'
+      return `${copies} replicas need ${copies} nodes${place}, and there would be ${now.nodes}: ${effect}. ${advice}`
     }
     if (now.zones >= Math.min(copies, was.zones)) return []
     return `too few zones${place}: ${now.zones} for ${copies} replicas, so the loss of one zone takes several copies of a key`

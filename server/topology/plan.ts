@@ -38,6 +38,7 @@ export function describePlan(parts: TopologyParts, proposal: Proposal, answers: 
   return {
     digest: toHex(hash128(Buffer.from(shown))),
     changes: steps,
+    removed: dead,
     moves: movesOf(ring, proposal, shifts, answers),
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),

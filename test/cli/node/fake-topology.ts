@@ -27,6 +27,7 @@ export const filling: RunningChange = {
 export const plan: ChangePlan = {
   digest: 'd1',
   changes: joinN4,
+  removed: [],
   moves: [{ from: 'n1', to: 'n4', partitions: 12, rows: 4000, bytes: 8192 }],
   nodes: [
     {

@@ -51,6 +51,45 @@ test('a cancel during the filling undoes a removal', async () => {
   await cluster.assertComplete()
 })
 
+test('a removal that is changed into a leave lets the node hand over and return', async () => {
+  const cluster = await OperatedCluster.start({ founders: 4 })
+  await cluster.startNodes('n5')
+  await cluster.kill('n4', 'n5')
+  const removal = await cluster.commit({ replace: { n4: 'n5' } }, { force: true })
+  assert.deepEqual(removal.removed, ['n4'])
+  assert.match((await cluster.plan({ leave: ['n4'] })).warnings.join(), /n4 does not answer/)
+  await cluster.startNodes('n4')
+  assert.deepEqual((await cluster.commit({}, { force: true })).removed, [])
+  await cluster.startNodes('n5')
+  await cluster.settled()
+  assert.equal(cluster.rowsOn('n4'), 0)
+  assert.deepEqual((await cluster.plan({ join: ['n4'] })).warnings, [])
+})
+
+test('a cancel is refused if the previous members are dead', async () => {
+  const cluster = await OperatedCluster.start()
+  await cluster.startNodes('n4', 'n5')
+  await cluster.kill('n2', 'n3')
+  await cluster.commit({ replace: { n2: 'n4', n3: 'n5' } }, { force: true })
+  const { cluster: state, topology } = cluster.node('n1')
+  await cluster.until('both layouts are in force', () => state.ring.phase === 'joint')
+  await cluster.kill('n4', 'n5')
+  await assert.rejects(cluster.sim.settle(topology.cancel()), /only 1 of the previous members/)
+  await cluster.startNodes('n4', 'n5')
+  await cluster.settled()
+  await cluster.assertComplete()
+})
+
+test('a cancel does not undo a change that is complete', async () => {
+  const cluster = await OperatedCluster.start({ founders: 5 })
+  await cluster.commit({ leave: ['n5'] })
+  const { cluster: state, topology } = cluster.node('n1')
+  await cluster.until('the handover begins', () => state.ring.phase === 'handover')
+  await cluster.kill('n5')
+  assert.deepEqual(await cluster.sim.settle(topology.cancel()), { layout: null })
+  assert.deepEqual(await cluster.outcomes(), ['completed'])
+})
+
 test('a change goes on when an old node dies in the middle, and settles once that node is removed', async () => {
   const cluster = await OperatedCluster.start()
   await cluster.startNodes('n4')
