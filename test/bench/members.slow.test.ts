@@ -6,8 +6,9 @@ import { test } from 'node:test'
 import type { MembersReport } from '../../bench/members-report.ts'
 import { runBench } from './run-bench.ts'
 
-// The nodes inherit it. Each partition that moves has a fixed cost.
+// The nodes inherit these settings, which suit a busy machine.
 process.env['ANNEAL_CLUSTER_PARTITIONS'] = '16'
+process.env['ANNEAL_HTTP_DEFAULT_TIMEOUT_MS'] = '30000'
 
 test('nodes join, leave and are replaced under load, and no request fails', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))

@@ -152,9 +152,12 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#connection', /Connection lost/, 8000)
     const path = keyPath(bucket, 'meanwhile')
     assert.equal((await send(cluster.node(2).url, 'PUT', path, { body: 'x' })).status, 204)
+    const startedMs = Date.now()
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
-    await untilText(page, '#subtitle', /up \d s/)
+    await untilText(page, '#subtitle', /up \d+ s/)
+    const [, seconds] = /up (\d+) s/.exec(await page.locator('#subtitle').innerText()) ?? []
+    assert.ok(Number(seconds) <= (Date.now() - startedMs) / 1000 + 1, 'the uptime starts again')
     await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready/s)
   })
 

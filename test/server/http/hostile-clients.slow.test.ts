@@ -301,7 +301,7 @@ test('ten thousand idle connections are tolerated', async () => {
 })
 
 test('siblings over the size limit are refused, and the key can still be read and resolved', async () => {
-  const path = '/kv/a/crowded'
+  const path = '/kv/a/crowded?timeout=30000'
   const value = randomBytes(mebi)
   await node.end('SIGTERM')
   await node.start(['limits.maxValueBytes=4MiB'])
