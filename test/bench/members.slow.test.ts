@@ -7,8 +7,8 @@ import type { MembersReport } from '../../bench/members-report.ts'
 import { runBench } from './run-bench.ts'
 
 // The nodes inherit these settings, which suit a busy machine.
-process.env['ANNEAL_CLUSTER_PARTITIONS'] = '16'
-process.env['ANNEAL_HTTP_DEFAULT_TIMEOUT_MS'] = '30000'
+process.env['ANNEAL_CLUSTER__PARTITIONS'] = '16'
+process.env['ANNEAL_HTTP__DEFAULT_TIMEOUT_MS'] = '30000'
 
 test('nodes join, leave and are replaced under load, and no request fails', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))
