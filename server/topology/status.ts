@@ -94,7 +94,9 @@ function secondsLeft(
   if ([...holdups.keys()].some((id) => !answers.has(id))) return null
   if (phase === 'joint' || waiting === 0) return 1
   const extrapolate = (sinceMs: number, done: number, left: number) =>
-    done <= left / 20 ? null : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
+    done <= left / 20
+      ? null
+      : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
   if (phase === 'handover') return extrapolate(finishedMs, total - waiting, waiting)
   const sizes = Array.from({ length: partitions }, (_, partition) => rowsIn(answers, partition))
   let rowsLeft = 0

@@ -156,7 +156,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
     await untilText(page, '#subtitle', /up \d+ s/)
-    const [, seconds] = /up (\d+) s/.exec(await page.locator('#subtitle').innerText()) ?? []
+    const subtitle = await page.locator('#subtitle').textContent()
+    const seconds = subtitle?.match(/up (\d+) s/)?.[1]
     assert.ok(Number(seconds) <= (Date.now() - startedMs) / 1000 + 1, 'the uptime starts again')
     await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready/s)
   })
