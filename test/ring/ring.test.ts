@@ -79,7 +79,7 @@ describe('ring', () => {
           replication: byRegion ? { regions } : { n: 2 }
         })
         const expected = [...metadata.members.values()]
-          .filter(({ state }) => state === 'normal' || state === 'leaving')
+          .filter(({ state }) => state === 'normal')
           .map(({ id }) => id)
           .sort()
         assert.deepEqual(ring.memberIds, expected)
@@ -134,13 +134,9 @@ describe('ring', () => {
     assert.deepEqual(ringOf(members, 5).owners, ringOf(members, 2).owners)
   })
 
-  it('excludes joining members and includes leaving ones', () => {
+  it('excludes nodes that wait to join', () => {
     const founders = foundersOf(4)
-    const leaving = founders.map(
-      (member, index): Member =>
-        index === 0 ? { ...member, state: 'leaving', version: 2 } : member
-    )
-    const waiting = [...leaving, memberOf('w', { state: 'joining' })]
+    const waiting = [...founders, memberOf('w', { state: 'joining' })]
     assert.deepEqual(contentOf(ringOf(waiting)), contentOf(ringOf(founders)))
   })
 
