@@ -61,7 +61,7 @@ export class Discovery {
   dropForeign(): void {
     for (const link of this.links) {
       if (!isNowForeign(this.#options.cluster.identity, link.peer)) continue
-      link.reconnect('this node has joined another cluster')
+      link.reconnect('the cluster ids must be compared again')
       this.#found.delete(link.address)
     }
   }

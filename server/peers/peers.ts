@@ -370,7 +370,7 @@ export class Peers {
     this.#discovery.dropForeign()
     for (const { peer, connection } of this.#accepted) {
       if (!isNowForeign(this.#cluster.identity, peer)) continue
-      connection.close('this node has joined another cluster')
+      connection.close('the cluster ids must be compared again')
     }
     this.#discovery.refresh()
     for (const remote of this.#linked.values()) gossip(this.#cluster, remote)
