@@ -21,8 +21,16 @@ export function addSteps(staged: readonly Step[], added: readonly Step[]): reado
     const subjects = subjectsOf(step)
     const isReplaced = (other: Step) => subjectsOf(other).some((one) => subjects.includes(one))
     const earlier = step.action === 'set' ? steps.find(isReplaced) : {}
-    return [...steps.filter((other) => !isReplaced(other)), { ...earlier, ...step } as Step]
+    const merged = withWeightLast({ ...earlier, ...step } as Step)
+    return [...steps.filter((other) => !isReplaced(other)), merged]
   }, staged)
+}
+
+/** Gives the order of a decoded step, because the digest of a plan depends on it. */
+function withWeightLast(step: Step): Step {
+  if (step.action !== 'set' || step.weight === undefined) return step
+  const { weight, ...rest } = step
+  return { ...rest, weight }
 }
 
 function subjectsOf(step: Step): string[] {

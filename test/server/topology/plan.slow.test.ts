@@ -188,3 +188,10 @@ test('a full disk stops the filling, and the status names it', async () => {
   await cluster.settled()
   await cluster.assertComplete()
 })
+
+test('all nodes agree on the digest when a weight is staged before a zone', async () => {
+  const cluster = await OperatedCluster.start({ keys: 1 })
+  await cluster.plan({ set: { n1: { weight: 2 } } })
+  const { digest } = await cluster.plan({ set: { n1: { zone: 'b' } } })
+  assert.equal((await cluster.sim.settle(cluster.node('n2').topology.plan())).digest, digest)
+})
