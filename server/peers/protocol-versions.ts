@@ -1,7 +1,7 @@
 import type { Greeting } from '../../wire/handshake-codec.ts'
 
 /** The range of peer protocol versions that this program speaks. See docs/internals/peer-protocol.md. */
-export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 6 } as const
+export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 7 } as const
 
 /** The first version with cluster ids, separate bucket records and heads-only causal contexts. */
 export const versionOfRelease02 = 4
@@ -11,6 +11,9 @@ export const protobufRepairVersion = 5
 
 /** The first version with layouts. The members can change once all nodes speak it. */
 export const layoutsVersion = 6
+
+/** The version of release 0.3. docs/internals/peer-protocol.md lists what it adds. */
+export const versionOfRelease03 = 7
 
 /** Release 0.1 speaks one version and omits `latestProtocolVersion`. */
 export type VersionRange = Pick<Greeting, 'protocolVersion' | 'latestProtocolVersion'>
