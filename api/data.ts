@@ -1,5 +1,5 @@
 import { type Static, Type } from 'typebox'
-import { batchOperationsMax } from '../core/limits.ts'
+import { batchOperationsMax, siblingsCeiling } from '../core/limits.ts'
 import { quorumNames, ttlSecondsMax } from '../ring/bucket-record.ts'
 import {
   count,
@@ -179,15 +179,33 @@ export function listSchema() {
   }
 }
 
+const givenSibling = Type.Object(
+  {
+    value: text('base64'),
+    contentType: Type.Optional(Type.String()),
+    meta: Type.Optional(
+      Type.Record(Type.String(), Type.String(), { 'x-takes': 'a JSON object of strings' })
+    ),
+    expires: Type.Optional(nullable(text("ISO 8601; null: never; absent: the bucket's ttl"))),
+    lastModified: Type.Optional(text('ISO 8601; only selects the winner for an lww bucket')),
+    etag: Type.Optional(text('Ignored, so that the siblings of a read can be sent back unchanged'))
+  },
+  { additionalProperties: false }
+)
+
+export type SiblingJson = Static<typeof givenSibling>
+
 const batchOperation = Type.Object(
   {
-    op: Type.Enum(['get', 'put', 'delete']),
+    op: Type.Enum(['get', 'put', 'delete', 'set']),
     bucket: Type.String(),
     key: Type.String(),
     value: Type.Optional(text('base64')),
     context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
     contentType: Type.Optional(Type.String()),
-    ttl: Type.Optional(nullable(ttl))
+    ttl: Type.Optional(nullable(ttl)),
+    siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
+    ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add']))
   },
   { additionalProperties: false }
 )
@@ -198,7 +216,7 @@ const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
     description:
-      'A get adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; an error adds the fields of a problem'
+      'A get adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a set adds outcome and written; an error adds the fields of a problem'
   }
 )
 

@@ -4,6 +4,7 @@ import type * as schema from '../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../repair/anti-entropy/messages.ts'
 import type { BucketTable } from '../ring/bucket-table.ts'
 import type { ClusterMetadata } from '../ring/cluster-metadata.ts'
+import type { Sibling } from '../storage/versions/apply-write.ts'
 import type { Meta } from '../storage/versions/version.ts'
 
 /** One request or response on a peer link. peer.proto documents every field. */
@@ -63,7 +64,14 @@ export type StoreHintRequest = Body<'storeHint'>
 export type Acknowledged = Body<'acknowledged'>
 export type CoordinateRequest = Body<
   'coordinate',
-  { meta: Meta; ttlMs: number; contextTimeMs: number; notAfterMs: number }
+  {
+    meta: Meta
+    ttlMs: number
+    expiresAtMs: number
+    siblings: readonly Sibling[]
+    contextTimeMs: number
+    notAfterMs: number
+  }
 >
 export type Coordinated = Body<'coordinated', { contextTimeMs: number; expiresAtMs: number }>
 export type Inspected = Body<'inspected'>

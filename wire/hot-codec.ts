@@ -1,4 +1,6 @@
 import { ByteWriter, noBytes } from '../core/bytes.ts'
+import type { Sibling } from '../storage/versions/apply-write.ts'
+import type { Meta } from '../storage/versions/version.ts'
 import { decodeColdBody, encodeColdBody } from './cold-codec.ts'
 import type {
   Acknowledged,
@@ -171,12 +173,7 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeBool(writer, 3, body.tombstone)
   writeBytes(writer, 4, body.value)
   writeString(writer, 5, body.contentType)
-  for (const [name, value] of body.meta) {
-    const entry = new ByteWriter(64)
-    writeString(entry, 1, name)
-    writeString(entry, 2, value)
-    writeMessage(writer, 6, entry.finish())
-  }
+  writeMeta(writer, 6, body.meta)
   writeUint(writer, 7, body.ttlMs)
   writeBytes(writer, 8, body.context)
   writeUint(writer, 9, body.contextTimeMs)
@@ -189,11 +186,32 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeString(writer, 16, body.localRegion)
   writeUint(writer, 17, body.notAfterMs)
   writeBool(writer, 18, body.headsOnly)
+  writeUint(writer, 90, body.expiresAtMs)
+  for (const sibling of body.siblings) writeMessage(writer, 91, encodeSibling(sibling))
   return writer.finish()
+}
+
+function encodeSibling({ value, contentType, meta, expiresAtMs }: Sibling): Buffer {
+  const writer = new ByteWriter(128 + value.length)
+  writeBytes(writer, 1, value)
+  writeString(writer, 2, contentType)
+  writeMeta(writer, 3, meta)
+  writeUint(writer, 4, expiresAtMs)
+  return writer.finish()
+}
+
+function writeMeta(writer: ByteWriter, field: number, meta: Meta): void {
+  for (const [name, value] of meta) {
+    const entry = new ByteWriter(64)
+    writeString(entry, 1, name)
+    writeString(entry, 2, value)
+    writeMessage(writer, field, entry.finish())
+  }
 }
 
 function decodeCoordinate(fields: FieldReader): CoordinateRequest {
   const meta: (readonly [string, string])[] = []
+  const siblings: Sibling[] = []
   const body = {
     kind: 'coordinate' as const,
     bucket: noBytes,
@@ -213,7 +231,9 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     asFallback: false,
     localRegion: '',
     notAfterMs: 0,
-    headsOnly: false
+    headsOnly: false,
+    expiresAtMs: 0,
+    siblings
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.bucket = fields.bytes()
@@ -234,8 +254,22 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 16) body.localRegion = fields.string()
     else if (field === 17) body.notAfterMs = fields.uint()
     else if (field === 18) body.headsOnly = fields.bool()
+    else if (field === 90) body.expiresAtMs = fields.uint()
+    else if (field === 91) siblings.push(decodeSibling(fields.message()))
   }
   return body
+}
+
+function decodeSibling(fields: FieldReader): Sibling {
+  const meta: (readonly [string, string])[] = []
+  const sibling = { value: noBytes, contentType: '', meta, expiresAtMs: 0 }
+  for (let field = fields.next(); field !== 0; field = fields.next()) {
+    if (field === 1) sibling.value = fields.bytes()
+    else if (field === 2) sibling.contentType = fields.string()
+    else if (field === 3) meta.push(decodeMeta(fields.message()))
+    else if (field === 4) sibling.expiresAtMs = fields.uint()
+  }
+  return sibling
 }
 
 function decodeMeta(fields: FieldReader): readonly [string, string] {

@@ -1,7 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import { contentTypeBytesMax } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
@@ -21,6 +20,14 @@ import type { CoordinatorContext } from './coordinator-context.ts'
 import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
+import { checkContentType, checkSiblings, checkValueSize } from './write/content-checks.ts'
+import {
+  type GivenSibling,
+  type IfPresent,
+  type SetReceipt,
+  siblingsToWrite,
+  survivorsOf
+} from './write/set-siblings.ts'
 import type { WriteCoordinator } from './write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from './write/write-errors.ts'
 import type { WriteResult } from './write/write-operation.ts'
@@ -58,6 +65,13 @@ export interface PutRequest extends WriteRequest {
   readonly meta: Meta
   /** 0 means never. Defaults to the bucket's TTL. */
   readonly ttlSeconds?: number | undefined
+}
+
+export interface SetRequest
+  extends Omit<RequestOptions, 'context'>,
+    Pick<WriteRequest, 'stillWanted'> {
+  readonly siblings: readonly GivenSibling[]
+  readonly ifPresent: IfPresent
 }
 
 /** A key as a client sees it. */
@@ -106,11 +120,7 @@ export class DataService {
   /** Errors: `bad_key`, `bad_context`, `value_too_large`, and those of `WriteCoordinator.write`. */
   async put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
     const { config, cluster } = this.#context
-    const { maxValueBytes } = config.limits
-    if (request.value.length > maxValueBytes) {
-      const message = `the value has ${request.value.length} bytes and may have ${maxValueBytes}`
-      throw new AnnealError('value_too_large', message, { maxValueBytes })
-    }
+    checkValueSize(request, config.limits)
     const key = this.checkKey(bucket, name)
     const seen = this.#decodeContext(key, request)
     checkContentType(request.contentType)
@@ -123,6 +133,43 @@ export class DataService {
     const key = this.checkKey(bucket, name)
     const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
     return this.#write(bucket, key, write, request)
+  }
+
+  /**
+   * Gives a key these siblings as new versions, in one write: a replica stores all of them or none. A deleted or
+   * expired key counts as absent. The call may be repeated after any error, because it reads the key first.
+   *
+   * Errors: those of `get`, `put` and `checkSiblings`.
+   */
+  async set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
+    const { config, cluster, clock } = this.#context
+    const key = this.checkKey(bucket, name)
+    const given = survivorsOf(request.siblings, this.#context.modeOf(key), clock.now())
+    if (given.length === 0) return { outcome: 'expired', written: 0 }
+    checkSiblings(given, config.limits)
+    const startedMs = clock.monotonic()
+    const { versions } = await this.#readBeforeWrite(bucket, key, request)
+    const nowMs = clock.now()
+    const held = versions.filter((version) => isLive(version, nowMs))
+    const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const [first, ...siblings] = siblingsToWrite(given, held, request.ifPresent).map((sibling) => ({
+      ...sibling,
+      expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    }))
+    if (first === undefined) return { outcome: 'kept', written: 0 }
+    const { expiresAtMs } = first
+    const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
+    const isReplacing = request.ifPresent === 'replace'
+    const seen = isReplacing || held.length === 0 ? this.#seenByClient(key, versions) : []
+    // An earlier attempt may have reached only the coordinator, where the read did not find it.
+    const write = {
+      ...writeOf(first, ttlMs, null),
+      expiresAtMs,
+      siblings,
+      coversAllHeld: isReplacing
+    }
+    await this.#coordinate(bucket, key, superseding(write, seen), request, startedMs)
+    return { outcome: 'written', written: 1 + siblings.length }
   }
 
   readQuorum(bucket: string, { r }: RequestOptions): QuorumSpec {
@@ -160,7 +207,7 @@ export class DataService {
   }
 
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
-    const { cluster, config, clock } = this.#context
+    const { config, clock } = this.#context
     const { timeoutMs = config.http.defaultTimeoutMs } = request
     const startedMs = clock.monotonic()
     let write = given
@@ -170,18 +217,29 @@ export class DataService {
       const found = await this.#readForDelete(bucket, key, { ...request, timeoutMs: timeoutMs / 2 })
       write = { ...superseding(given, found), coversAllHeld: true }
     }
+    return this.#receiptOf(key, await this.#coordinate(bucket, key, write, request, startedMs))
+  }
+
+  async #coordinate(
+    bucket: string,
+    key: ObjectKey,
+    write: Write,
+    request: WriteRequest,
+    startedMs: number
+  ) {
+    const { cluster, config, clock } = this.#context
+    const { timeoutMs = config.http.defaultTimeoutMs } = request
     for (let isRetry = false; ; isRetry = true) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
       try {
-        const result = await this.#writes.write(key, write, {
+        return await this.#writes.write(key, write, {
           w: request.w ?? cluster.propertiesOf(bucket).w ?? config.replication.w,
           timeoutMs: leftMs,
           wantedMs: await (request.stillWanted?.() ?? startedMs),
           sloppy: request.sloppy ?? config.replication.sloppy,
           returnObject: request.returnObject === true
         })
-        return this.#receiptOf(key, result)
       } catch (thrown) {
         // Most clients are still waiting after a process pause, so check again and retry once.
         const hasTime = clock.monotonic() - startedMs < timeoutMs
@@ -190,11 +248,15 @@ export class DataService {
     }
   }
 
-  /** Returns the write to apply, or throws if the precondition fails. */
-  async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
-    const found = await this.#read(bucket, key, request, null).catch((thrown: unknown) => {
+  #readBeforeWrite(bucket: string, key: ObjectKey, request: RequestOptions) {
+    return this.#read(bucket, key, request, null).catch((thrown: unknown) => {
       throw notStored(thrown)
     })
+  }
+
+  /** Returns the write to apply, or throws if the precondition fails. */
+  async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
+    const found = await this.#readBeforeWrite(bucket, key, request)
     request.precondition?.(this.#viewOf(key, found))
     const { context, replacesChecked = false } = request
     if (context !== undefined || (write.value !== null && !replacesChecked)) return write
@@ -271,18 +333,6 @@ function writeOf({ value, contentType, meta }: Content, ttlMs: number, seen: Cli
 function superseding(write: Write, versions: Versions): Write {
   if (versions.length === 0) return write
   return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
-}
-
-const headerValue = /^[\t\x20-\x7e\x80-\xff]+$/
-
-/** Reads return the content type as a header, so an invalid one would make the value unreadable. */
-function checkContentType(contentType: string): void {
-  const isTooLong = contentType.length > contentTypeBytesMax
-  if (!isTooLong && headerValue.test(contentType)) return
-  const message = isTooLong
-    ? `the content type has ${contentType.length} characters and may have ${contentTypeBytesMax}`
-    : 'the content type is empty or not a valid header value: give one such as text/plain'
-  throw new AnnealError('bad_parameter', message, { parameter: 'Content-Type' })
 }
 
 // Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.

@@ -29,6 +29,15 @@ import {
   without
 } from './version-vector.ts'
 
+/** One of several values that a single write stores side by side. */
+export interface Sibling {
+  readonly value: Uint8Array
+  readonly contentType: string
+  readonly meta: Meta
+  /** 0: never. */
+  readonly expiresAtMs: number
+}
+
 /** A client's put or delete. */
 export interface Write {
   /** Null writes a tombstone, which ignores content type, meta and expiry. */
@@ -37,6 +46,10 @@ export interface Write {
   readonly meta: Meta
   /** 0: never expires. */
   readonly ttlMs: number
+  /** An absolute expiry. Unless it is 0, it replaces `ttlMs`. */
+  readonly expiresAtMs?: number
+  /** Further values. A replica stores all of them with `value`, or none. */
+  readonly siblings?: readonly Sibling[]
   /** The client's causal context. `contextTimeMs` is the latest time in it. */
   readonly context: VersionVector
   /** See `CausalContext`. */
@@ -51,7 +64,7 @@ export interface Write {
 export interface AppliedWrite {
   readonly versions: Versions
   readonly localActor: Actor
-  /** The new version. */
+  /** The new version. Those of `Write.siblings` have higher counters of the same incarnation. */
   readonly version: Version
   /** The client's next causal context, which includes this write. */
   readonly context: VersionVector
@@ -87,6 +100,23 @@ const nothing: Held = { versions: [], localActor: null }
  * Errors: `too_many_siblings`; `stale` if the row does not know the heads of the context.
  */
 export function applyWrite(
+  key: ObjectKey,
+  held: Held | null,
+  write: Write,
+  dotGenerator: DotGenerator,
+  rules: WriteRules
+): AppliedWrite {
+  let applied = addVersion(key, held, write, dotGenerator, rules)
+  for (const sibling of write.siblings ?? []) {
+    // With the same context, a sibling supersedes nothing that this write has added.
+    const next = { ...write, ...sibling, ttlMs: 0, coversAllHeld: false }
+    const { versions, localActor } = addVersion(key, applied, next, dotGenerator, rules)
+    applied = { ...applied, versions, localActor }
+  }
+  return applied
+}
+
+function addVersion(
   key: ObjectKey,
   held: Held | null,
   write: Write,
@@ -223,6 +253,6 @@ function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
   if (value === null) {
     return { tombstone: true, contentType: '', meta: [], timeMs, expiresAtMs: 0, size: 0, value }
   }
-  const expiresAtMs = ttlMs === 0 ? 0 : nowMs + ttlMs
+  const expiresAtMs = write.expiresAtMs || (ttlMs === 0 ? 0 : nowMs + ttlMs)
   return { tombstone: false, contentType, meta, timeMs, expiresAtMs, size: value.length, value }
 }

@@ -24,6 +24,7 @@ const bool = fc.boolean()
 
 // Deep equality compares prototypes.
 const plain = { noNullPrototype: true } as const
+const meta = fc.array(fc.tuple(text, text), { maxLength: 4 })
 const kind = <Kind extends string>(name: Kind) => fc.constant(name)
 
 const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
@@ -62,7 +63,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       tombstone: bool,
       value: bytes,
       contentType: text,
-      meta: fc.array(fc.tuple(text, text), { maxLength: 4 }),
+      meta,
       ttlMs: uint64,
       context: bytes,
       contextTimeMs: uint64,
@@ -74,7 +75,12 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       asFallback: bool,
       localRegion: text,
       notAfterMs: uint64,
-      headsOnly: bool
+      headsOnly: bool,
+      expiresAtMs: uint64,
+      siblings: fc.array(
+        fc.record({ value: bytes, contentType: text, meta, expiresAtMs: uint64 }, plain),
+        { maxLength: 2 }
+      )
     },
     plain
   ),
@@ -217,13 +223,17 @@ function bodyToGenerated(
     case 'acknowledged':
       return { case: 'acknowledged', value: body }
     case 'coordinate': {
-      const meta = body.meta.map(([name, value]) => ({ name, value }))
+      const contentOf = (content: Pick<typeof body, 'meta' | 'expiresAtMs'>) => ({
+        meta: content.meta.map(([name, value]) => ({ name, value })),
+        expiresAtMs: BigInt(content.expiresAtMs)
+      })
+      const siblings = body.siblings.map((sibling) => ({ ...sibling, ...contentOf(sibling) }))
       const times = {
         ttlMs: BigInt(body.ttlMs),
         contextTimeMs: BigInt(body.contextTimeMs),
         notAfterMs: BigInt(body.notAfterMs)
       }
-      return { case: 'coordinate', value: { ...body, ...times, meta } }
+      return { case: 'coordinate', value: { ...body, ...times, ...contentOf(body), siblings } }
     }
     case 'coordinated':
       return {

@@ -2,9 +2,27 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
 import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
+import { headerValue } from '../../requests/write/content-checks.ts'
 import type { FlatHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
+
+const headerName = /^[!#$%&'*+.^_`|~0-9a-z-]+$/i
+
+/** Converts metadata from JSON to the form in which headers arrive: UTF-8, one character per byte. Errors: as `metaOf`. */
+export function metaOfJson(fields: Readonly<Record<string, string>>): Meta {
+  const headers: IncomingHttpHeaders = {}
+  for (const [name, text] of Object.entries(fields)) {
+    const header = prefix + name.toLowerCase()
+    const bytes = Buffer.from(text).toString('latin1')
+    if (!headerName.test(name) || header in headers || (text !== '' && !headerValue.test(bytes))) {
+      const message = `the meta entry ${JSON.stringify(name.slice(0, 64))} cannot be an X-Meta header: use each name once, with letters, digits and dashes, and no control characters in its text`
+      throw new AnnealError('bad_parameter', message, { parameter: 'X-Meta' })
+    }
+    headers[header] = bytes
+  }
+  return metaOf(headers)
+}
 
 /** Reads the `X-Meta-*` headers of a write, sorted by name. Errors: `bad_parameter`. */
 export function metaOf(headers: IncomingHttpHeaders): Meta {

@@ -4,6 +4,7 @@ import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import type { Admission } from '../admission.ts'
+import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-formats.ts'
@@ -59,6 +60,7 @@ async function runOne(
 ): Promise<Buffer> {
   const options = { ...shared, context: operation.context || undefined }
   try {
+    if (operation.op === 'set') return toJson(await set(node, operation, shared))
     if (operation.op !== 'get') return toJson(await write(node, operation, options))
     // `hold(0)` throws if the response is already full or the client has disconnected.
     hold(0)
@@ -74,28 +76,30 @@ async function runOne(
 
 async function write(node: Node, operation: BatchOperation, options: WriteRequest) {
   const { op, bucket, key, value, contentType = defaultContentType, ttl } = operation
+  if (operation.siblings !== undefined || operation.ifPresent !== undefined) {
+    throw new AnnealError('bad_body', `a ${op} takes neither siblings nor ifPresent: use a set`)
+  }
   if (op === 'delete') {
     const { context, etag } = await node.data.delete(bucket, key, options)
     return { status: 204, context, etag }
   }
+  if (value === undefined) throw new AnnealError('bad_body', 'a put needs a value, in base64')
   const ttlSeconds = ttl ?? undefined
-  const put = { ...options, value: decodeValue(value), contentType, meta: [], ttlSeconds }
+  const put = { ...options, value: decodeValue(value, 'a put'), contentType, meta: [], ttlSeconds }
   const { context, etag, expiresAtMs } = await node.data.put(bucket, key, put)
   return { status: 204, context, etag, expires: expiryAsJson(expiresAtMs) }
 }
 
-function decodeValue(base64: string | undefined): Buffer {
-  if (base64 === undefined) throw new AnnealError('bad_body', 'a put needs a value, in base64')
-  const bytes = Buffer.from(base64, 'base64')
-  if (withoutPadding(bytes.toString('base64')) === withoutPadding(base64)) return bytes
-  throw new AnnealError('bad_body', 'the value of a put is not base64')
-}
-
-// `/=+$/` takes quadratic time on hostile input.
-function withoutPadding(base64: string): string {
-  let end = base64.length
-  while (base64[end - 1] === '=') end--
-  return base64.slice(0, end)
+async function set(node: Node, operation: BatchOperation, options: WriteRequest) {
+  const { op: _, bucket, key, siblings = [], ifPresent = 'replace', ...others } = operation
+  if (siblings.length === 0 || Object.keys(others).length > 0) {
+    throw new AnnealError(
+      'bad_body',
+      'a set needs at least one sibling, and takes no field but bucket, key, siblings and ifPresent'
+    )
+  }
+  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent }
+  return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 
 function readResult(view: KeyView): object {

@@ -1,7 +1,7 @@
 /** Forwards a write to the node that coordinates it. This file has both ends of that request. */
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
-import { smallMessageBytesMax } from '../../../core/limits.ts'
+import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import { isQuorumSpec } from '../../../ring/bucket-record.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Write } from '../../../storage/versions/apply-write.ts'
@@ -19,13 +19,20 @@ import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kin
 import { decodeDetails } from '../../../wire/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../../wire/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
+import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
 import { knowsHeads } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { fallbackCandidates } from '../fallbacks.ts'
 import { reasonOf } from '../peer-outcome.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
-import { notStored, startedTooLate, timedOutBeforeStart, unknownOutcome } from './write-errors.ts'
+import {
+  notStored,
+  startedTooLate,
+  timedOutBeforeStart,
+  tooOldForSiblings,
+  unknownOutcome
+} from './write-errors.ts'
 import type { WriteOptions, WriteResult } from './write-operation.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
@@ -75,6 +82,10 @@ export async function forwardWrite(
     if (target === selfId) return coordinateHere(true)
     tried.add(target)
     if (write.headsOnly && !knowsHeads(peers.versionOf(target))) continue
+    if (write.siblings?.length && peers.versionOf(target) < versionOfRelease03) {
+      refusal ??= tooOldForSiblings(target)
+      continue
+    }
     const outcome = await send(context, target, key, write, { ...options, timeoutMs })
     if (outcome.kind === 'coordinated') return toResult(outcome, target, write, options)
     const reason = reasonOf(outcome)
@@ -130,6 +141,8 @@ function send(
     contentType: write.contentType,
     meta: write.meta,
     ttlMs: write.ttlMs,
+    expiresAtMs: write.expiresAtMs ?? 0,
+    siblings: write.siblings ?? [],
     context: vectorToBytes(write.context),
     headsOnly: write.headsOnly === true,
     contextTimeMs: write.contextTimeMs,
@@ -142,7 +155,11 @@ function send(
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs)
   }
-  const channel = returnObject || request.value.length > smallMessageBytesMax ? 'bulk' : 'small'
+  const bytes = request.siblings.reduce(
+    (sum, { value }) => sum + value.length,
+    request.value.length
+  )
+  const channel = returnObject || bytes > smallMessageBytesMax ? 'bulk' : 'small'
   return new Promise((done) => peers.request(target, channel, request, timeoutMs, done))
 }
 
@@ -160,6 +177,10 @@ export function acceptForwarded(
   const marginMs = peers.wasPaused ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
   if (nowMs > request.notAfterMs - marginMs) throw startedTooLate(selfId)
   checkForeignContent(request)
+  if (request.siblings.length > (request.tombstone ? 0 : siblingsCeiling)) {
+    throw new DecodeError(`a write with ${request.siblings.length} further siblings`)
+  }
+  for (const sibling of request.siblings) checkForeignContent(sibling)
   const value = request.tombstone ? null : request.value
   const write: Write = { ...request, value, context: vectorFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum

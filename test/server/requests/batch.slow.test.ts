@@ -30,6 +30,49 @@ async function batch(url: string, ops: readonly object[], query = ''): Promise<R
   return results
 }
 
+test('a set stores the siblings of a read under another key, and refuses what no header can hold', async () => {
+  const expires = '2099-01-31T12:00:00.123Z'
+  const given = [
+    { value: base64('a'), contentType: 'text/a', meta: { place: 'Zürich' }, expires },
+    { value: '', contentType: 'text/b', meta: {}, expires: null }
+  ]
+  const at = (key: string) => ({ bucket: 'set', key })
+  const [, first] = await batch(n1, [
+    { op: 'set', ...at('1'), siblings: given },
+    { op: 'get', ...at('1') }
+  ])
+  const copy = { op: 'set', ...at('2'), siblings: first?.['siblings'] }
+  const [written, , second] = await batch(n2, [copy, copy, { op: 'get', ...at('2') }])
+  assert.deepEqual(written, { status: 200, outcome: 'written', written: 2 })
+  const siblings = second?.['siblings'] as Result[]
+  assert.deepEqual(
+    siblings.map(({ etag, lastModified, ...content }) => content),
+    given
+  )
+  const wrong = [
+    { meta: { a: 'x\r\ny' } },
+    { meta: { 'a b': '' } },
+    { meta: { a: '', A: '' } },
+    { expires: '2099' },
+    { value: '!' },
+    { contentType: '' }
+  ]
+  const ops = wrong.map((fields) => ({
+    op: 'set',
+    ...at('3'),
+    siblings: [{ value: '', ...fields }]
+  }))
+  const results = await batch(n3, [
+    ...ops,
+    { op: 'set', ...at('3'), siblings: [] },
+    { op: 'get', ...at('3') }
+  ])
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    [...wrong.map(() => 400), 400, 404]
+  )
+})
+
 test('a batch answers in order, and each operation has its own outcome', async () => {
   const sibling = (value: string) => send(n1, 'PUT', '/kv/batched/siblings', { body: value })
   await sibling('a')

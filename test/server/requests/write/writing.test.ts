@@ -264,13 +264,16 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
   const { data, peers } = cluster.nodeAt(0)
   const { store } = cluster.nodeAt(1)
   await cluster.settle(data.put('b', 'k', request))
-  const passedOn = (content: Pick<CoordinateRequest, 'contentType' | 'meta'>) => {
+  const passedOn = (
+    content: Pick<CoordinateRequest, 'contentType' | 'meta'> & Partial<CoordinateRequest>
+  ) => {
     const { bucket, key } = objectKey
     const body: CoordinateRequest = {
       ...{ kind: 'coordinate', bucket, key, tombstone: false, value: Buffer.from('y'), ttlMs: 0 },
       ...{ context: Buffer.of(0), contextTimeMs: 0, coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
-      ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false, ...content }
+      ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
+      ...{ expiresAtMs: 0, siblings: [], ...content }
     }
     const outcome = new Promise<Outcome>((done) => peers.request('n2', 'small', body, 1000, done))
     return cluster.settle(outcome)
@@ -279,7 +282,8 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
   const contents = [
     { contentType: '', meta: numbered },
     { contentType: '', meta: [...numbered.slice(0, 2)].reverse() },
-    { contentType: 'x'.repeat(300), meta: [] }
+    { contentType: 'x'.repeat(300), meta: [] },
+    { contentType: '', meta: [], siblings: [{ ...request, meta: numbered, expiresAtMs: 0 }] }
   ]
   for (const content of contents) {
     const outcome = await passedOn(content)

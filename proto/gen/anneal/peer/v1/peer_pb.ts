@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCK2AgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAkiwAwKBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABJAChNsZWdhY3lfYW50aV9lbnRyb3B5GAogASgLMiEuYW5uZWFsLnBlZXIudjEuTGVnYWN5QW50aUVudHJvcHlIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIoCgZzdXJ2ZXkYDiABKAsyFi5hbm5lYWwucGVlci52MS5TdXJ2ZXlIABI1Cg1mZXRjaF9idWNrZXRzGA8gASgLMhwuYW5uZWFsLnBlZXIudjEuRmV0Y2hCdWNrZXRzSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEiwKCHN1cnZleWVkGB8gASgLMhguYW5uZWFsLnBlZXIudjEuU3VydmV5ZWRIABI5Cg9idWNrZXRzX2ZldGNoZWQYICABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzRmV0Y2hlZEgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIAEIGCgRib2R5SgQIGxAcIsgBCgRQaW5nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFgoOYnVja2V0c19kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi2gEKBFBvbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgHIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIkgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgiSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwi/gIKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvbnRleHRfdGltZV9tcxgJIAEoBBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSK5AQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIXCg9jb250ZXh0X3RpbWVfbXMYAiABKAQSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIn0KCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBIOCgZwcmVmaXgYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEgwKBGZyb20YBCABKAwSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAEoCSJDCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbmV4dBgCIAEoDCJICglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSCwoDcm93GAQgASgMIjsKBkdvc3NpcBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YSI9CghHb3NzaXBlZBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YSKDAgoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISJwoHYnVja2V0cxgCIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIOCgZzZWFsZWQYAyABKAgSCwoDaWRzGAQgAygJEjAKC3JlcGxpY2F0aW9uGAUgASgLMhsuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRpb24SJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQiigEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA1KBAgJEApKBAgKEAsibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSIICgZTdXJ2ZXkirAEKCFN1cnZleWVkEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSFgoOdXB0aW1lX3NlY29uZHMYAyABKA0SDQoFZXBvY2gYBCABKAkSCgoCdXAYBSADKAkSDAoEZG93bhgGIAMoCRINCgVoaW50cxgHIAEoDRITCgtxdWFyYW50aW5lZBgIIAEoDRIbChNyZXBhaXJfcGF1c2VfcmVhc29uGAkgASgJIhkKEUxlZ2FjeUFudGlFbnRyb3B5SgQIARAEIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCK2AgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAkiwAwKBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABJAChNsZWdhY3lfYW50aV9lbnRyb3B5GAogASgLMiEuYW5uZWFsLnBlZXIudjEuTGVnYWN5QW50aUVudHJvcHlIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIoCgZzdXJ2ZXkYDiABKAsyFi5hbm5lYWwucGVlci52MS5TdXJ2ZXlIABI1Cg1mZXRjaF9idWNrZXRzGA8gASgLMhwuYW5uZWFsLnBlZXIudjEuRmV0Y2hCdWNrZXRzSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEiwKCHN1cnZleWVkGB8gASgLMhguYW5uZWFsLnBlZXIudjEuU3VydmV5ZWRIABI5Cg9idWNrZXRzX2ZldGNoZWQYICABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzRmV0Y2hlZEgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIAEIGCgRib2R5SgQIGxAcIsgBCgRQaW5nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFgoOYnVja2V0c19kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi2gEKBFBvbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgHIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIkgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgiSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwiwAMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvbnRleHRfdGltZV9tcxgJIAEoBBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoMCCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKKAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDUoECAkQCkoECAoQCyJtCgZCdWNrZXQSDAoEbmFtZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciMwoMRmV0Y2hCdWNrZXRzEhUKDWdyb3VwX2RpZ2VzdHMYASABKAwSDAoEZnJvbRgCIAEoDSJHCg5CdWNrZXRzRmV0Y2hlZBInCgdidWNrZXRzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0EgwKBG5leHQYAiABKA0iPQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIggKBlN1cnZleSKsAQoIU3VydmV5ZWQSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoDRINCgVlcG9jaBgEIAEoCRIKCgJ1cBgFIAMoCRIMCgRkb3duGAYgAygJEg0KBWhpbnRzGAcgASgNEhMKC3F1YXJhbnRpbmVkGAggASgNEhsKE3JlcGFpcl9wYXVzZV9yZWFzb24YCSABKAkiGQoRTGVnYWN5QW50aUVudHJvcHlKBAgBEAQiOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -960,6 +960,20 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
    * @generated from field: bool heads_only = 18;
    */
   headsOnly: boolean;
+
+  /**
+   * An absolute expiry, which replaces `ttl_ms`. A node before version 7 uses `ttl_ms`.
+   *
+   * @generated from field: uint64 expires_at_ms = 90;
+   */
+  expiresAtMs: bigint;
+
+  /**
+   * Further values, which become siblings of `value` in the same write. Version 7.
+   *
+   * @generated from field: repeated anneal.peer.v1.Sibling siblings = 91;
+   */
+  siblings: Sibling[];
 };
 
 /**
@@ -968,6 +982,40 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 17);
+
+/**
+ * @generated from message anneal.peer.v1.Sibling
+ */
+export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
+  /**
+   * @generated from field: bytes value = 1;
+   */
+  value: Uint8Array;
+
+  /**
+   * @generated from field: string content_type = 2;
+   */
+  contentType: string;
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.Meta meta = 3;
+   */
+  meta: Meta[];
+
+  /**
+   * 0: never.
+   *
+   * @generated from field: uint64 expires_at_ms = 4;
+   */
+  expiresAtMs: bigint;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Sibling.
+ * Use `create(SiblingSchema)` to create a new message.
+ */
+export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -989,7 +1037,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1054,7 +1102,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1076,7 +1124,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1100,7 +1148,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * @generated from message anneal.peer.v1.ListKeys
@@ -1153,7 +1201,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1177,7 +1225,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1211,7 +1259,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * Sends cluster metadata. The response is the receiver's metadata after merging. Since version 4, both carry only the
@@ -1233,7 +1281,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -1250,7 +1298,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * @generated from message anneal.peer.v1.ClusterMetadata
@@ -1303,7 +1351,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1355,7 +1403,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.Bucket
@@ -1389,7 +1437,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.BucketProperties
@@ -1421,7 +1469,7 @@ export type BucketProperties = Message<"anneal.peer.v1.BucketProperties"> & {
  * Use `create(BucketPropertiesSchema)` to create a new message.
  */
 export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * Asks for the records of buckets that differ. They are in 256 groups by a hash of the name: see ring/bucket-table.ts.
@@ -1449,7 +1497,7 @@ export type FetchBuckets = Message<"anneal.peer.v1.FetchBuckets"> & {
  * Use `create(FetchBucketsSchema)` to create a new message.
  */
 export const FetchBucketsSchema: GenMessage<FetchBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * @generated from message anneal.peer.v1.BucketsFetched
@@ -1475,7 +1523,7 @@ export type BucketsFetched = Message<"anneal.peer.v1.BucketsFetched"> & {
  * Use `create(BucketsFetchedSchema)` to create a new message.
  */
 export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1506,7 +1554,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1533,7 +1581,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -1609,7 +1657,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -1669,7 +1717,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -1695,7 +1743,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -1724,7 +1772,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37, 0);
+  messageDesc(file_anneal_peer_v1_peer, 38, 0);
 
 /**
  * Asks a member for its state and its view of the cluster, for the dashboard.
@@ -1739,7 +1787,7 @@ export type Survey = Message<"anneal.peer.v1.Survey"> & {
  * Use `create(SurveySchema)` to create a new message.
  */
 export const SurveySchema: GenMessage<Survey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * @generated from message anneal.peer.v1.Surveyed
@@ -1808,7 +1856,7 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
  * Use `create(SurveyedSchema)` to create a new message.
  */
 export const SurveyedSchema: GenMessage<Surveyed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * An anti-entropy request of protocol version 3 or 4. The response is a Failure that asks for an upgrade.
@@ -1823,7 +1871,7 @@ export type LegacyAntiEntropy = Message<"anneal.peer.v1.LegacyAntiEntropy"> & {
  * Use `create(LegacyAntiEntropySchema)` to create a new message.
  */
 export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -1855,7 +1903,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

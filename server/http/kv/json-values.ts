@@ -1,0 +1,45 @@
+/** Reads the values of a batch request. Errors: `bad_body`, `bad_parameter`. */
+import type { SiblingJson } from '../../../api/data.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { GivenSibling } from '../../requests/write/set-siblings.ts'
+import { metaOfJson } from './meta-headers.ts'
+import { defaultContentType } from './value-formats.ts'
+
+export function siblingOfJson(sibling: SiblingJson): GivenSibling {
+  const { value, contentType, meta = {}, expires, lastModified } = sibling
+  return {
+    value: decodeValue(value, 'a sibling'),
+    contentType: contentType ?? defaultContentType,
+    meta: metaOfJson(meta),
+    // An expiry of 0 would mean never.
+    expiresAtMs:
+      expires === null ? 0 : optional(expires, (text) => Math.max(1, timeOf('expires', text))),
+    timeMs: optional(lastModified, (text) => timeOf('lastModified', text))
+  }
+}
+
+function optional<T>(text: string | undefined, parse: (text: string) => T): T | undefined {
+  return text === undefined ? undefined : parse(text)
+}
+
+const timeWithZone = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/
+
+function timeOf(field: string, text: string): number {
+  const timeMs = timeWithZone.test(text) ? Date.parse(text) : Number.NaN
+  if (!Number.isNaN(timeMs)) return timeMs
+  const message = `${field} is ${JSON.stringify(text.slice(0, 64))}: it must be a time such as 2030-01-31T12:00:00Z`
+  throw new AnnealError('bad_body', message)
+}
+
+export function decodeValue(base64: string, what: string): Buffer {
+  const bytes = Buffer.from(base64, 'base64')
+  if (withoutPadding(bytes.toString('base64')) === withoutPadding(base64)) return bytes
+  throw new AnnealError('bad_body', `the value of ${what} is not base64`)
+}
+
+// `/=+$/` takes quadratic time on hostile input.
+function withoutPadding(base64: string): string {
+  let end = base64.length
+  while (base64[end - 1] === '=') end--
+  return base64.slice(0, end)
+}

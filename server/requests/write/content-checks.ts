@@ -1,0 +1,45 @@
+import { objectBytesOf } from '../../../config/object-bytes.ts'
+import type { Config } from '../../../config/schema.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { contentTypeBytesMax } from '../../../core/limits.ts'
+import type { Sibling } from '../../../storage/versions/apply-write.ts'
+
+type Content = Pick<Sibling, 'value' | 'contentType'>
+
+/** Errors: `value_too_large`. */
+export function checkValueSize({ value }: Content, { maxValueBytes }: Config['limits']): void {
+  if (value.length <= maxValueBytes) return
+  const message = `the value has ${value.length} bytes and may have ${maxValueBytes}`
+  throw new AnnealError('value_too_large', message, { maxValueBytes })
+}
+
+/** Checks values that are written together. Errors: `value_too_large`, `bad_parameter`, `too_many_siblings`. */
+export function checkSiblings(siblings: readonly Content[], limits: Config['limits']): void {
+  for (const sibling of siblings) {
+    checkValueSize(sibling, limits)
+    checkContentType(sibling.contentType)
+  }
+  const { maxSiblings: siblingsMax } = limits
+  if (siblings.length > siblingsMax) {
+    const message = `${siblings.length} siblings are given, and a key may have ${siblingsMax}: merge them, or raise limits.maxSiblings`
+    throw new AnnealError('too_many_siblings', message, { siblings: siblings.length, siblingsMax })
+  }
+  const objectBytes = siblings.reduce((sum, { value }) => sum + value.length, 0)
+  const objectBytesMax = objectBytesOf(limits)
+  if (objectBytes > objectBytesMax) {
+    const message = `the given siblings have ${objectBytes} bytes together, and they may have ${objectBytesMax}: merge them`
+    throw new AnnealError('too_many_siblings', message, { objectBytes, objectBytesMax })
+  }
+}
+
+export const headerValue = /^[\t\x20-\x7e\x80-\xff]+$/
+
+/** Reads return the content type as a header, so an invalid one would make the value unreadable. */
+export function checkContentType(contentType: string): void {
+  const isTooLong = contentType.length > contentTypeBytesMax
+  if (!isTooLong && headerValue.test(contentType)) return
+  const message = isTooLong
+    ? `the content type has ${contentType.length} characters and may have ${contentTypeBytesMax}`
+    : 'the content type is empty or not a valid header value: give one such as text/plain'
+  throw new AnnealError('bad_parameter', message, { parameter: 'Content-Type' })
+}
