@@ -1,5 +1,6 @@
 export type * from './admin-types.ts'
-export { AnnealClient, type AnnealClientOptions } from './client.ts'
+export { AnnealClient } from './client.ts'
 export { AnnealClientError, type Problem } from './client-error.ts'
+export type { AnnealClientOptions } from './data-client.ts'
 export type * from './topology-types.ts'
 export type * from './types.ts'

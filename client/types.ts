@@ -102,6 +102,26 @@ export type BatchOperation =
       readonly key: string
       readonly context?: string | null | undefined
     }
+  | SetOperation
+
+/** Gives a key these siblings as new versions, in one write. It may be repeated after any error. */
+export interface SetOperation {
+  readonly op: 'set'
+  readonly bucket: string
+  readonly key: string
+  readonly siblings: readonly NewSibling[]
+  /** If the key has a value: `replace` it (the default), `keep` it, or `add` the siblings that it lacks. */
+  readonly ifPresent?: 'replace' | 'keep' | 'add' | undefined
+}
+
+/** A `Sibling` of a read is a valid NewSibling. */
+export interface NewSibling extends Pick<PutOptions, 'contentType' | 'meta'> {
+  readonly value: Uint8Array | string
+  /** ISO 8601; null: never. Default: the bucket's `ttl`. */
+  readonly expires?: string | null | undefined
+  /** ISO 8601. An `lww` bucket gets only the latest sibling. */
+  readonly lastModified?: string | undefined
+}
 
 /**
  * The result of one batch operation. A get has a value with status 200 and siblings with status 300. A failed operation
@@ -111,6 +131,10 @@ export interface BatchResult extends Partial<Sibling> {
   readonly status: number
   readonly context?: string | null
   readonly siblings?: readonly Sibling[]
+  /** Of a set. `expired`: all its siblings had expired. */
+  readonly outcome?: 'written' | 'kept' | 'expired'
+  /** The number of versions that a set wrote. */
+  readonly written?: number
   readonly code?: string
   readonly detail?: string
   readonly [field: string]: unknown

@@ -1,0 +1,193 @@
+import { AnnealClientError } from './client-error.ts'
+import { type Answer, HttpCaller } from './http-caller.ts'
+import { callLimits, callQuery, dataPath, jsonBody, segment, withQuery } from './requests.ts'
+import type {
+  BatchOperation,
+  BatchResult,
+  CallOptions,
+  Conditions,
+  DeleteOptions,
+  GetResult,
+  HeadResult,
+  ListOptions,
+  ListResult,
+  MissingResult,
+  PutOptions,
+  ReadOptions,
+  WriteResult
+} from './types.ts'
+import {
+  asHeader,
+  bytesOf,
+  etagOf,
+  expiryOf,
+  type SiblingJson,
+  setHeader,
+  siblingOf,
+  siblingsOf,
+  toBase64,
+  valueInfo
+} from './values.ts'
+
+export interface AnnealClientOptions {
+  /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
+  readonly nodes: readonly string[]
+  /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
+  readonly timeoutMs?: number
+}
+
+/** The calls that read and write keys. `AnnealClient` adds those of an operator. */
+export class DataClient {
+  protected readonly caller: HttpCaller
+
+  /** Throws TypeError if `nodes` is empty or contains an invalid URL. */
+  constructor(options: AnnealClientOptions) {
+    this.caller = new HttpCaller(options.nodes, options.timeoutMs ?? 10_000)
+  }
+
+  async get(bucket: string, key: string, options: ReadOptions = {}): Promise<GetResult> {
+    const answer = await this.#read('GET', bucket, key, options)
+    if (answer.status === 404) return missing(answer)
+    const context = contextOf(answer)
+    if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
+    return { kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) }
+  }
+
+  async head(bucket: string, key: string, options: ReadOptions = {}): Promise<HeadResult> {
+    const answer = await this.#read('HEAD', bucket, key, options)
+    if (answer.status === 404) return missing(answer)
+    const context = contextOf(answer)
+    if (answer.status === 300) return { kind: 'siblings', context }
+    return { kind: 'value', context, ...valueInfo(answer.headers) }
+  }
+
+  async put(
+    bucket: string,
+    key: string,
+    value: Uint8Array | string,
+    options: PutOptions = {}
+  ): Promise<WriteResult> {
+    const headers = dataHeaders(options)
+    setHeader(headers, 'content-type', options.contentType ?? 'application/octet-stream')
+    for (const [name, text] of entriesOf(options.meta))
+      setHeader(headers, `x-meta-${name}`, asHeader(text))
+    const path = dataPath(bucket, key, {
+      ...callQuery(options),
+      w: options.w,
+      ttl: options.ttlSeconds
+    })
+    const body = bytesOf(value)
+    return written(
+      await this.caller.call({ method: 'PUT', path, headers, body, ...callLimits(options) })
+    )
+  }
+
+  /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
+  async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
+    const headers = dataHeaders(options)
+    const path = dataPath(bucket, key, { ...callQuery(options), w: options.w })
+    return written(
+      await this.caller.call({ method: 'DELETE', path, headers, ...callLimits(options) })
+    )
+  }
+
+  /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
+  async batch(
+    operations: readonly BatchOperation[],
+    options: CallOptions = {}
+  ): Promise<readonly BatchResult[]> {
+    const ops = operations.map(operationAsJson)
+    const isRead = operations.every((operation) => operation.op === 'get')
+    const path = withQuery('/kv/batch', callQuery(options))
+    const call = {
+      method: 'POST',
+      path,
+      ...jsonBody({ ops }),
+      isRead,
+      ...callLimits(options)
+    } as const
+    const answer = await this.caller.call(call)
+    const { results } = answer.json<{ readonly results: readonly BatchResultJson[] }>('results')
+    return results.map(batchResultOf)
+  }
+
+  /** Returns one page of the keys of a bucket. This is expensive: the cluster scans all partitions. */
+  async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
+    const { signal, ...query } = options
+    const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
+    const answer = await this.caller.call({ method: 'GET', path, signal })
+    const page = answer.json<{ readonly keys: readonly string[]; readonly cursor?: string }>('keys')
+    return { keys: page.keys, cursor: page.cursor ?? null }
+  }
+
+  #read(
+    method: 'GET' | 'HEAD',
+    bucket: string,
+    key: string,
+    options: ReadOptions
+  ): Promise<Answer> {
+    const headers = dataHeaders(options)
+    const path = dataPath(bucket, key, { ...callQuery(options), r: options.r })
+    const isAccepted = (answer: Answer): boolean =>
+      answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
+    return this.caller.call({ method, path, headers, isAccepted, ...callLimits(options) })
+  }
+}
+
+function dataHeaders(options: ReadOptions & Conditions): Headers {
+  const headers = new Headers()
+  const { context, ifMatch, ifNoneMatch } = options
+  const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
+  for (const [name, text] of Object.entries(given)) {
+    if (text !== undefined && text !== null) setHeader(headers, name, text)
+  }
+  return headers
+}
+
+/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
+function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
+  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
+}
+
+function missing(answer: Answer): MissingResult {
+  const context = answer.headers.get('causal-context')
+  return { kind: 'missing', deleted: answer.headers.get('x-deleted') === 'true', context }
+}
+
+function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
+  return meta instanceof Map ? meta : Object.entries(meta ?? {})
+}
+
+function operationAsJson(operation: BatchOperation): object {
+  if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
+  if (operation.op !== 'set') return operation
+  const siblings = operation.siblings.map((sibling) => ({
+    ...sibling,
+    value: toBase64(bytesOf(sibling.value)),
+    meta: Object.fromEntries(entriesOf(sibling.meta))
+  }))
+  return { ...operation, siblings }
+}
+
+interface BatchResultJson extends Partial<SiblingJson> {
+  readonly status: number
+  readonly siblings?: readonly SiblingJson[]
+}
+
+function batchResultOf({ value, meta, siblings, ...result }: BatchResultJson): BatchResult {
+  if (value !== undefined) return { ...result, ...siblingOf({ ...result, value, meta }) }
+  if (siblings !== undefined) return { ...result, siblings: siblings.map(siblingOf) }
+  return result
+}
+
+function written(answer: Answer): WriteResult {
+  const { headers } = answer
+  return { context: contextOf(answer), etag: etagOf(headers), expires: expiryOf(headers) }
+}
+
+/** A node always sends a context for an existing key, so a response without one is an error. */
+function contextOf(answer: Answer): string {
+  const context = answer.headers.get('causal-context')
+  if (context !== null) return context
+  throw AnnealClientError.unexpected(answer.node, answer.status, answer.text().slice(0, 200))
+}

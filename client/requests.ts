@@ -1,0 +1,45 @@
+/** Builds the path, query and body of a call. */
+import { AnnealClientError } from './client-error.ts'
+import type { Call } from './http-caller.ts'
+import type { CallOptions } from './types.ts'
+import { bytesOf } from './values.ts'
+
+type Query = Readonly<Record<string, string | number | boolean | undefined>>
+
+export function callQuery(options: CallOptions): Query {
+  return { sloppy: options.sloppy, timeout: options.timeoutMs }
+}
+
+export function callLimits({
+  timeoutMs,
+  signal
+}: CallOptions): Pick<Call, 'serverTimeoutMs' | 'signal'> {
+  return { serverTimeoutMs: timeoutMs, signal }
+}
+
+export function jsonBody(document: object): Pick<Call, 'headers' | 'body'> {
+  const headers = new Headers({ 'content-type': 'application/json' })
+  return { headers, body: bytesOf(JSON.stringify(document)) }
+}
+
+export function withQuery(path: string, query: Query): string {
+  const parameters = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) {
+    if (value !== undefined) parameters.set(name, String(value))
+  }
+  return parameters.size === 0 ? path : `${path}?${parameters}`
+}
+
+export function dataPath(bucket: string, key: string, query: Query): string {
+  return withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}`, query)
+}
+
+/**
+ * Encodes a path segment. `fetch` removes the segments `.` and `..` however they are encoded, so the request would
+ * address another resource. A lone surrogate cannot be encoded.
+ */
+export function segment(what: 'bucket' | 'key', text: string): string {
+  if (text === '.' || text === '..' || !text.isWellFormed())
+    throw AnnealClientError.unaddressable(what, text)
+  return encodeURIComponent(text)
+}
