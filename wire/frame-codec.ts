@@ -71,21 +71,28 @@ export function encodeLinkMessage(frames: readonly EncodedFrame[]): Buffer {
 }
 
 /**
- * Decodes a batch of frames. `onUnknown` receives the id of each frame whose body belongs to a later release.
+ * Decodes a batch of frames. `onUnknown` receives the id of each frame whose body belongs to a later release,
+ * and `onFrame` the id and the length of every other frame.
  *
  * Errors: DecodeError if the message is malformed.
  */
 export function decodeLinkMessage(
   message: Uint8Array,
-  onUnknown: (id: number) => void = refuseUnknown
+  onUnknown: (id: number) => void = refuseUnknown,
+  onFrame?: (id: number, bytes: number) => void
 ): Frame[] {
   const fields = new FieldReader(message)
   const frames: Frame[] = []
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field !== framesField) continue
-    const frame = decodeFrame(fields.message())
+    const part = fields.message()
+    const bytes = part.remaining
+    const frame = decodeFrame(part)
     if (typeof frame === 'number') onUnknown(frame)
-    else frames.push(frame)
+    else {
+      onFrame?.(frame.id, bytes)
+      frames.push(frame)
+    }
   }
   return frames
 }

@@ -62,6 +62,11 @@ export class FieldReader {
     this.#reader = message instanceof ByteReader ? message : new ByteReader(message)
   }
 
+  /** The bytes that have not been read. */
+  get remaining(): number {
+    return this.#reader.remaining
+  }
+
   /** Returns the number of the next field, or 0 at the end. */
   next(): number {
     if (this.#unread) this.#skip()

@@ -2,7 +2,7 @@ import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
-import { peerMetrics } from './metrics/peer-metrics.ts'
+import { peerMetrics, trafficMetrics } from './metrics/peer-metrics.ts'
 import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
@@ -20,6 +20,7 @@ import { QuarantineAdmin } from './quarantine-admin.ts'
 const metricTables = [
   storageMetrics,
   peerMetrics,
+  trafficMetrics,
   hintMetrics,
   sessionMetrics,
   ledgerMetrics,

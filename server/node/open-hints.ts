@@ -78,7 +78,9 @@ function send(
   const { bucket } = key
   const body = { kind: 'replicate', bucket, key: key.key, object, synced: true } as const
   const timeoutMs = deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin
-  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(classify(outcome)))
+  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(classify(outcome)), {
+    cause: 'hint'
+  })
 }
 
 /** A full, overloaded or unreachable target is backpressure. Other refusals concern one hint. */

@@ -1,6 +1,7 @@
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Connection, Timers } from '../../core/ports.ts'
 import { type EncodedFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
+import type { PeerTraffic } from './traffic.ts'
 
 const waitingBytesMax = 64 * 1024 * 1024
 
@@ -9,6 +10,8 @@ const waitingBytesMax = 64 * 1024 * 1024
  * frames under backpressure; callers check `isOverfull` first.
  */
 export class FrameSender {
+  /** Set once the peer is known. */
+  traffic: PeerTraffic | null = null
   readonly #connection: Connection
   readonly #timers: Timers
   readonly #isAwaited: (id: number) => boolean
@@ -83,7 +86,9 @@ export class FrameSender {
       const batch = this.#frames
       this.#frames = batch.splice(count)
       this.#bytes -= bytes
-      this.#full = !this.#connection.send(encodeLinkMessage(batch))
+      const message = encodeLinkMessage(batch)
+      this.traffic?.countMessage(message.length)
+      this.#full = !this.#connection.send(message)
     }
   }
 }

@@ -14,6 +14,7 @@ import {
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
 import { RecentIds } from './recent-ids.ts'
+import type { Traffic } from './traffic.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
@@ -37,6 +38,7 @@ export interface PeerAcceptorOptions {
   readonly timers: ports.Timers
   readonly epoch: () => string
   readonly handle: RequestHandler
+  readonly traffic?: Traffic
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
   /** Called when an authenticated connection closes. */
@@ -97,6 +99,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
       this.#peer = outcome
+      this.#sender.traffic = this.#options.traffic?.with(outcome.peer.nodeId) ?? null
       this.connection.trust?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {

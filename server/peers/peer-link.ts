@@ -12,11 +12,17 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
+import { type Cause, causeOf, type RequestCounts, type Traffic } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =
   | Response
   | { kind: 'noResponse'; reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded' }
+
+export interface SendOptions {
+  /** Default: the usual cause of this kind of request. */
+  readonly cause?: Cause
+}
 
 export interface PeerLinkOptions {
   readonly address: string
@@ -27,6 +33,7 @@ export interface PeerLinkOptions {
   readonly random: ports.RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
+  readonly traffic?: Traffic
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -37,6 +44,7 @@ export interface PeerLinkOptions {
 
 interface Pending {
   readonly deadlineMs: number
+  readonly counts: RequestCounts | undefined
   callback: ((outcome: Outcome) => void) | null
 }
 
@@ -124,7 +132,12 @@ export class PeerLink {
     this.#disconnect(reason, { kind: 'closed' })
   }
 
-  request(body: Request, timeoutMs: number, callback: (outcome: Outcome) => void): void {
+  request(
+    body: Request,
+    timeoutMs: number,
+    callback: (outcome: Outcome) => void,
+    options?: SendOptions
+  ): void {
     const state = this.#state
     if (state.kind !== 'ready') return callback({ kind: 'noResponse', reason: 'unreachable' })
     if (this.#pending.size >= linkRequestsInFlightMax || state.sender.isOverfull) {
@@ -132,11 +145,13 @@ export class PeerLink {
     }
     const id = this.#nextId++
     const deadlineMs = this.#options.clock.monotonic() + timeoutMs
+    const frame = encodeFrame({ id, epoch: this.#options.epoch(), body })
+    const counts = state.sender.traffic?.countRequest(options?.cause ?? causeOf(body), frame.bytes)
     // A long-lived Map rehashes into the old generation, where only a full collection frees its tables.
     if (this.#pending.size === 0) this.#pending = new Map()
-    this.#pending.set(id, { deadlineMs, callback })
+    this.#pending.set(id, { deadlineMs, counts, callback })
     this.#sweepBy(deadlineMs)
-    state.sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }))
+    state.sender.send(frame)
   }
 
   #enter(state: LinkState): void {
@@ -181,6 +196,7 @@ export class PeerLink {
     if (outcome.send !== null) connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
+      sender.traffic = this.#options.traffic?.with(outcome.peer.nodeId) ?? null
       this.#enter({ ...outcome, connection, sender })
       this.#backoffMs = backoffMsMin
       this.refusal = null
@@ -199,12 +215,17 @@ export class PeerLink {
     this.#options.events.onHeard()
     let frames: Frame[]
     try {
-      frames = decodeLinkMessage(message, (id) => this.#complete(id, lost))
+      frames = decodeLinkMessage(message, (id) => this.#complete(id, lost), this.#countResponse)
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.reconnect(`malformed message: ${thrown.message}`)
     }
     for (const { id, body } of frames) this.#complete(id, isRequest(body) ? lost : body)
+  }
+
+  readonly #countResponse = (id: number, bytes: number): void => {
+    const counts = this.#pending.get(id)?.counts
+    if (counts !== undefined) counts.responseBytes += bytes
   }
 
   /** Ignores late and duplicate responses. */

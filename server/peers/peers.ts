@@ -12,10 +12,11 @@ import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
-import type { Outcome } from './peer-link.ts'
+import type { Outcome, SendOptions } from './peer-link.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
+import { Traffic } from './traffic.ts'
 
 interface PeersOptions {
   readonly self: SelfDescription
@@ -45,6 +46,7 @@ const awaitedMsMax = 30_000
 
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
 export class Peers {
+  readonly traffic = new Traffic()
   readonly #options: PeersOptions
   readonly #cluster: ClusterState
   readonly #handshake: AcceptorHandshakeOptions
@@ -73,6 +75,7 @@ export class Peers {
       ...shared,
       handshake: this.#handshake,
       refusals: this.#refusals,
+      traffic: this.traffic,
       epoch: () => cluster.ring.epoch,
       hasDialedIn: (id) => [...this.#accepted].some(({ peer }) => peer?.nodeId === id),
       onLinked: (id, remote) => this.#onLinked(id, remote)
@@ -94,6 +97,7 @@ export class Peers {
       handshake: this.#handshake,
       timers,
       handle: handler.handle,
+      traffic: this.traffic,
       epoch: () => this.#cluster.ring.epoch,
       onReady: (acceptor, peer) => {
         this.#accepted.add(acceptor)
@@ -126,11 +130,12 @@ export class Peers {
     channel: ports.Channel,
     body: Request,
     timeoutMs: number,
-    callback: (outcome: Outcome) => void
+    callback: (outcome: Outcome) => void,
+    options?: SendOptions
   ): void {
     const remote = this.#ifUp(id)
     if (remote === undefined) callback({ kind: 'noResponse', reason: 'unreachable' })
-    else remote[channel].request(body, timeoutMs, callback)
+    else remote[channel].request(body, timeoutMs, callback, options)
   }
 
   /** Whether a small request to the peer would share its message with earlier ones. */

@@ -1,3 +1,4 @@
+import type { RequestCounts } from '../../peers/traffic.ts'
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
 
@@ -18,5 +19,36 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
       () => [50, 95, 99].map((p) => [String(p), latency.percentileMs(p / 100) / 1000]),
       'percentile'
     ]
+  }
+}
+
+/** Samples with equal labels add up, so the peers of a region form one series. */
+export function trafficMetrics({ cluster, peers }: Node): MetricTable {
+  const byRegion = () =>
+    [...peers.traffic.byPeer].map(
+      ([id, traffic]) => [cluster.member(id)?.region ?? '', traffic] as const
+    )
+  const byCause = (name: keyof RequestCounts) => () =>
+    byRegion().flatMap(([region, traffic]) =>
+      [...traffic.byCause].map(([cause, counts]) => [[cause, region], counts[name]] as const)
+    )
+  const sent = (name: 'messages' | 'bytes') => () =>
+    byRegion().map(([region, traffic]) => [region, traffic.sent[name]] as const)
+  return {
+    anneal_peer_requests_total: ['Requests to peers', byCause('requests'), 'cause', 'region'],
+    anneal_peer_request_bytes_total: [
+      'Bytes of requests to peers',
+      byCause('requestBytes'),
+      'cause',
+      'region'
+    ],
+    anneal_peer_response_bytes_total: [
+      'Bytes of responses from peers',
+      byCause('responseBytes'),
+      'cause',
+      'region'
+    ],
+    anneal_peer_sent_messages_total: ['Messages sent to peers', sent('messages'), 'region'],
+    anneal_peer_sent_bytes_total: ['Bytes of messages sent to peers', sent('bytes'), 'region']
   }
 }

@@ -57,10 +57,17 @@ function createReadRepair({ selfId, local, peers, metrics }: CoordinatorContext)
       const { bucket, key } = objectKey
       const object = encodeObject(versions, 'whole')
       const request = { kind: 'replicate', bucket, key, object, synced: false } as const
-      peers.request(replica, 'bulk', request, repairTimeoutMs, (outcome) => {
-        if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
-        done(outcome.kind === 'acknowledged')
-      })
+      peers.request(
+        replica,
+        'bulk',
+        request,
+        repairTimeoutMs,
+        (outcome) => {
+          if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
+          done(outcome.kind === 'acknowledged')
+        },
+        { cause: 'read_repair' }
+      )
     }
   })
 }

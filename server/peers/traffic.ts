@@ -1,0 +1,69 @@
+import type { Request } from '../../wire/frames.ts'
+
+/** The usual cause of each kind of request. A caller may name another. */
+const causes = {
+  ping: 'heartbeat',
+  read: 'read',
+  listKeys: 'read',
+  replicate: 'write',
+  coordinate: 'write',
+  storeHint: 'hint',
+  antiEntropy: 'anti_entropy',
+  peerCheck: 'peer_check',
+  report: 'watermark',
+  gossip: 'metadata',
+  fetchBuckets: 'metadata',
+  askProgress: 'topology',
+  compareLeaves: 'topology'
+} as const satisfies Partial<Record<Request['kind'], string>>
+
+/** Why a request is sent. A metric label. */
+export type Cause = (typeof causes)[keyof typeof causes] | 'read_repair' | 'admin'
+
+export function causeOf({ kind }: Request): Cause {
+  const known: Partial<Record<string, Cause>> = causes
+  return known[kind] ?? 'admin'
+}
+
+/** The requests of one cause and their responses. Bytes are those of the frames. */
+export interface RequestCounts {
+  requests: number
+  requestBytes: number
+  responseBytes: number
+}
+
+/** Counts the traffic with one peer, over all connections since this process started. */
+export class PeerTraffic {
+  /** This node's own requests, so that a sum over all nodes has each frame once. */
+  readonly byCause = new Map<Cause, RequestCounts>()
+  /** All messages to the peer, with requests or with responses, as the transport gets them. */
+  readonly sent = { messages: 0, bytes: 0 }
+
+  /** Returns the counts to which the caller adds the response. */
+  countRequest(cause: Cause, bytes: number): RequestCounts {
+    let counts = this.byCause.get(cause)
+    if (counts === undefined) {
+      counts = { requests: 0, requestBytes: 0, responseBytes: 0 }
+      this.byCause.set(cause, counts)
+    }
+    counts.requests++
+    counts.requestBytes += bytes
+    return counts
+  }
+
+  countMessage(bytes: number): void {
+    this.sent.messages++
+    this.sent.bytes += bytes
+  }
+}
+
+/** The traffic of a node, by the id of the peer. */
+export class Traffic {
+  readonly byPeer = new Map<string, PeerTraffic>()
+
+  with(id: string): PeerTraffic {
+    const traffic = this.byPeer.get(id) ?? new PeerTraffic()
+    this.byPeer.set(id, traffic)
+    return traffic
+  }
+}
