@@ -22,6 +22,8 @@ export async function bundleServer(packageFolder: string): Promise<void> {
   await rm(server, { recursive: true, force: true })
   await mkdir(server, { recursive: true })
   await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
+  const switchProgram = 'ethernet_switch.py'
+  await cp(join(root, 'bench', 'network', switchProgram), join(server, switchProgram))
   await build({
     absWorkingDir: root,
     entryPoints: programs,

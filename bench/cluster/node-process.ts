@@ -18,6 +18,8 @@ export interface NodeProcessOptions {
   /** The flags of `anneal start`, by name. */
   readonly flags: Readonly<Record<'id' | 'data' | 'http' | 'peer' | 'seeds', string>>
   readonly env: NodeJS.ProcessEnv
+  /** A command that replaces itself with the command in its further arguments. */
+  readonly launcher?: readonly string[]
   /** Receives each line of output. Without it, errors quote the last lines. */
   readonly onLine?: (line: string) => void
   /** Called if the process ends without `stop`. */
@@ -79,9 +81,10 @@ export class NodeProcess {
   }
 
   #spawn(): void {
-    const { program, flags, env, onLine, onCrash } = this.options
+    const { program, flags, env, launcher = [], onLine, onCrash } = this.options
     const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, value])
-    const child = spawn(process.execPath, [program, 'start', ...args], {
+    const [command = '', ...rest] = [...launcher, process.execPath, program, 'start', ...args]
+    const child = spawn(command, rest, {
       env: { ...env, ANNEAL_PARENT_PIPE: '1' }
     })
     const remember = (line: string): void => {

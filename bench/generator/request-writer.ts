@@ -1,3 +1,4 @@
+import { randomFillSync } from 'node:crypto'
 import { createRandom, keyName } from './keys.ts'
 
 /** Builds the requests of one connection. It reuses its buffers, so a request is valid only until the next call. */
@@ -24,6 +25,11 @@ export class RequestWriter {
   get(key: number): Buffer {
     this.#get.write(keyName(key), this.#keyAt, 'latin1')
     return this.#get
+  }
+
+  /** Replaces the value with new random bytes. */
+  renewValue(): void {
+    randomFillSync(this.#put, this.#valueAt)
   }
 
   /** Builds a write. An empty context makes it blind. */

@@ -18,6 +18,8 @@ export interface LoadPlan {
   readonly bucket: string
   readonly keys: KeySelection
   readonly valueBytes: number
+  /** Otherwise the values of a connection differ in four bytes, and a batch of them compresses. */
+  readonly distinctValues?: boolean
   readonly connections: number
   /** The number of this thread's first connection within the whole run. */
   readonly firstConnection?: number
@@ -137,6 +139,7 @@ class LoadRun {
       if (operation === 'get') return
       context = read.causalContext()
     }
+    if (this.#plan.distinctValues) requests.renewValue()
     const { status } = await connection.send(requests.put(key, context))
     if (status >= 400) throw new Error(`${status}`)
   }

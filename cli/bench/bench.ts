@@ -4,6 +4,7 @@ import type { Terminal } from '../common/terminal.ts'
 import { registerHintsBench } from './hints.ts'
 import { registerLoadBench } from './load.ts'
 import { registerMembersBench } from './members.ts'
+import { registerRegionsBench } from './regions.ts'
 import { registerRepairBench } from './repair.ts'
 
 export function registerBench(program: Command, terminal: Terminal): void {
@@ -15,4 +16,5 @@ export function registerBench(program: Command, terminal: Terminal): void {
   registerRepairBench(bench, terminal)
   registerHintsBench(bench, terminal)
   registerMembersBench(bench, terminal)
+  registerRegionsBench(bench, terminal)
 }

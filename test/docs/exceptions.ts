@@ -23,6 +23,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench repair', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench hints', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'ANNEAL_', why: long },
+  { page: 'docs/how-to/benchmark.md', command: 'sudo', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
   { page: 'docs/how-to/start-a-cluster.md', command: 'npx anneal start', why: started },
   { page: 'docs/how-to/operate.md', command: 'npm pack', why: packs },

@@ -1,6 +1,12 @@
+import {
+  addressesIn,
+  launcherIn,
+  Network,
+  type NetworkRules,
+  type Path
+} from '../../bench/network/network.ts'
 import type { Arena } from './arena.ts'
 import { writeLargeValues } from './large-values.ts'
-import { addressesIn, launcherIn, Network, type NetworkRules, type Path } from './network.ts'
 import type { Scenario } from './scenario.ts'
 
 const nodes = 3

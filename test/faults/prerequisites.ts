@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
-import { runCommand, succeeds } from './command.ts'
+import { runCommand, succeeds } from '../../bench/network/command.ts'
+import { mayCreateNamespaces } from '../../bench/network/namespaces.ts'
 import type { Need } from './scenario.ts'
 
 /** For each prerequisite, its Debian package and a check. */
@@ -9,15 +10,6 @@ const programs: Partial<Record<Need, { package: string; isThere: () => Promise<b
   ext4: { package: 'e2fsprogs', isThere: () => succeeds('mkfs.ext4', '-V') },
   faketime: { package: 'libfaketime', isThere: async () => libfaketimePath() !== null }
 }
-
-const namespaceFlags = ['--mount', '--net', '--pid', '--fork', '--propagation', 'private']
-
-/** The arguments of `unshare`. */
-export const unshareArguments: readonly string[] = [
-  ...namespaceFlags,
-  '--kill-child',
-  '--mount-proc'
-]
 
 /** The path of libfaketime, or null if it is not installed. */
 export function libfaketimePath(): string | null {
@@ -48,7 +40,7 @@ export async function missingNeeds(
     }
   }
   if (!isRoot) return missing
-  if (needs.includes('namespaces') && !(await succeeds('unshare', ...unshareArguments, 'true'))) {
+  if (needs.includes('namespaces') && !(await mayCreateNamespaces())) {
     missing.set('namespaces', 'the kernel or the container refuses namespaces (unshare)')
   }
   if (needs.includes('tun') && !existsSync('/dev/net/tun')) {

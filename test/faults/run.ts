@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { runInNamespaces, settleInNamespaces } from '../../bench/network/namespaces.ts'
 import { type CommandLine, parseCommandLine } from './command-line.ts'
-import { runInNamespaces, settleInNamespaces } from './namespace-run.ts'
 import { missingNeeds } from './prerequisites.ts'
 import { isAsItShould, renderTable, type ScenarioResult } from './result-table.ts'
 import type { Scenario } from './scenario.ts'
@@ -30,7 +30,6 @@ async function main(): Promise<number> {
   const chosen = scenarios.filter(({ name }) => only.length === 0 || only.includes(name))
   if (inside !== null) {
     await settleInNamespaces()
-    process.stdin.once('close', () => process.exit(interruptedCode)).resume()
     return runAll(chosen, commandLine, inside)
   }
   const directory = mkdtempSync(join(tmpdir(), 'anneal-faults-'))
@@ -39,7 +38,8 @@ async function main(): Promise<number> {
       ['namespaces', ...new Set(chosen.flatMap(({ needs }) => needs))],
       console.log
     )
-    if (!missing.has('namespaces')) return await runInNamespaces(args, directory)
+    if (!missing.has('namespaces'))
+      return await runInNamespaces(import.meta.filename, [...args, '--inside', directory])
     endWithSignals(directory)
     return await runAll(chosen, commandLine, directory)
   } finally {

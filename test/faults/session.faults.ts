@@ -1,7 +1,7 @@
+import { addressesIn, launcherIn, Network, type NetworkRules } from '../../bench/network/network.ts'
 import type { Arena } from './arena.ts'
 import { BulkKeys } from './bulk-keys.ts'
 import type { LaunchedProcess } from './launched-process.ts'
-import { addressesIn, launcherIn, Network, type NetworkRules } from './network.ts'
 import { type SessionSeen, sessionsOf } from './node-admin.ts'
 import type { Scenario } from './scenario.ts'
 

@@ -4,7 +4,7 @@ Kernels do not always have netem, and this needs nothing but TAP. Usage: etherne
 Each JSON line on stdin replaces all rules. The switch prints "ok" once they apply:
   {"cut": [[from, to], ...], "slow": [[from, to], ...], "delayMs": 200, "jitterMs": 50, "loss": 0.05,
    "reorders": false, "bytesPerSecond": 250000, "queueMs": 500, "frameBytesMax": 1200}
-Ports are numbers, in the order of the devices. What is slow passes at the given rate from one port to another, is lost
+Ports are numbered from 1, in the order of the devices. What is slow passes at the given rate from one port to another, is lost
 where it would wait longer than that for its turn, and where it is larger than the largest frame. Jitter
 reorders what passes from one port to another only where it is told to.
 """
@@ -35,7 +35,7 @@ def open_tap(name):
 
 class Switch:
     def __init__(self, names):
-        self.ports = [open_tap(name) for name in names]
+        self.ports = {number: open_tap(name) for number, name in enumerate(names, 1)}
         self.learned = {}
         self.waiting = []
         self.sequence = 0
@@ -61,7 +61,7 @@ class Switch:
             return
         self.learned[frame[6:12]] = source
         target = self.learned.get(frame[0:6])
-        targets = range(len(self.ports)) if target is None else [target]
+        targets = self.ports if target is None else [target]
         for port in targets:
             if port != source:
                 self.forward(source, port, frame)
@@ -103,10 +103,10 @@ class Switch:
         return max(0, self.waiting[0][0] - time.monotonic()) if self.waiting else None
 
     def run(self):
-        numbers = {descriptor: number for number, descriptor in enumerate(self.ports)}
+        numbers = {descriptor: number for number, descriptor in self.ports.items()}
         print("ok", flush=True)
         while True:
-            readable, _, _ = select.select([sys.stdin, *self.ports], [], [], self.timeout())
+            readable, _, _ = select.select([sys.stdin, *numbers], [], [], self.timeout())
             self.send_due()
             for descriptor in readable:
                 if descriptor is not sys.stdin:
