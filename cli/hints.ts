@@ -4,24 +4,24 @@ import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { showDuration } from './common/format.ts'
-import { askDataHolders, type Reply, replyTable } from './common/members.ts'
 import type { Paint, Terminal } from './common/terminal.ts'
+import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
 
 export function registerHints(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'hints', {
     summary: 'show the writes that wait for unreachable nodes',
-    details: 'The exit code is 3 if a member does not answer.',
+    details: 'The exit code is 3 if a member is down.',
     examples: ['hints', 'hints --json']
   })
-  clusterAction(command, terminal, async ({ client, print }) => {
-    const replies = await askDataHolders(client, (member) => member.hints())
+  clusterAction(command, terminal, async (invocation) => {
+    const replies = await askDataHolders(invocation, (member) => member.hints())
     const nodes = replies.map(({ member, answer, failure }) => ({
       node: member.id,
       hints: answer,
       failure
     }))
-    await print({ nodes }, (paint) => formatHints(replies, paint))
-    if (replies.some(({ answer }) => answer === null)) throw new CliExit(exitCodes.degraded)
+    await invocation.print({ nodes }, (paint) => formatHints(replies, paint))
+    if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   })
 }
 

@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
-import { AnnealClientError, type MemberStatus, type QuarantineEntry } from '../client/index.ts'
+import { type AnnealClient, AnnealClientError, type QuarantineEntry } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
-import { askDataHolders, memberClient, type Reply, replyTable } from './common/members.ts'
 import type { Terminal } from './common/terminal.ts'
+import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
 
 const actions = [
   {
@@ -13,13 +13,13 @@ const actions = [
     done: 'restored',
     summary: 'store quarantined versions again, as new writes',
     laterStep:
-      'once all are up, drop their copies of the restored versions; do not restore them twice'
+      'once all can be reached, drop their copies of the restored versions; do not restore them twice'
   },
   {
     name: 'drop',
     done: 'dropped',
     summary: 'delete quarantined versions permanently on all nodes',
-    laterStep: 'repeat this once all are up'
+    laterStep: 'repeat this once all can be reached'
   }
 ] as const
 
@@ -28,13 +28,15 @@ const versionErrors = ['precondition_failed', 'bad_request', 'too_many_siblings'
 const exampleId = '0123456789abcdef0123456789abcdef'
 
 type Selection = Invocation<{ readonly all?: boolean; readonly from?: string }>
-type Version = QuarantineEntry & { readonly holders: MemberStatus[] }
+type Version = QuarantineEntry & {
+  readonly holders: { readonly id: string; readonly client: AnnealClient }[]
+}
 
 export function registerQuarantine(program: Command, terminal: Terminal): void {
   const quarantine = addCommand(program, 'quarantine', {
     summary: 'list, restore or drop resurrected versions',
     details:
-      'A node quarantines a version that reappears after all replicas have deleted it. The exit code is 3 if a member does not answer.',
+      'A node quarantines a version that reappears after all replicas have deleted it. The exit code is 3 if a member is down.',
     examples: ['quarantine', `quarantine restore ${exampleId}`]
   })
   clusterAction(quarantine, terminal, list)
@@ -51,14 +53,14 @@ export function registerQuarantine(program: Command, terminal: Terminal): void {
   }
 }
 
-async function list({ client, print }: Invocation): Promise<void> {
-  const replies = await askDataHolders(client, (member) => member.quarantine())
+async function list(invocation: Invocation): Promise<void> {
+  const replies = await askDataHolders(invocation, (member) => member.quarantine())
   const nodes = replies.map(({ member, answer, failure }) => ({
     node: member.id,
     entries: answer,
     failure
   }))
-  await print({ nodes }, (paint) => {
+  await invocation.print({ nodes }, (paint) => {
     const rows = versionsOf(replies).map((version) => [
       version.id,
       `${version.bucket}/${version.key}`,
@@ -70,19 +72,20 @@ async function list({ client, print }: Invocation): Promise<void> {
     const head = ['id', 'key', 'came from', 'kept by', 'since', 'value']
     return replyTable(head, rows, replies, paint) || 'nothing is in quarantine\n'
   })
-  if (replies.some(({ answer }) => answer === null)) throw new CliExit(exitCodes.degraded)
+  if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
 }
 
 async function apply(
   { name, done, laterStep }: (typeof actions)[number],
-  { client, options, terminal, print }: Selection,
+  selection: Selection,
   ids: readonly string[]
 ): Promise<void> {
+  const { options, terminal, print } = selection
   const isBulk = options.all === true || options.from !== undefined
   if (isBulk === ids.length > 0) {
     throw new CliExit(exitCodes.usage, 'select versions either by id, or with --all or --from')
   }
-  const replies = await askDataHolders(client, (member) => member.quarantine())
+  const replies = await askDataHolders(selection, (member) => member.quarantine())
   const selected = versionsOf(replies).filter(({ id, from }) =>
     isBulk ? options.from === undefined || options.from === from : ids.includes(id)
   )
@@ -96,8 +99,8 @@ async function apply(
     try {
       // One holder restores the version and the others drop their copies.
       for (const [index, holder] of holders.entries()) {
-        if (name === 'restore' && index === 0) await memberClient(holder).restoreQuarantined(id)
-        else await memberClient(holder).dropQuarantined(id).catch(ignoreNotFound)
+        if (name === 'restore' && index === 0) await holder.client.restoreQuarantined(id)
+        else await holder.client.dropQuarantined(id).catch(ignoreNotFound)
       }
       versions.push({ id, nodes: holders.map((holder) => holder.id) })
       if (!options.json) await terminal.out(`${done} ${id}\n`)
@@ -112,7 +115,8 @@ async function apply(
   const silent = replies.filter(({ answer }) => answer === null).map(({ member }) => member.id)
   if (silent.length === 0) return
   const problem = `${silent.join(', ')} did not answer, and may have more to ${name}`
-  throw new CliExit(exitCodes.degraded, `${problem}: ${laterStep}`)
+  const exitCode = isDegraded(replies) ? exitCodes.degraded : exitCodes.failed
+  throw new CliExit(exitCode, `${problem}: ${laterStep}`)
 }
 
 function ignoreNotFound(error: AnnealClientError): void {
@@ -122,10 +126,11 @@ function ignoreNotFound(error: AnnealClientError): void {
 /** Lists each version once, with the members that hold it. */
 function versionsOf(replies: readonly Reply<readonly QuarantineEntry[]>[]): Version[] {
   const versions = new Map<string, Version>()
-  for (const { member, answer } of replies) {
-    for (const entry of answer ?? []) {
+  for (const reply of replies) {
+    if (reply.failure !== null) continue
+    for (const entry of reply.answer) {
       const version: Version = versions.get(entry.id) ?? { ...entry, holders: [] }
-      version.holders.push(member)
+      version.holders.push({ id: reply.member.id, client: reply.client })
       versions.set(entry.id, version)
     }
   }

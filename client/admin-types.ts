@@ -41,6 +41,13 @@ export interface ClusterStatus {
   readonly repair?: Readonly<Record<string, unknown>>
 }
 
+export interface NodeIdentity {
+  readonly node: string | null
+  /** A cluster has several ids if several nodes founded it. Empty for a release before 0.3. */
+  readonly clusterIds: readonly string[]
+  readonly epoch: string | null
+}
+
 export interface RingStatus {
   readonly epoch: string
   readonly partitions: readonly {

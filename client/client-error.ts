@@ -24,6 +24,8 @@ export class AnnealClientError extends Error {
   readonly problem: Problem
   /** False if the request certainly never reached a node. */
   readonly sent: boolean
+  /** Whether the call was a write that may have taken effect, or may still do so. */
+  mayBeApplied = false
 
   constructor(node: string, problem: Problem, sent: boolean, cause?: unknown) {
     super(problem.detail === '' ? problem.title : problem.detail, { cause })

@@ -3,6 +3,7 @@ import type {
   ClusterStatus,
   HintBacklog,
   KeyStatus,
+  NodeIdentity,
   QuarantineEntry,
   RepairOptions,
   RepairRunStatus,
@@ -40,6 +41,20 @@ export class AnnealClient extends DataClient {
   ): Promise<BucketProperties> {
     const path = `/buckets/${segment('bucket', bucket)}`
     return this.#bucket({ method: 'PUT', path, ...jsonBody(properties) })
+  }
+
+  /** Returns the ids of the node and its cluster, which may be missing from the response of another server. */
+  async identify(): Promise<NodeIdentity> {
+    const { headers } = await this.caller.call({
+      method: 'GET',
+      path: '/livez',
+      isAccepted: () => true
+    })
+    return {
+      node: headers.get('x-coordinator'),
+      clusterIds: headers.get('x-cluster-id')?.split(',') ?? [],
+      epoch: headers.get('x-ring-epoch')
+    }
   }
 
   async status(): Promise<ClusterStatus> {

@@ -34,6 +34,8 @@ export interface AnnealClientOptions {
   readonly nodes: readonly string[]
   /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
   readonly timeoutMs?: number
+  /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
+  readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
 }
 
 /** The calls that read and write keys. `AnnealClient` adds those of an operator. */
@@ -42,7 +44,12 @@ export class DataClient {
 
   /** Throws TypeError if `nodes` is empty or contains an invalid URL. */
   constructor(options: AnnealClientOptions) {
-    this.caller = new HttpCaller(options.nodes, options.timeoutMs ?? 10_000)
+    this.caller = new HttpCaller(options.nodes, options.timeoutMs ?? 10_000, options.moreNodes)
+  }
+
+  /** The base URLs of the nodes, in the order in which the next call tries them. */
+  get nodes(): readonly string[] {
+    return this.caller.nodes
   }
 
   async get(bucket: string, key: string, options: ReadOptions = {}): Promise<GetResult> {

@@ -61,41 +61,63 @@ function isObject<T>(value: unknown): value is T & object {
   return typeof value === 'object' && value !== null
 }
 
+type MoreNodes = () => Promise<readonly string[]>
+
 /** Sends calls to the preferred node and fails over to the others. */
 export class HttpCaller {
-  readonly #nodes: readonly string[]
+  #nodes: readonly string[]
   readonly #timeoutMs: number
+  readonly #moreNodes: MoreNodes | undefined
   #preferred = 0
 
-  constructor(nodes: readonly string[], timeoutMs: number) {
+  constructor(nodes: readonly string[], timeoutMs: number, moreNodes?: MoreNodes) {
     if (nodes.length === 0) throw new TypeError('nodes is empty; pass at least one URL')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#nodes = nodes.map(baseUrl)
     this.#timeoutMs = timeoutMs
+    this.#moreNodes = moreNodes
+  }
+
+  /** The base URLs, from the preferred one on. */
+  get nodes(): readonly string[] {
+    return [...this.#nodes.slice(this.#preferred), ...this.#nodes.slice(0, this.#preferred)]
   }
 
   async call(call: Call): Promise<Answer> {
     const deadlineMs = performance.now() + this.#totalTimeoutMs(call)
-    let asked = this.#preferred
+    const tried = new Set<string>()
+    const untried = () => this.nodes.find((node) => !tried.has(node))
     let refusal: AnnealClientError | null = null
-    for (let others = this.#nodes.length - 1; ; others--) {
+    for (let asked = untried() ?? ''; ; ) {
+      tried.add(asked)
       const leftMs = deadlineMs - performance.now()
       try {
-        const timeoutMs = others > 0 && isRead(call) ? attemptTimeoutMs(leftMs, call) : leftMs
-        return await this.#callNode(this.#nodes[asked] ?? '', call, timeoutMs)
+        const isLast = untried() === undefined || !isRead(call)
+        return await this.#callNode(asked, call, isLast ? leftMs : attemptTimeoutMs(leftMs, call))
       } catch (thrown) {
-        const next = (asked + 1) % this.#nodes.length
+        if (!(thrown instanceof AnnealClientError)) throw thrown
+        thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
+        if (isUnavailable(thrown) && untried() === undefined) await this.#addNodes()
         // Later calls avoid this node, even if this call cannot be retried.
-        const isSilent = isUnavailable(thrown) || wasAborted(thrown)
-        if (isSilent && this.#preferred === asked) this.#preferred = next
-        if (!isUnavailable(thrown)) throw thrown
-        if (!mayRetry(call, thrown)) throw thrown
+        if (isUnavailable(thrown) || wasAborted(thrown)) this.#avoid(asked)
+        if (!isUnavailable(thrown) || thrown.mayBeApplied) throw thrown
         if (thrown.code !== 'unreachable') refusal = thrown
+        const next = untried()
         // A refusal by a node is more informative than a connection error.
-        if (others === 0 || performance.now() >= deadlineMs) throw refusal ?? thrown
+        if (next === undefined || performance.now() >= deadlineMs) throw refusal ?? thrown
         asked = next
       }
     }
+  }
+
+  #avoid(node: string): void {
+    if (this.#nodes[this.#preferred] !== node) return
+    this.#preferred = (this.#preferred + 1) % this.#nodes.length
+  }
+
+  async #addNodes(): Promise<void> {
+    const more = ((await this.#moreNodes?.()) ?? []).map(baseUrl)
+    this.#nodes = [...this.#nodes, ...more.filter((node) => !this.#nodes.includes(node))]
   }
 
   async #callNode(node: string, call: Call, timeoutMs: number): Promise<Answer> {
@@ -144,22 +166,20 @@ function isRead({ method, isRead }: Call): boolean {
   return isRead ?? (method === 'GET' || method === 'HEAD')
 }
 
-function isUnavailable(thrown: unknown): thrown is AnnealClientError {
-  if (!(thrown instanceof AnnealClientError)) return false
-  const { code, status } = thrown
+function isUnavailable({ code, status }: AnnealClientError): boolean {
   const codes = ['unreachable', 'not_ready', 'overloaded']
   return codes.includes(code) || (code === 'unexplained' && status === 503)
 }
 
 /** An abort counts against the node, because callers often use a signal as a shorter timeout. */
-function wasAborted(thrown: unknown): boolean {
-  return thrown instanceof AnnealClientError && thrown.code === 'aborted' && thrown.sent
+function wasAborted({ code, sent }: AnnealClientError): boolean {
+  return code === 'aborted' && sent
 }
 
-/** A bare 503 does not allow retrying a write: a proxy may send it after the node has applied the write. */
-function mayRetry(call: Call, { code, sent, problem }: AnnealClientError): boolean {
-  const wasNotApplied = code === 'not_ready' || problem['stored'] === false || !sent
-  return isRead(call) || wasNotApplied
+/** A bare 503 proves nothing: a proxy may send it after the node has applied the write. */
+function wasNotApplied({ code, status, sent, problem }: AnnealClientError): boolean {
+  const wasRefused = !clientCodes.has(code) && status >= 400 && status < 500 && status !== 429
+  return !sent || wasRefused || code === 'not_ready' || problem['stored'] === false
 }
 
 /** Normalizes a URL or `host:port`. Throws TypeError unless it is an HTTP or HTTPS URL. */

@@ -1,9 +1,7 @@
 import type { Command } from 'commander'
-import { AnnealClient } from '../../client/index.ts'
-import { CliExit, exitCodes } from './exit.ts'
+import type { AnnealClient } from '../../client/index.ts'
+import { Connection, defaultNode } from '../connection/connection.ts'
 import { json, type Paint, painter, type Terminal } from './terminal.ts'
-
-export const defaultNode = 'http://127.0.0.1:8801'
 
 interface Help {
   /** The line in the list of commands. As a sentence, it also starts the command's own help. */
@@ -36,27 +34,40 @@ interface ClusterOptions {
 /** The context of a command that talks to a cluster. */
 export interface Invocation<Options = object> {
   readonly client: AnnealClient
+  /** Reaches single members. */
+  readonly connection: Connection
   readonly options: Options & ClusterOptions
   readonly terminal: Terminal
   /** Prints the document if `--json` is set, otherwise the text. */
   print(document: unknown, text: (paint: Paint) => string): Promise<void>
 }
 
-/** Adds `--node` and `--json` to a command and sets its action. */
+/** Adds `--node` and `--json` to a command and sets its action. A command for one node never turns to a learned one. */
 export function clusterAction<Options>(
   command: Command,
   terminal: Terminal,
-  action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>
+  action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>,
+  { isForOneNode = false } = {}
 ): void {
   command
     .option('--node <url>', `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`)
     .option('--json', 'print one JSON document')
-    .action(() => {
+    .action(async () => {
       const options = optionsWithParent<Options & ClusterOptions>(command)
-      const client = connect(nodeUrls(options, terminal))
+      const nodes = nodeUrls(options, terminal)
+      const connection = new Connection(
+        nodes,
+        options.node === undefined && !isForOneNode,
+        terminal
+      )
+      const client = await connection.open()
       const print: Invocation['print'] = (document, text) =>
         terminal.out(options.json ? json(document) : text(painter(terminal)))
-      return action({ client, options, terminal, print }, ...command.args)
+      try {
+        await action({ client, connection, options, terminal, print }, ...command.args)
+      } finally {
+        await connection.close()
+      }
     })
 }
 
@@ -69,13 +80,4 @@ export function optionsWithParent<T extends object>(command: Command): T {
 
 export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'>): string[] {
   return (node ?? (env['ANNEAL_NODE'] || defaultNode)).split(',').map((url) => url.trim())
-}
-
-function connect(nodes: readonly string[]): AnnealClient {
-  try {
-    return new AnnealClient({ nodes })
-  } catch {
-    const problem = `${JSON.stringify(nodes.join(','))} is not the URL of a node`
-    throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)
-  }
 }

@@ -46,7 +46,9 @@ function exitCodeOf({ status, code }: AnnealClientError): ExitCode {
 
 function clientExit(error: AnnealClientError): CliExit {
   if (error.code === 'unreachable') {
-    const advice = 'is a node running there? (--node URL or ANNEAL_NODE names another)'
+    const advice = error.mayBeApplied
+      ? 'the request may have been applied, so it was not sent to another node'
+      : 'is a node running there? (--node URL or ANNEAL_NODE names others, with commas)'
     return new CliExit(exitCodes.failed, `${error.message}; ${advice}`)
   }
   return new CliExit(exitCodeOf(error), `${error.message} (${error.code})`)

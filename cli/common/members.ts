@@ -1,6 +1,4 @@
 import { AnnealClient, AnnealClientError, type MemberStatus } from '../../client/index.ts'
-import { printable, table } from './format.ts'
-import type { Paint } from './terminal.ts'
 
 /** A member's answer, or the reason why there is none. */
 export interface Reply<T> {
@@ -33,29 +31,4 @@ export function askMembers<T>(
     }
   }
   return Promise.all(members.filter(({ state }) => state !== 'removed').map(askOne))
-}
-
-/** Asks the members that may hold data. An unreachable node that waits to join holds none and is omitted. */
-export async function askDataHolders<T>(
-  entry: AnnealClient,
-  ask: (client: AnnealClient) => Promise<T>
-): Promise<Reply<T>[]> {
-  const { cluster } = await entry.status()
-  const replies = await askMembers(cluster.members, (member) => ask(memberClient(member)))
-  return replies.filter(({ member, failure }) => failure === null || !isWaiting(member))
-}
-
-/** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */
-export function replyTable(
-  head: readonly string[],
-  rows: readonly string[][],
-  replies: readonly Reply<unknown>[],
-  paint: Paint
-): string {
-  const failures = replies
-    .filter(({ failure }) => failure !== null)
-    .map(({ member, failure }) => printable(`${member.id} does not answer: ${failure}`))
-    .map((line) => `${paint('bad', line)}\n`)
-  const escaped = rows.map((row) => row.map(printable))
-  return (rows.length === 0 ? '' : table(head, escaped)) + failures.join('')
 }

@@ -10,6 +10,7 @@ import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { requireFree } from '../common/free-ports.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import { onStopSignal, type Terminal } from '../common/terminal.ts'
+import { Connection } from '../connection/connection.ts'
 import { DemoActions } from './actions.ts'
 import { DemoCluster } from './cluster.ts'
 import { registerDemoCommands } from './commands.ts'
@@ -62,6 +63,7 @@ async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> 
     const cluster = new DemoCluster(options, directory, terminal, signal)
     cleanups.push(() => cluster.stop())
     await cluster.start(cluster.nodes)
+    await rememberMembers(options, terminal)
     const actions = new DemoActions(cluster)
     cleanups.push(await controlBySocket(actions, options.httpPort, terminal))
     const hasKeys = hasKeyboard(terminal)
@@ -78,6 +80,13 @@ async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> 
     stop()
     for (const cleanup of cleanups.reverse()) await cleanup()
   }
+}
+
+/** Lets the first command find the other nodes, even if the first node is killed before it. */
+async function rememberMembers({ httpPort }: DemoOptions, terminal: Terminal): Promise<void> {
+  const connection = new Connection([`http://127.0.0.1:${httpPort}`], true, terminal)
+  await connection.open()
+  await connection.close()
 }
 
 /** Reports an unusable directory once, instead of once for each node. */

@@ -13,10 +13,15 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
       summary: `${name} background repair on one node`,
       examples: [`repair ${name} --node http://127.0.0.1:8802`]
     })
-    clusterAction(command, terminal, async ({ client, print }) => {
-      const background = await client.switchRepair(name)
-      await print(background, (paint) => `${formatBackground(background, paint)}\n`)
-    })
+    clusterAction(
+      command,
+      terminal,
+      async ({ client, print }) => {
+        const background = await client.switchRepair(name)
+        await print(background, (paint) => `${formatBackground(background, paint)}\n`)
+      },
+      { isForOneNode: true }
+    )
   }
   const status = addCommand(repair, 'status', {
     summary: "show a node's repair activity and when it was last verified",
@@ -30,10 +35,15 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
     summary: 'cancel a running repair',
     examples: ['repair cancel 5f0c2a9b1d3e4f60']
   }).argument('<id>', 'the id of the repair, from `anneal repair status --json`')
-  clusterAction(cancel, terminal, async ({ client, print }, id) => {
-    const run = await client.cancelRepair(id)
-    await print(run, () => `${runSummary(run)}\n`)
-  })
+  clusterAction(
+    cancel,
+    terminal,
+    async ({ client, print }, id) => {
+      const run = await client.cancelRepair(id)
+      await print(run, () => `${runSummary(run)}\n`)
+    },
+    { isForOneNode: true }
+  )
 }
 
 function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): string {

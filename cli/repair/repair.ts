@@ -1,12 +1,11 @@
 import type { Command } from 'commander'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation, nodeUrls } from '../common/command.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { memberClient } from '../common/members.ts'
 import { wholeNumber } from '../common/options.ts'
-import { isStyled, json, painter, type Terminal } from '../common/terminal.ts'
-import { surveyCluster } from '../status/report.ts'
+import { isStyled, type Terminal } from '../common/terminal.ts'
+import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
 import { followRepair, progressBar, progressLine, runSummary } from './progress.ts'
 
@@ -26,9 +25,8 @@ export function registerRepair(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'repair', {
     summary: 'compare replicas and repair their differences',
     details:
-      'One node compares its partitions with the other replicas and repairs both sides. The repair continues after Ctrl-C. ' +
-      'If stdout is not a terminal, the result is always JSON.\n\n' +
-      'The exit code is 1 if the repair fails, and 3 if members are unreachable.',
+      'One node compares its partitions with the other replicas and repairs both sides. The repair continues after Ctrl-C.\n\n' +
+      'The exit code is 1 if the repair fails, and 3 if members are down.',
     examples: ['repair', 'repair --full --partition 17', 'repair pause', 'repair status --json']
   })
     .option('--full', 'recompute the trees from the rows first, on both sides')
@@ -41,26 +39,27 @@ export function registerRepair(program: Command, terminal: Terminal): void {
 }
 
 async function repair(invocation: Repair): Promise<void> {
-  const { client, options, terminal } = invocation
+  const { client, options, print } = invocation
   const runs: (RepairRunStatus & { readonly node?: string })[] = []
-  if (options.all) {
-    const { replies } = await surveyCluster(client)
-    for (const { member } of replies.filter(({ answer }) => answer !== null)) {
-      const run = await repairNode(memberClient(member, 10_000), member.http, invocation)
-      runs.push({ node: member.id, ...run })
-    }
-  } else {
-    runs.push(await repairNode(client, nodeUrls(options, terminal).join(','), invocation))
+  const replies = options.all ? await askDataHolders(invocation, (one) => one.identify()) : []
+  for (const reply of replies) {
+    if (reply.failure !== null) continue
+    runs.push({ node: reply.member.id, ...(await repairNode(reply.client, invocation)) })
   }
-  const summaries = runs.map((run) => {
-    const text = painter(terminal)(outcomeOf(run) === 'ok' ? 'good' : 'bad', runSummary(run))
-    return run.node === undefined ? `${text}\n` : `${printable(run.node)}: ${text}\n`
+  if (!options.all) runs.push(await repairNode(client, invocation))
+  await print(options.all ? { runs } : runs[0], (paint) => {
+    const summaries = runs.map((run) => {
+      const text = paint(outcomeOf(run) === 'ok' ? 'good' : 'bad', runSummary(run))
+      return run.node === undefined ? `${text}\n` : `${printable(run.node)}: ${text}\n`
+    })
+    return summaries.join('') + showFailures(replies, paint)
   })
-  const isText = terminal.isInteractive && !options.json
-  await terminal.out(isText ? summaries.join('') : json(options.all ? { runs } : runs[0]))
   const outcomes = runs.map(outcomeOf)
   if (outcomes.includes('failed')) throw new CliExit(exitCodes.failed)
-  if (outcomes.includes('degraded')) throw new CliExit(exitCodes.degraded)
+  if (outcomes.includes('degraded') || isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+  const left = replies.filter(({ failure }) => failure !== null).map(({ member }) => member.id)
+  if (left.length > 0)
+    throw new CliExit(exitCodes.failed, printable(`no repair ran on ${left.join(', ')}`))
 }
 
 /** A repair that failed with unreachable members counts as a degraded cluster. */
@@ -70,12 +69,15 @@ function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes 
 }
 
 /** Starts a repair and shows its progress until it ends or the user presses Ctrl-C. */
-async function repairNode(client: AnnealClient, url: string, { options, terminal }: Repair) {
-  const id = await client.startRepair({
+async function repairNode(entry: AnnealClient, { connection, options, terminal }: Repair) {
+  const id = await entry.startRepair({
     mode: options.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
     ...(options.partition && { partitions: options.partition })
   })
+  // Only the node that runs the repair knows its id.
+  const nodes = entry.nodes.slice(0, 1)
+  const client = connection.clientFor({ nodes })
   const hasBar = isStyled(terminal) && !options.json
   const interruption = new AbortController()
   const interrupt = () => interruption.abort()
@@ -90,6 +92,6 @@ async function repairNode(client: AnnealClient, url: string, { options, terminal
   }).finally(() => process.off('SIGINT', interrupt))
   if (last.state !== 'running') return last
   if (hasBar) await terminal.out('\n')
-  const cancel = `anneal repair cancel ${id} --node ${url}`
+  const cancel = `anneal repair cancel ${id} --node ${nodes.join()}`
   throw new CliExit(exitCodes.failed, `the repair continues; \`${cancel}\` stops it`)
 }

@@ -56,12 +56,13 @@ export async function startCluster(
       zone: '',
       region: '',
       state: absentState,
-      up: true
+      up: false
     })),
     { id: 'old', http: 'x:1', peer: 'x:1', zone: '', region: '', state: 'removed', up: false }
   ]
   for (const [index, member] of members.entries()) {
     const node = await startFakeNode(t, (request, response) => {
+      response.setHeader('x-coordinator', `n${index + 1}`)
       if (member.date !== undefined) response.setHeader('date', member.date.toUTCString())
       if (member.isBroken === true) return sendProblem(response, 500, 'internal')
       if (request.url === '/metrics' && member.metrics !== undefined) {

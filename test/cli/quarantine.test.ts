@@ -21,6 +21,7 @@ async function startNodes(
   for (const [index, entries] of kept.entries()) {
     const node = await startFakeNode(t, (request, response) => {
       const { method, url = '' } = request
+      response.setHeader('x-coordinator', `n${index + 1}`)
       if (url.startsWith('/admin/quarantine') && method === 'GET') {
         return sendJson(response, 200, entries)
       }
@@ -38,7 +39,7 @@ async function startNodes(
       }
       const members = [...urls, ...others].map((address, i) => ({
         ...{ id: `n${i + 1}`, http: address.replace('http://', ''), peer: 'p:1' },
-        ...{ zone: '', region: '', state: 'normal', up: true }
+        ...{ zone: '', region: '', state: 'normal', up: i < urls.length }
       }))
       sendJson(response, 200, {
         node: { id: `n${index + 1}`, version: '1', state: 'ready', uptimeSeconds: 1 },
@@ -75,7 +76,7 @@ test('the command warns that an unreachable member may hold more', async (t) => 
   const { url } = await startNodes(t, [deadAddress])
   const { stdout, stderr, exitCode } = await run(['quarantine', 'drop', '--all', '--node', url])
   assert.equal(stdout.match(/dropped/g)?.length, 3)
-  assert.match(stderr, /n3 did not answer.* repeat this once all are up/)
+  assert.match(stderr, /n3 did not answer.* repeat this once all can be reached/)
   assert.equal(exitCode, 3)
   const restored = await run(['quarantine', 'restore', 'a', '--node', url])
   assert.match(restored.stderr, /n3 did not answer.* drop their copies of the restored versions/)

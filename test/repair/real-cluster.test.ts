@@ -123,7 +123,7 @@ describe('repair of real processes', () => {
   it('is run and watched from the command line', async () => {
     const [first] = cluster.nodes
     assert.ok(first)
-    const { exitCode, stdout } = await runAnneal(['repair', '--all', '--node', first.url])
+    const { exitCode, stdout } = await runAnneal(['repair', '--all', '--json', '--node', first.url])
     assert.equal(exitCode, 0)
     const { runs } = JSON.parse(stdout.toString()) as { runs: RepairRunStatus[] }
     assert.deepEqual(

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { operation } from '../../../api/common.ts'
+import { operation, text } from '../../../api/common.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 
@@ -11,7 +11,16 @@ const plain = (description: string) => ({
 const querystring = Type.Object({
   verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' }))
 })
-const liveness = operation('health', 'Liveness probe', { 200: plain('The process is running') })
+/** These let a client check an address before it sends a token or data. */
+const headers = {
+  'X-Cluster-Id': text('The ids of the cluster, separated by commas'),
+  'X-Ring-Epoch': text('Changes with the members')
+}
+/** Keeps the header short. */
+const idsMax = 16
+const liveness = operation('health', 'Liveness probe', {
+  200: { ...plain('The process is running'), headers }
+})
 const readiness = operation('health', 'Readiness probe', {
   200: plain('The node serves data'),
   503: plain('The node is not ready; the checks say why')
@@ -20,9 +29,11 @@ const metrics = operation('health', 'Prometheus metrics', { 200: plain('The expo
 
 /** `/livez`, `/readyz` and `/metrics`. */
 export function registerHealthRoutes(app: App, node: Node): void {
-  app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) =>
-    reply.type('text/plain').send('ok\n')
-  )
+  app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) => {
+    const { identity, ring } = node.cluster
+    if (identity.ids.length > 0) reply.header('X-Cluster-Id', identity.ids.slice(0, idsMax).join())
+    return reply.header('X-Ring-Epoch', ring.epoch).type('text/plain').send('ok\n')
+  })
 
   app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
     const checks = node.readiness()

@@ -78,10 +78,11 @@ function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) 
 const untouched = { done: 0, total: 16 }
 const running = { state: 'running', finishedAt: null, underWay: 16, etaSeconds: 90 } as const
 
-test('repair waits for the end, and prints JSON if stdout is not a terminal', async (t) => {
+test('repair waits for the end, and prints JSON only with --json', async (t) => {
   const node = await startNode(t, [running, {}])
   const { exitCode, stdout, stderr } = await run([
     'repair',
+    '--json',
     '--full',
     '--dry-run',
     '--partition',
@@ -166,7 +167,7 @@ test('repair --watch prints progress on stderr', async (t) => {
   const { stdout, stderr } = await run(['repair', '--watch', '--node', node.url])
   assert.match(stderr, /^100 % .* 16\/16 partitions/m)
   assert.doesNotMatch(stderr, /\[#*\.*\]/, 'there are bars on a terminal only')
-  assert.equal(JSON.parse(stdout).state, 'done')
+  assert.match(stdout, /^repair done: /)
 })
 
 test('the exit code of repair says how it ended', async (t) => {
@@ -205,7 +206,7 @@ test('hints asks every member and names the unreachable ones', async (t) => {
         epoch: 'e',
         members: [
           { id: 'n1', ...member },
-          { id: 'n3', ...member, http: '127.0.0.1:2' }
+          { id: 'n3', ...member, http: '127.0.0.1:2', up: false }
         ]
       }
     })

@@ -1,0 +1,155 @@
+import { AnnealClient, type AnnealClientOptions, type NodeIdentity } from '../../client/index.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { printable } from '../common/format.ts'
+import type { Terminal } from '../common/terminal.ts'
+import {
+  fileOfKnownMembers,
+  type KnownMembers,
+  readKnownMembers,
+  writeKnownMembers
+} from './known-members.ts'
+
+export const defaultNode = 'http://127.0.0.1:8801'
+
+/** A node that takes longer to identify itself is tried last. */
+const probeTimeoutMs = 1500
+/** An address can change while the ring epoch stays the same. */
+const relearnAfterMs = 10 * 60_000
+
+type Member = KnownMembers['members'][number]
+
+interface Reached extends NodeIdentity {
+  readonly url: string
+}
+
+/**
+ * Finds the nodes that a command talks to (decision 0038). It uses the addresses that the user has given, and
+ * otherwise only an address that the cluster has named and at which the expected node of that cluster answers.
+ */
+export class Connection {
+  readonly #terminal: Terminal
+  readonly #given: readonly string[]
+  /** Null if the command must use only the given addresses. */
+  readonly #file: string | null
+  #known: KnownMembers | null
+  #learning: Promise<void> = Promise.resolve()
+  /** The given addresses that answer, for `reach`. */
+  #entries: Promise<Reached[]> | null = null
+
+  /** Errors: CliExit if an address is invalid. */
+  constructor(nodes: readonly string[], mayLearn: boolean, terminal: Terminal) {
+    this.#terminal = terminal
+    this.#given = parseNodes(nodes)
+    this.#file = mayLearn ? fileOfKnownMembers(this.#given[0] ?? '', terminal.env) : null
+    this.#known = this.#file === null ? null : readKnownMembers(this.#file)
+  }
+
+  /** Returns a client that starts at a node that answers. It may learn the members meanwhile, until `close`. */
+  async open(): Promise<AnnealClient> {
+    const given = this.#given
+    if (given.length === 1 && this.#file === null) return this.clientFor({ nodes: given })
+    const moreNodes = async () => (await this.#reachKnown()).map(({ url }) => url)
+    const first = await this.#firstOfGiven()
+    if (first !== null) this.#learning = this.#learn(first)
+    const entry = first ?? (await this.#reachKnown())[0]
+    if (entry === undefined) return this.clientFor({ nodes: given })
+    if (entry.url !== given[0] && entry.node !== null) {
+      const instead = printable(`${entry.node} at ${entry.url}`)
+      this.#terminal.err(`anneal: ${given[0]} does not answer; using ${instead}\n`)
+    }
+    return this.clientFor({
+      nodes: [entry.url, ...given.filter((url) => url !== entry.url)],
+      moreNodes
+    })
+  }
+
+  close(): Promise<void> {
+    return this.#learning
+  }
+
+  /** Returns a client with the user's credentials. Pass only the URLs of another client, or of `reach`. */
+  clientFor(options: AnnealClientOptions): AnnealClient {
+    return new AnnealClient(options)
+  }
+
+  /**
+   * Returns the URL at which a member answers: a given address, or else its advertised one. The advertised address
+   * may be unreachable from here, or lead to another server, although the member is up. The result is then null.
+   */
+  async reach(member: Member, clusterId: string | null): Promise<string | null> {
+    // An older release does not name its cluster.
+    const isMember = ({ node, clusterIds }: Reached) =>
+      node === member.id &&
+      (clusterId === null || clusterIds.length === 0 || clusterIds.includes(clusterId))
+    this.#entries ??= this.#probeAll(this.#given)
+    const advertised = this.#probeAll(this.#urlsOf(member))
+    const found = (await this.#entries).find(isMember) ?? (await advertised).find(isMember)
+    return found?.url ?? null
+  }
+
+  async #firstOfGiven(): Promise<Reached | null> {
+    for (const url of this.#given) {
+      const [reached] = await this.#probeAll([url])
+      if (reached !== undefined) return reached
+    }
+    return null
+  }
+
+  /** The remembered members that still answer. Another cluster may have taken their addresses since. */
+  async #reachKnown(): Promise<Reached[]> {
+    await this.#learning
+    const known = this.#known
+    if (known === null) return []
+    const urls = known.members.flatMap((member) => this.#urlsOf(member))
+    const reached = await this.#probeAll(urls.filter((url) => !this.#given.includes(url)))
+    return reached.filter(({ clusterIds }) =>
+      clusterIds.some((id) => known.clusterIds.includes(id))
+    )
+  }
+
+  async #learn({ url, clusterIds, epoch }: Reached): Promise<void> {
+    const known = this.#known
+    const isSame = known?.epoch === epoch && known.clusterIds.join() === clusterIds.join()
+    if (
+      this.#file === null ||
+      (isSame && Math.abs(Date.now() - known.learnedAtMs) < relearnAfterMs)
+    )
+      return
+    const status = await this.clientFor({ nodes: [url], timeoutMs: probeTimeoutMs })
+      .status()
+      .catch(() => null)
+    if (status === null && isSame) return
+    // If another cluster answers here now, the earlier one is forgotten even if the call has failed.
+    const members = (status?.cluster.members ?? []).map(({ id, http }) => ({ id, http }))
+    this.#known = { clusterIds, epoch, learnedAtMs: status === null ? 0 : Date.now(), members }
+    writeKnownMembers(this.#file, this.#known)
+  }
+
+  /** The advertised address as a URL. There is none if the user asked for HTTPS and it is not. */
+  #urlsOf({ http }: Member): string[] {
+    const isSecure = this.#given.some((url) => url.startsWith('https:'))
+    const url = URL.parse(http.includes('://') ? http : `${isSecure ? 'https' : 'http'}://${http}`)
+    return url?.protocol === 'https:' || (url?.protocol === 'http:' && !isSecure)
+      ? [url.origin]
+      : []
+  }
+
+  /** Asks the servers at these URLs who they are, and returns those that answer. This must never send a token. */
+  async #probeAll(urls: readonly string[]): Promise<Reached[]> {
+    const probe = (url: string) =>
+      new AnnealClient({ nodes: [url], timeoutMs: probeTimeoutMs }).identify().then(
+        (identity) => [{ ...identity, url }],
+        () => []
+      )
+    return (await Promise.all(urls.map(probe))).flat()
+  }
+}
+
+function parseNodes(nodes: readonly string[]): readonly string[] {
+  try {
+    return new AnnealClient({ nodes }).nodes
+  } catch {
+    const problem = `${JSON.stringify(nodes.join())} is not the URL of a node`
+    throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)
+  }
+}

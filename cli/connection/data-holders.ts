@@ -1,0 +1,91 @@
+/** Asks every member that may hold data, for the calls that concern one node: hints, quarantine and repair. */
+import { type AnnealClient, AnnealClientError, type MemberStatus } from '../../client/index.ts'
+import type { Invocation } from '../common/command.ts'
+import { printable, table } from '../common/format.ts'
+import type { Paint } from '../common/terminal.ts'
+
+/** A member's answer, or the reason why there is none. */
+export type Reply<T> = { readonly member: MemberStatus } & (
+  | { readonly answer: T; readonly client: AnnealClient; readonly failure: null }
+  | {
+      readonly answer: null
+      readonly failure: string
+      /** The member is up, but cannot be reached from this machine. That is no problem of the cluster. */
+      readonly isOutOfReach: boolean
+    }
+)
+
+/** Asks the members in parallel. A silent node that waits to join holds no data and is omitted. */
+export async function askDataHolders<T>(
+  { client: entry, connection }: Pick<Invocation, 'client' | 'connection'>,
+  ask: (client: AnnealClient) => Promise<T>
+): Promise<Reply<T>[]> {
+  const { node, cluster } = await entry.status()
+  const [entryUrl] = entry.nodes
+  const askOne = async (member: MemberStatus): Promise<Reply<T>> => {
+    const reached = await connection.reach(member, cluster.id ?? null)
+    const url = reached ?? (member.id === node.id ? entryUrl : undefined)
+    if (url === undefined)
+      return { member, answer: null, failure: whyNotReached(member), isOutOfReach: member.up }
+    const client = connection.clientFor({ nodes: [url] })
+    try {
+      return { member, answer: await ask(client), client, failure: null }
+    } catch (thrown) {
+      // The other members would refuse the token too.
+      if (!(thrown instanceof AnnealClientError) || [401, 403].includes(thrown.status)) throw thrown
+      return {
+        member,
+        answer: null,
+        failure: `${member.id} does not answer: ${thrown.message}`,
+        isOutOfReach: false
+      }
+    }
+  }
+  const replies = await Promise.all(
+    cluster.members.filter(({ state }) => state !== 'removed').map(askOne)
+  )
+  // Older releases call a waiting node `joining`.
+  return replies.filter(
+    ({ member, failure }) => failure === null || !(member.waiting ?? member.state === 'joining')
+  )
+}
+
+function whyNotReached({ id, http, up }: MemberStatus): string {
+  if (!up) return `${id} does not answer: it is down`
+  return `${id} is up, but was not asked: ${http} does not lead to it from here; add an address that does to ANNEAL_NODE`
+}
+
+/** Whether a member is down or has failed. */
+export function isDegraded(replies: readonly Reply<unknown>[]): boolean {
+  return replies.some((reply) => reply.failure !== null && !reply.isOutOfReach)
+}
+
+/** One line for each member that did not answer. */
+export function showFailures(replies: readonly Reply<unknown>[], paint: Paint): string {
+  const lineOf = (reply: Reply<unknown>) =>
+    reply.failure === null
+      ? ''
+      : `${paint(reply.isOutOfReach ? 'warning' : 'bad', printable(reply.failure))}\n`
+  return replies.map(lineOf).join('')
+}
+
+/** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */
+export function replyTable(
+  head: readonly string[],
+  rows: readonly string[][],
+  replies: readonly Reply<unknown>[],
+  paint: Paint
+): string {
+  const failures = showFailures(replies, paint)
+  if (rows.length > 0)
+    return (
+      table(
+        head,
+        rows.map((row) => row.map(printable))
+      ) + failures
+    )
+  const asked = replies.filter(({ failure }) => failure === null).map(({ member }) => member.id)
+  return failures === '' || asked.length === 0
+    ? failures
+    : `none on ${printable(asked.join(', '))}\n${failures}`
+}
