@@ -25,6 +25,11 @@ if (args[0] === 'start' && process.getBuiltinModule('worker_threads').isMainThre
 } else {
   // Node.js does not strip types below node_modules, so an installed package runs the bundle.
   const isInstalled = import.meta.url.includes('/node_modules/')
+  if (!isInstalled) {
+    // The cache spares a checkout from stripping the types again at every start.
+    const cache = `${import.meta.dirname}/../node_modules/.cache/compiled`
+    process.getBuiltinModule('module').enableCompileCache(cache)
+  }
   import(isInstalled ? '../dist/server/main.js' : '../cli/main.ts').then(
     (cli) => cli.main(args),
     (error) => {

@@ -19,7 +19,8 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
   }
   try {
     requireUtf8(args)
-    await createProgram({ ...terminal, out }).parseAsync(args, { from: 'user' })
+    const program = await createProgram({ ...terminal, out }, args[0])
+    await program.parseAsync(args, { from: 'user' })
     return exitCodes.ok
   } catch (thrown) {
     const exit = exitFor(thrown)

@@ -1,25 +1,41 @@
 import { Command } from 'commander'
 import { packageVersion } from '../server/process/package-root.ts'
-import { registerBench } from './bench/bench.ts'
-import { registerBucket, registerBuckets } from './buckets.ts'
 import { addCommand } from './common/command.ts'
 import type { Terminal } from './common/terminal.ts'
-import { registerCompletion } from './completion/completion.ts'
-import { registerDemo } from './demo/demo.ts'
-import { registerDoctor } from './doctor/doctor.ts'
-import { registerGet } from './get.ts'
-import { registerHints } from './hints.ts'
-import { registerKey } from './key.ts'
-import { registerNode } from './node/node.ts'
-import { registerDelete, registerPut } from './put-delete.ts'
-import { registerQuarantine } from './quarantine.ts'
-import { registerRepair } from './repair/repair.ts'
-import { registerRing } from './ring.ts'
-import { registerStart } from './start.ts'
-import { registerStatus } from './status/status.ts'
 
-/** Builds the `anneal` command. Parsing throws CommanderError instead of exiting. */
-export function createProgram(terminal: Terminal): Command {
+type Register = (program: Command, terminal: Terminal) => void
+
+/** The commands, in the order of the help. Each is loaded on demand, because loading all takes longer than most run. */
+const commands: Readonly<Record<string, () => Promise<Register>>> = {
+  demo: async () => (await import('./demo/demo.ts')).registerDemo,
+  start: async () => (await import('./start.ts')).registerStart,
+  get: async () => (await import('./get.ts')).registerGet,
+  put: async () => (await import('./put-delete.ts')).registerPut,
+  delete: async () => (await import('./put-delete.ts')).registerDelete,
+  status: async () => (await import('./status/status.ts')).registerStatus,
+  ring: async () => (await import('./ring.ts')).registerRing,
+  node: async () => (await import('./node/node.ts')).registerNode,
+  key: async () => (await import('./key.ts')).registerKey,
+  buckets: async () => (await import('./buckets.ts')).registerBuckets,
+  bucket: async () => (await import('./buckets.ts')).registerBucket,
+  repair: async () => (await import('./repair/repair.ts')).registerRepair,
+  hints: async () => (await import('./hints.ts')).registerHints,
+  quarantine: async () => (await import('./quarantine.ts')).registerQuarantine,
+  doctor: async () => (await import('./doctor/doctor.ts')).registerDoctor,
+  completion: async () => (await import('./completion/completion.ts')).registerCompletion,
+  bench: async () => (await import('./bench/bench.ts')).registerBench
+}
+
+function commandsFor(firstArgument: string | undefined): (() => Promise<Register>)[] {
+  if (firstArgument === '--version') return []
+  const named = Object.entries(commands).find(
+    ([name]) => name === firstArgument && name !== 'completion'
+  )
+  return named === undefined ? Object.values(commands) : [named[1]]
+}
+
+/** Builds the `anneal` command, or the part that an argument needs. Parsing throws CommanderError instead of exiting. */
+export async function createProgram(terminal: Terminal, firstArgument?: string): Promise<Command> {
   const program = new Command('anneal')
     .description('A replicated key-value store that repairs itself.')
     .version(packageVersion)
@@ -34,23 +50,8 @@ export function createProgram(terminal: Terminal): Command {
     })
     .showHelpAfterError('(add --help for usage and an example)')
     .helpCommand(false)
-  registerDemo(program, terminal)
-  registerStart(program, terminal)
-  registerGet(program, terminal)
-  registerPut(program, terminal)
-  registerDelete(program, terminal)
-  registerStatus(program, terminal)
-  registerRing(program, terminal)
-  registerNode(program, terminal)
-  registerKey(program, terminal)
-  registerBuckets(program, terminal)
-  registerBucket(program, terminal)
-  registerRepair(program, terminal)
-  registerHints(program, terminal)
-  registerQuarantine(program, terminal)
-  registerDoctor(program, terminal)
-  registerCompletion(program, terminal)
-  registerBench(program, terminal)
+  const loading = commandsFor(firstArgument).map((load) => load())
+  for (const register of await Promise.all(loading)) register(program, terminal)
   for (const command of program.commands) refuseUnknownSubcommands(command)
   registerHelp(program)
   program.addHelpText(

@@ -33,6 +33,7 @@ COPY --from=dependencies /app/node_modules /app/node_modules
 COPY --from=build /app/package.json /app/LICENSE /app/node_modules/anneal/
 COPY --from=build /app/bin /app/node_modules/anneal/bin
 COPY --from=build /app/dist /app/node_modules/anneal/dist
+RUN ln -s /app/node_modules/anneal/bin/anneal.js /usr/local/bin/anneal
 # A new volume inherits the owner of its mount point.
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 

@@ -13,7 +13,7 @@ function flatten(command: Command, place: string[]): { command: Command; place: 
   ]
 }
 
-const tree = flatten(createProgram(blankTerminal), [])
+const tree = flatten(await createProgram(blankTerminal), [])
 
 /** Splits a line like a shell, dropping quotes and redirections. */
 function wordsOf(line: string): readonly string[] {
@@ -25,7 +25,7 @@ function wordsOf(line: string): readonly string[] {
 
 /** Parses and validates a command line without running it. */
 async function parse(args: readonly string[]): Promise<readonly string[]> {
-  const program = createProgram(blankTerminal)
+  const program = await createProgram(blankTerminal)
   let reached: readonly string[] = []
   const idle = (command: Command, place: readonly string[]): void => {
     if (

@@ -18,7 +18,7 @@ const describedElsewhere = new Set(['bench', 'help'])
 
 /** The help of the program and of every command, as Markdown. */
 export async function commandReference(): Promise<string> {
-  const program = createProgram(blankTerminal)
+  const program = await createProgram(blankTerminal)
   const commands = program.commands.filter((command) => !describedElsewhere.has(command.name()))
   return [helpBlock(program), ...commands.flatMap((command) => sectionsOf(command))].join('\n\n')
 }

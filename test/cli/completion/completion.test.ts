@@ -109,7 +109,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
   test(`${shell} is told every option of every command`, async (t) => {
     const { stdout } = await run(['completion', shell])
     const complete = await shellWithScript(t, shell)
-    const tree = commandTree(createProgram(blankTerminal))
+    const tree = commandTree(await createProgram(blankTerminal))
     assert.ok(tree.length > 20)
     for (const { path, options } of tree) {
       const place = path.split(' ').slice(1)

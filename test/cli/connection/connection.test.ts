@@ -15,13 +15,23 @@ async function startNodes(t: TestContext, advertise = (url: string) => new URL(u
     const id = `n${index + 1}`
     const node = await startFakeNode(t, ({ method, url }, response) => {
       const state = states[index]
-      if (state === 'dead' || (state === 'diesOnWrite' && method === 'PUT')) return response.destroy()
+      if (state === 'dead' || (state === 'diesOnWrite' && method === 'PUT'))
+        return response.destroy()
       const cluster = state === 'foreign' ? 'other' : 'ours'
-      response.setHeader('x-coordinator', id).setHeader('x-cluster-id', cluster).setHeader('x-ring-epoch', 'e')
+      response
+        .setHeader('x-coordinator', id)
+        .setHeader('x-cluster-id', cluster)
+        .setHeader('x-ring-epoch', 'e')
       if (url === '/admin/hints') return sendJson(response, 200, [])
-      if (url === '/admin/repair/pause') return sendJson(response, 200, { state: 'paused', reason: null })
+      if (url === '/admin/repair/pause')
+        return sendJson(response, 200, { state: 'paused', reason: null })
       if (url !== '/admin/status') return sendValue(response, id, 'c')
-      const members = urls.map((own, i) => ({ id: `n${i + 1}`, http: advertise(own), state: 'normal', up: true }))
+      const members = urls.map((own, i) => ({
+        id: `n${i + 1}`,
+        http: advertise(own),
+        state: 'normal',
+        up: true
+      }))
       sendJson(response, 200, { node: { id }, cluster: { id: cluster, members } })
     })
     urls.push(node.url)
@@ -29,7 +39,12 @@ async function startNodes(t: TestContext, advertise = (url: string) => new URL(u
   }
   const HOME = mkdtempSync(join(tmpdir(), 'anneal-home-'))
   t.after(() => rmSync(HOME, { recursive: true }))
-  return { states, urls, nodes, env: { HOME, ANNEAL_NODE: urls[0] ?? '', ANNEAL_TOKEN: 'id.secret' } }
+  return {
+    states,
+    urls,
+    nodes,
+    env: { HOME, ANNEAL_NODE: urls[0] ?? '', ANNEAL_TOKEN: 'id.secret' }
+  }
 }
 
 const get = ['get', 'b', 'k']
@@ -79,7 +94,10 @@ test('members that are up but out of reach are no problem of the cluster', async
   assert.equal(partial.exitCode, 0)
   assert.match(partial.stdout, /^none on n1\nn2 is up, but was not asked: .* ANNEAL_NODE\nn3 is up/)
   const whole = await run(['hints'], { env: { ...env, ANNEAL_NODE: urls.join() } })
-  assert.deepEqual([whole.exitCode, whole.stdout], [0, 'no hints: no node keeps writes for another\n'])
+  assert.deepEqual(
+    [whole.exitCode, whole.stdout],
+    [0, 'no hints: no node keeps writes for another\n']
+  )
 })
 
 test('a damaged or unwritable cache does no harm', async (t) => {
@@ -87,7 +105,12 @@ test('a damaged or unwritable cache does no harm', async (t) => {
   await run(get, { env })
   const folder = join(env.HOME, '.cache/anneal/members')
   const file = join(folder, readdirSync(folder)[0] ?? '')
-  for (const text of ['', 'null', '{"clusterIds":"x","members":[]}', '{"clusterIds":[],"members":[1]}']) {
+  for (const text of [
+    '',
+    'null',
+    '{"clusterIds":"x","members":[]}',
+    '{"clusterIds":[],"members":[1]}'
+  ]) {
     writeFileSync(file, text)
     assert.equal((await run(get, { env })).stdout, 'n1')
   }
