@@ -34,10 +34,11 @@ export const runSchema = Type.Object({
   dryRun: Type.Boolean(),
   reason,
   partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
   ...counts,
-  etaSeconds: nullable(Type.Number(), { description: 'Covers only the pairs under way' })
+  etaSeconds: nullable(Type.Number(), { description: 'null while there is no progress' })
 })
 
 const pair = Type.Object({

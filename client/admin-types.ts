@@ -123,13 +123,15 @@ export interface RepairRunStatus extends RepairCounts {
   readonly reason: string | null
   /** Counts (partition, peer) pairs. */
   readonly partitions: { readonly done: number; readonly total: number }
+  /** The estimated share of the work that is done, from 0 to 1. Release 0.2 omits it. */
+  readonly progress?: number
   /** The pairs that are being compared now. */
   readonly underWay: number
   /** Members that could not be reached. */
   readonly skipped: readonly string[]
   readonly startedAt: string
   readonly finishedAt: string | null
-  /** Estimated time left for the pairs in `underWay` only; null if unknown. */
+  /** The estimated time left; null while there is no progress. */
   readonly etaSeconds: number | null
 }
 

@@ -6,11 +6,9 @@ import { count, printable, showDuration } from '../common/format.ts'
 const barCells = 16
 const pollsPerSecond = 5
 const rateWindowMs = 3000
-/** Earlier estimates rest on too few messages. */
-const estimateAfterMs = 3000
 
 export interface Progress {
-  /** The completed fraction, from 0 to 1. It never decreases. */
+  /** The completed fraction, from 0 to 1. */
   readonly fraction: number
   readonly rowsPerSecond: number
 }
@@ -22,7 +20,7 @@ export async function followRepair(
   signal: AbortSignal,
   show: (run: RepairRunStatus, progress: Progress, isLineDue: boolean) => void
 ): Promise<RepairRunStatus> {
-  const progress = new RepairProgress(performance.now())
+  const progress = new RepairProgress()
   for (let poll = 1; ; poll++) {
     const run = await client.repairRun(id)
     show(run, progress.observe(run, performance.now()), poll % pollsPerSecond === 0)
@@ -31,17 +29,9 @@ export async function followRepair(
   }
 }
 
-/** Derives progress and rate from successive statuses of one repair. Times are monotonic milliseconds. */
+/** Derives the rate from successive statuses of one repair. Times are monotonic milliseconds. */
 export class RepairProgress {
-  /** The approximate start of the running sessions. */
-  #sinceMs: number
-  #done = 0
   #samples: readonly { readonly atMs: number; readonly rows: number }[] = []
-  #fraction = 0
-
-  constructor(startedAtMs: number) {
-    this.#sinceMs = startedAtMs
-  }
 
   observe(run: RepairRunStatus, nowMs: number): Progress {
     const rows = run.rowsSent + run.rowsReceived
@@ -50,31 +40,17 @@ export class RepairProgress {
     const [first] = this.#samples
     const elapsedMs = nowMs - (first?.atMs ?? nowMs)
     const rowsPerSecond = elapsedMs === 0 ? 0 : ((rows - (first?.rows ?? 0)) / elapsedMs) * 1000
-    if (run.partitions.done > this.#done) {
-      this.#done = run.partitions.done
-      this.#sinceMs = nowMs
-    }
-    this.#fraction = Math.max(this.#fraction, fractionOf(run, nowMs - this.#sinceMs))
-    return { fraction: this.#fraction, rowsPerSecond }
+    const { done, total } = run.partitions
+    return { fraction: run.progress ?? (total === 0 ? 1 : done / total), rowsPerSecond }
   }
 }
 
-/** Estimates running sessions by time, because their partitions all finish at about the same moment. */
-function fractionOf(run: RepairRunStatus, elapsedMs: number): number {
-  const { partitions, underWay, state, etaSeconds } = run
-  if (state === 'done' || partitions.total === 0) return 1
-  const hasEstimate = etaSeconds !== null && elapsedMs >= estimateAfterMs
-  const byTime = hasEstimate ? elapsedMs / (elapsedMs + etaSeconds * 1000) : 0
-  return Math.min(0.99, (partitions.done + underWay * byTime) / partitions.total)
-}
-
 export function progressLine(run: RepairRunStatus, { fraction, rowsPerSecond }: Progress): string {
-  const { partitions, underWay, etaSeconds: eta } = run
-  const atLeast = partitions.done + underWay < partitions.total ? 'at least ' : ''
+  const { partitions, etaSeconds: eta } = run
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(fraction * 100)).padStart(3)} %`,
-    ...(eta === null ? [] : [`${atLeast}${showDuration(Math.ceil(eta))} left`]),
+    ...(eta === null ? [] : [`${showDuration(Math.ceil(eta))} left`]),
     `${Math.round(rowsPerSecond)} rows/s`,
     `${partitions.done}/${partitions.total} partitions`,
     count(run.differences, 'difference')

@@ -45,6 +45,21 @@ export function addCounters(a: SessionCounters, b: SessionCounters): SessionCoun
   return total
 }
 
+/** How far a running session is with its partitions. */
+export interface SessionProgress {
+  /** The partitions whose trees were found to differ. */
+  readonly differing: ReadonlySet<number>
+  /** The partitions that were equal, or whose differences are handled. Their proofs may still be missing. */
+  readonly handled: ReadonlySet<number>
+  readonly recomputed: ReadonlySet<number>
+}
+
+export const noProgress: SessionProgress = {
+  differing: new Set(),
+  handled: new Set(),
+  recomputed: new Set()
+}
+
 /** The work on one partition. Partitions share the round trips of their session. */
 export interface Shipped {
   readonly differences: number

@@ -18,6 +18,8 @@ export interface LedgerStorage {
 export interface LedgerEntry extends LedgerRecord, Omit<PartitionOutcome, 'verdict'> {
   /** The result of the last session that compared the partition. */
   readonly last: 'equal' | 'differs' | 'unknown'
+  /** Wall clock; 0 if no session has left a difference since the node started. */
+  readonly lastDiffersMs: number
   readonly sessions: number
 }
 
@@ -31,6 +33,7 @@ const blank: Omit<LedgerEntry, 'partition'> = {
   lastEqualMs: null,
   priority: null,
   last: 'unknown',
+  lastDiffersMs: 0,
   reason: '',
   sessions: 0,
   ...nothingShipped
@@ -98,6 +101,7 @@ export class Ledger {
         lastEqualMs: verdict === 'equal' ? nowMs : before.lastEqualMs,
         priority: marks.has(partition) ? before.priority : null,
         last: wasCompared ? verdict : before.last,
+        lastDiffersMs: verdict === 'differs' ? nowMs : before.lastDiffersMs,
         reason,
         sessions: before.sessions + (wasCompared ? 1 : 0),
         differences: before.differences + outcome.differences,

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { RunningSession } from '../anti-entropy/initiator/initiator.ts'
-import { noCounters, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import { noCounters, noProgress, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
 
 export interface SessionRequest {
@@ -22,9 +22,13 @@ export interface OutgoingSessionsOptions {
   /** Fetches the members' reports, which bound what the next session can prove. Resolves with the silent members. */
   readonly refreshReports: () => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
+  readonly onSessionEnd?: (session: EndedSession) => void
 }
 
-type Session = Pick<RunningSession, 'counters' | 'cancel' | 'ended'>
+type Session = Pick<RunningSession, 'counters' | 'cancel' | 'ended'> &
+  Partial<Pick<RunningSession, 'progress'>>
+
+export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> & SessionOutcome
 
 interface Entry {
   readonly peer: string
@@ -32,6 +36,7 @@ interface Entry {
   readonly run: string | null
   /** Wall clock. */
   readonly startedAtMs: number
+  readonly request: SessionRequest
   readonly unfinished: Set<number>
   /** Null while the reports are being fetched. */
   session: Session | null
@@ -65,7 +70,8 @@ export class OutgoingSessions {
   get inFlight() {
     return [...this.#byPeer.values()].map(({ session, ...entry }) => ({
       ...entry,
-      counters: session?.counters ?? noCounters
+      counters: session?.counters ?? noCounters,
+      progress: () => session?.progress ?? noProgress
     }))
   }
 
@@ -85,6 +91,7 @@ export class OutgoingSessions {
       peer,
       run,
       startedAtMs: clock.now(),
+      request,
       unfinished: new Set(request.partitions),
       session: null,
       cancelReason: null
@@ -101,6 +108,7 @@ export class OutgoingSessions {
     this.#byPeer.delete(peer)
     onSettled(outcome.partitions)
     this.#onEnd(peer, outcome)
+    this.#options.onSessionEnd?.({ ...entry, ...outcome })
     return outcome
   }
 

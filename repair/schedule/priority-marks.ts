@@ -13,6 +13,8 @@ type Mark = (listeners: Listeners) => void
  * queued until `connect`.
  */
 export class PriorityMarks {
+  /** Since the node started. */
+  hasFoundDamage = false
   #listeners: Listeners | null = null
   #waiting: Mark[] = []
 
@@ -24,6 +26,7 @@ export class PriorityMarks {
 
   /** Rows of the partition are damaged, missing or stale, so its proofs no longer hold. */
   damaged(partition: number): void {
+    this.hasFoundDamage = true
     this.#notify(({ service, watermarks }) => {
       watermarks.markDamaged(partition)
       service.markPriority(partition, 'damage was found')

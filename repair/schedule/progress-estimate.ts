@@ -1,60 +1,90 @@
 import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
 
-/** Short enough to follow the governor, long enough to smooth over single messages. */
-const windowMs = 5000
-const samplesMax = 64
-/** The assumed cost of a row relative to a leaf, until the first row has been shipped. */
-const rowCostInLeaves = 0.4
-
-interface Sample {
-  readonly atMs: number
-  readonly leaves: number
-  readonly rows: number
+/** Work in units of one shipped row. */
+export interface Work {
+  readonly done: number
+  readonly left: number
 }
+
+/** What other work costs, relative to shipping a row. */
+export const costs = { leaf: 0.4, recomputedRow: 0.15, recomputedTree: 20 } as const
+
+/** The rate is the average over the whole repair, or over its last minute. */
+const windowMs = 60_000
+/** A longer time without progress is a wait. */
+const stalledMsMax = 5000
+const rateAfterMs = 300
+const samplesPerWindow = 64
+/** The last pass, which confirms that the partitions are equal. */
+const confirmSeconds = 0.3
+const confirmMsMax = 2000
+/** The fraction falls only if that much more work has turned up. */
+const setbackMin = 0.1
 
 /**
- * Estimates the remaining time of a repair from its recent rates. It assumes that unlisted leaves hold as many
- * differing rows as the listed ones. Times are monotonic.
+ * Measures the work of sessions. It assumes that unlisted leaves hold as many differing rows as the listed ones.
+ * `rowsQueued` are expected to differ in partitions that no session has examined yet.
  */
-export class ProgressEstimate {
-  #samples: readonly Sample[] = []
-  #leavesLeft = 0
-  #rowsLeft = 0
-
-  observe(counters: SessionCounters, nowMs: number): void {
-    const { leavesCompared, leavesToCompare, rowsSent, rowsReceived, rowsToShip } = counters
-    const rows = rowsSent + rowsReceived
-    const rowsPerLeaf = leavesCompared === 0 ? 1 : (rows + rowsToShip) / leavesCompared
-    this.#leavesLeft = leavesToCompare
-    this.#rowsLeft = rowsToShip + leavesToCompare * rowsPerLeaf
-    const last = this.#samples.at(-1)
-    if (last !== undefined && nowMs - last.atMs < windowMs / samplesMax) return
-    const samples = [...this.#samples, { atMs: nowMs, leaves: leavesCompared, rows }]
-    // Keep one sample from before the window, so that a slow run still has two.
-    const within = samples.findIndex(({ atMs }) => atMs >= nowMs - windowMs)
-    this.#samples = samples.slice(Math.max(0, Math.min(within - 1, samples.length - 2)))
-  }
-
-  /** Returns null if no work is known to remain, or if there was no recent progress. */
-  etaSeconds(nowMs: number): number | null {
-    if (this.#leavesLeft + this.#rowsLeft === 0) return null
-    const first = this.#samples[0]
-    const last = this.#samples.at(-1)
-    if (first === undefined || last === undefined) return null
-    const elapsedSeconds = (Math.max(nowMs, last.atMs) - first.atMs) / 1000
-    const leavesPerSecond = (last.leaves - first.leaves) / elapsedSeconds
-    const rowsPerSecond = (last.rows - first.rows) / elapsedSeconds
-    const leavesSeconds = timeFor(this.#leavesLeft, leavesPerSecond)
-    // Listing and shipping overlap, so the slower of the two decides.
-    if (rowsPerSecond > 0) return Math.max(leavesSeconds ?? 0, this.#rowsLeft / rowsPerSecond)
-    if (leavesSeconds === null) return null
-    const assumedRowsPerSecond = leavesPerSecond / rowCostInLeaves
-    const rowsSeconds = timeFor(this.#rowsLeft, assumedRowsPerSecond)
-    return rowsSeconds === null ? null : leavesSeconds + rowsSeconds
+export function workOf(counters: SessionCounters, dryRun: boolean, rowsQueued = 0): Work {
+  const { leavesCompared, leavesToCompare, differences, rowsToShip } = counters
+  const rows = dryRun ? differences : counters.rowsSent + counters.rowsReceived
+  const rowsPerLeaf = leavesCompared === 0 ? 1 : differences / leavesCompared
+  const leavesQueued = leavesCompared === 0 ? 0 : rowsQueued / Math.max(1, rowsPerLeaf)
+  const rowsLeft = rowsToShip + leavesToCompare * rowsPerLeaf + rowsQueued
+  return {
+    done: rows + leavesCompared * costs.leaf,
+    left: rowsLeft + (leavesToCompare + leavesQueued) * costs.leaf
   }
 }
 
-function timeFor(amount: number, perSecond: number): number | null {
-  if (amount === 0) return 0
-  return perSecond > 0 ? amount / perSecond : null
+/** Estimates how far a repair is, and its remaining time at the recent rate. Times are monotonic. */
+export class ProgressEstimate {
+  /** From 0 to 0.99. */
+  fraction = 0
+  readonly #startedMs: number
+  #samples: readonly { readonly atMs: number; readonly done: number }[]
+  #work: Work = { done: 0, left: 0 }
+  #advancedMs: number
+  #idleUntilMs: number
+
+  constructor(startedMs: number) {
+    this.#startedMs = startedMs
+    this.#advancedMs = startedMs
+    this.#idleUntilMs = startedMs
+    this.#samples = [{ atMs: startedMs, done: 0 }]
+  }
+
+  observe(work: Work, nowMs: number): void {
+    const { done, left } = work
+    if (done !== this.#work.done) this.#advancedMs = nowMs
+    this.#work = work
+    // The time before the first work went into waiting or into the trees, and says nothing about the rate.
+    if (done === 0) {
+      this.#idleUntilMs = nowMs
+      this.#samples = [{ atMs: nowMs, done }]
+      return
+    }
+    const treesMs = Math.min(stalledMsMax, this.#idleUntilMs - this.#startedMs)
+    const behind = done * (1 + treesMs / Math.max(rateAfterMs, nowMs - this.#idleUntilMs))
+    const fraction = Math.min(0.99, behind / (behind + left))
+    if (fraction > this.fraction || fraction < this.fraction - setbackMin) this.fraction = fraction
+    if (nowMs - (this.#samples.at(-1)?.atMs ?? 0) < windowMs / samplesPerWindow) return
+    const samples = [...this.#samples, { atMs: nowMs, done }]
+    // Keep one sample from before the window, so that a slow run still has two.
+    this.#samples = samples.slice(
+      Math.max(0, samples.findIndex(({ atMs }) => atMs >= nowMs - windowMs) - 1)
+    )
+  }
+
+  /** Returns null while the repair makes no progress. */
+  etaSeconds(nowMs: number): number | null {
+    const { done, left } = this.#work
+    const [first] = this.#samples
+    const stalledMsMin = left === 0 ? confirmMsMax : stalledMsMax
+    if (first === undefined || nowMs - this.#advancedMs > stalledMsMin) return null
+    const perSecond = ((done - first.done) * 1000) / (nowMs - first.atMs)
+    return perSecond > 0 && nowMs - first.atMs >= rateAfterMs
+      ? left / perSecond + confirmSeconds
+      : null
+  }
 }

@@ -3,10 +3,12 @@ import type { Clock, RandomSource } from '../../core/ports.ts'
 import {
   addCounters,
   noCounters,
+  noProgress,
   type SessionCounters,
-  type SessionOutcome
+  type SessionOutcome,
+  type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
-import { ProgressEstimate } from './progress-estimate.ts'
+import { costs, ProgressEstimate, type Work, workOf } from './progress-estimate.ts'
 
 export interface RepairRunOptions {
   readonly id: string
@@ -17,6 +19,8 @@ export interface RepairRunOptions {
   readonly peers: readonly { readonly id: string; readonly partitions: readonly number[] }[]
   /** Replicas that were unreachable when the run started. */
   readonly skipped: readonly string[]
+  readonly keysIn: (partition: number) => number
+  readonly onEnd?: (status: RunStatus) => void
   readonly clock: Clock
   readonly random: RandomSource
 }
@@ -36,7 +40,7 @@ export class RepairRun {
   readonly #options: RepairRunOptions
   readonly #startedAtMs: number
   readonly #work: readonly PeerWork[]
-  readonly #estimate = new ProgressEstimate()
+  readonly #estimate: ProgressEstimate
   #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
   #finishedAtMs: number | null = null
 
@@ -44,6 +48,7 @@ export class RepairRun {
     this.id = options.id
     this.#options = options
     this.#startedAtMs = options.clock.now()
+    this.#estimate = new ProgressEstimate(options.clock.monotonic())
     this.#work = options.peers.map(({ id, partitions }) => new PeerWork(options, id, partitions))
     this.update()
   }
@@ -59,7 +64,7 @@ export class RepairRun {
 
   /** Samples the progress, and ends the run if no peer is left. */
   update(): void {
-    this.#estimate.observe(this.#counters, this.#options.clock.monotonic())
+    this.#estimate.observe(this.#measure(), this.#options.clock.monotonic())
     if (this.unfinished.length > 0) return
     this.end(this.#work.every(({ remaining }) => remaining.size === 0) ? 'done' : 'failed')
   }
@@ -68,12 +73,15 @@ export class RepairRun {
     if (this.isOver) return
     this.#state = state
     this.#finishedAtMs = this.#options.clock.now()
+    this.#options.onEnd?.(this.status())
   }
 
   status() {
     const { id, mode, dryRun, skipped, peers, clock } = this.#options
     const total = peers.reduce((sum, { partitions }) => sum + partitions.length, 0)
     const left = this.#work.reduce((sum, { remaining }) => sum + remaining.size, 0)
+    const inSessions = this.unfinished.map(({ session }) => session?.partitions ?? 0)
+    const handled = this.unfinished.reduce((sum, work) => sum + work.handled, 0)
     const reasons = this.#work
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
       .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
@@ -85,15 +93,44 @@ export class RepairRun {
       /** Why the run failed or waits; otherwise empty. */
       reason: this.#state === 'cancelled' ? '' : reasons.join('; '),
       /** Counts pairs of a partition and a peer. */
-      partitions: { done: total - left, total },
-      underWay: this.unfinished.reduce((sum, { session }) => sum + (session?.partitions ?? 0), 0),
+      partitions: { done: total - Math.max(left - handled, Math.sign(left)), total },
+      progress: this.#state === 'done' ? 1 : this.#estimate.fraction,
+      underWay: inSessions.reduce((sum, each) => sum + each, 0) - handled,
       counters: this.#counters,
+      peers: peers.map((peer) => peer.id),
       skipped: [...skipped],
       startedAtMs: this.#startedAtMs,
       finishedAtMs: this.#finishedAtMs,
-      /** Covers only the running sessions: the differences with other peers are still unknown. */
       etaSeconds: this.isOver ? null : this.#estimate.etaSeconds(clock.monotonic())
     }
+  }
+
+  #measure(): Work {
+    const { done, left } = workOf(this.#counters, this.#options.dryRun, this.#rowsQueued())
+    const trees = this.#work.map((work) => work.recomputation)
+    return {
+      done: trees.reduce((sum, each) => sum + each.done, done),
+      left: trees.reduce((sum, each) => sum + each.left, left)
+    }
+  }
+
+  /** A lower bound for the partitions that no session has examined yet, from the replicas' numbers of keys. */
+  #rowsQueued(): number {
+    const { keysIn, dryRun } = this.#options
+    const isFetching = (partition: number) =>
+      this.#work.some(({ session }) => session?.progress.differing.has(partition))
+    const lacking = new Map<number, number>()
+    let rows = 0
+    for (const work of this.unfinished) {
+      for (const partition of work.unexamined) {
+        const [ours, theirs] = [keysIn(partition), work.keys[partition]]
+        if (theirs === undefined) continue
+        const most = Math.max(ours, ...this.#work.map(({ keys }) => keys[partition] ?? 0))
+        rows += dryRun ? Math.abs(ours - theirs) : most - theirs
+        if (!dryRun && !isFetching(partition)) lacking.set(partition, most - ours)
+      }
+    }
+    return lacking.values().reduce((sum, each) => sum + each, rows)
   }
 
   get #counters(): SessionCounters {
@@ -106,10 +143,15 @@ export class PeerWork {
   readonly peer: string
   readonly remaining: Set<number>
   /** The running session and the number of partitions it has not finished. */
-  session: { partitions: number; counters: SessionCounters } | null = null
+  session: { partitions: number; counters: SessionCounters; progress: SessionProgress } | null =
+    null
+  /** The peer's number of keys in each partition at the start of the run; empty if unknown. */
+  keys: readonly number[] = []
   reason = ''
   readonly #options: RepairRunOptions
   readonly #toRecompute: Set<number>
+  /** This node's number of keys in each partition that the run recomputes. */
+  readonly #treeSizes: ReadonlyMap<number, number>
   #finished = noCounters
   /** Sessions started since a partition last finished. */
   #attempts = 0
@@ -122,6 +164,7 @@ export class PeerWork {
     this.peer = peer
     this.remaining = new Set(partitions)
     this.#toRecompute = new Set(options.mode === 'full' ? partitions : [])
+    this.#treeSizes = new Map([...this.#toRecompute].map((id) => [id, options.keysIn(id)]))
     this.#lastUpMs = options.clock.monotonic()
   }
 
@@ -135,6 +178,29 @@ export class PeerWork {
 
   get counters(): SessionCounters {
     return addCounters(this.#finished, this.session?.counters ?? noCounters)
+  }
+
+  /** The number of remaining partitions that only wait for their confirmation. */
+  get handled(): number {
+    return this.remaining.intersection(this.#progress.handled).size
+  }
+
+  get unexamined(): ReadonlySet<number> {
+    return this.remaining.difference(this.#progress.handled).difference(this.#progress.differing)
+  }
+
+  get recomputation(): Work {
+    const work = { done: 0, left: 0 }
+    for (const [partition, ours] of this.#treeSizes) {
+      const keys = Math.max(ours, this.keys[partition] ?? 0)
+      const isLeft = this.#toRecompute.has(partition) && !this.#progress.recomputed.has(partition)
+      work[isLeft ? 'left' : 'done'] += costs.recomputedTree + keys * costs.recomputedRow
+    }
+    return work
+  }
+
+  get #progress(): SessionProgress {
+    return this.session?.progress ?? noProgress
   }
 
   /** Drops the partitions that the two nodes no longer share after a change of the members. */
@@ -155,7 +221,7 @@ export class PeerWork {
   /** Returns the request for a session over these of the remaining partitions. */
   start(partitions: readonly number[]) {
     const { dryRun } = this.#options
-    const session = { partitions: partitions.length, counters: noCounters }
+    const session = { partitions: partitions.length, counters: noCounters, progress: noProgress }
     this.session = session
     this.#attempts++
     const recompute = partitions.filter((partition) => this.#toRecompute.has(partition))

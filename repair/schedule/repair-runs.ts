@@ -6,7 +6,16 @@ import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
 import { type PeerFacts, waitingForSession } from './scheduler.ts'
 
-interface RepairRunsOptions {
+/** What the runs need from the node. */
+export interface RunPorts {
+  readonly keysIn: (partition: number) => number
+  /** Asks a peer for its number of keys in each partition. Empty if it does not answer. */
+  readonly keysOf?: (peer: string) => Promise<readonly number[]>
+  /** Called when a run starts and when it ends. */
+  readonly onRun?: (status: RunStatus) => void
+}
+
+interface RepairRunsOptions extends RunPorts {
   readonly clock: Clock
   readonly random: RandomSource
   readonly outgoing: OutgoingSessions
@@ -43,7 +52,7 @@ export class RepairRuns {
         `${runningMax} repairs are in progress on this node; wait for one to end, or cancel one`
       )
     }
-    const { clock, random, peers, wake } = this.#options
+    const { clock, random, peers, wake, keysIn, keysOf, onRun } = this.#options
     const wanted = request.partitions && new Set(request.partitions)
     const isWanted = (partition: number) => wanted?.has(partition) ?? true
     const replicas = peers()
@@ -54,6 +63,8 @@ export class RepairRuns {
       id: toHex(random.bytes(idBytes)),
       peers: replicas.filter(({ up }) => up),
       skipped: replicas.filter(({ up }) => !up).map(({ id }) => id),
+      keysIn,
+      onEnd: (status) => onRun?.(status),
       clock,
       random
     })
@@ -61,6 +72,12 @@ export class RepairRuns {
     for (const { id, isOver } of this.#runs.values()) {
       if (isOver && this.#runs.size > keptMax) this.#runs.delete(id)
     }
+    for (const work of run.unfinished) {
+      void keysOf?.(work.peer).then((keys) => {
+        work.keys = keys
+      })
+    }
+    if (!run.isOver) onRun?.(run.status())
     wake()
     return run.status()
   }
@@ -95,7 +112,10 @@ export class RepairRuns {
     for (const run of runs) {
       for (const work of run.unfinished) {
         const live = inFlight.find(({ peer }) => peer === work.peer)
-        if (work.session !== null && live !== undefined) work.session.counters = live.counters
+        if (work.session !== null && live !== undefined) {
+          work.session.counters = live.counters
+          work.session.progress = live.progress()
+        }
         const peer = peers.find(({ id }) => id === work.peer)
         work.keepOnly(peer?.partitions ?? [])
         work.observe(peer?.up === true)

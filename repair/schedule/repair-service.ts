@@ -7,13 +7,14 @@ import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessi
 import { Ledger, type LedgerStorage } from './ledger.ts'
 import type { PriorityReason } from './ledger-codec.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
-import { RepairRuns } from './repair-runs.ts'
+import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { type PeerFacts, Scheduler, type SchedulerOptions } from './scheduler.ts'
 import { SessionTotals } from './session-totals.ts'
 
 interface RepairServiceOptions
   extends SchedulerOptions,
     CatchUpOptions,
+    RunPorts,
     OutgoingSessionsOptions,
     IncomingSessionsOptions {
   readonly enabled: boolean
@@ -25,7 +26,6 @@ interface RepairServiceOptions
   readonly isFar: (peer: string) => boolean
   /** See `PeerFacts.hints`. */
   readonly hintsBetween: (peer: string) => number
-  readonly keysIn: (partition: number) => number
   readonly pace: () => Pace
   readonly storage: LedgerStorage
   /** Keeps an operator's pause across restarts. */

@@ -71,11 +71,12 @@ export function backgroundReport({ pauseReason, intervalMs }: RepairService, gov
 
 /** The body of `GET /admin/repair/{id}`. */
 export function runReport(status: RunStatus, pace: Pace) {
-  const { counters, startedAtMs, finishedAtMs, etaSeconds, ...run } = status
+  const { counters, startedAtMs, finishedAtMs, etaSeconds, peers: _, ...run } = status
   const isPaused = run.state === 'running' && pace.state === 'paused'
   return {
     ...run,
     reason: isPaused ? `paused: ${pace.reason}` : run.reason || null,
+    progress: Number(run.progress.toFixed(3)),
     ...countersReport(counters),
     startedAt: timeOf(startedAtMs),
     finishedAt: timeOf(finishedAtMs),
@@ -86,7 +87,7 @@ export function runReport(status: RunStatus, pace: Pace) {
 /** One report for each pair of a partition and a peer that shares it. */
 export function pairReports(service: RepairService, nowMs: number) {
   return pairsOf(service, nowMs).map(({ peer, state, entry }) => {
-    const { lastEqualMs, priority, reason, last: _, ...counts } = entry
+    const { lastEqualMs, priority, reason, last: _, lastDiffersMs: __, ...counts } = entry
     const reasons = state === 'running' ? [] : [priority, reason, service.reasonFor(peer)]
     return {
       peer,

@@ -5,7 +5,8 @@ import {
   nothingShipped,
   type PartitionOutcome,
   type SessionCounters,
-  type SessionOutcome
+  type SessionOutcome,
+  type SessionProgress
 } from '../session-outcome.ts'
 import { runPasses } from './passes.ts'
 import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
@@ -52,6 +53,15 @@ class InitiatorSession {
 
   get counters(): SessionCounters {
     return { ...this.#context.counters }
+  }
+
+  get progress(): SessionProgress {
+    const all = [...this.#context.partitions.values()]
+    return {
+      differing: new Set(all.filter((each) => each.hasDiffered).map((each) => each.partition)),
+      handled: new Set(all.filter((each) => each.isHandled).map((each) => each.partition)),
+      recomputed: new Set(this.#context.recomputed)
+    }
   }
 
   async run(): Promise<void> {

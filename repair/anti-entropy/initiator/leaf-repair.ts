@@ -35,6 +35,9 @@ export class LeafRepair {
     const started = new Set<number>()
     const deferred: number[] = []
     counters.leavesToCompare = leaves.length
+    for (const [partition, { length }] of Map.groupBy(leaves, partitionOfLeaf)) {
+      this.#context.progressOf(partition).expectLeaves(length)
+    }
     await inLanes(this.#chunks(leaves), (chunk) => {
       const isStarted = (leaf: number) => started.has(partitionOfLeaf(leaf))
       if (spec.dryRun || clock.monotonic() < endMs) {
@@ -85,6 +88,7 @@ export class LeafRepair {
       await context.worker.giveWay()
     }
     if (!context.spec.dryRun) await transferRows(context, transfers.flat())
+    if (round === 'first') for (const leaf of leaves) this.#progressOf(leaf).countLeaf()
   }
 
   /** Returns the transfers that are due now, and records the leaf if it needs another round. */

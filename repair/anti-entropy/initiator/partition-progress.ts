@@ -32,7 +32,11 @@ export class PartitionProgress {
   hasHadWholePass = false
   /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
+  /** For operators: the trees have differed in some pass. */
+  hasDiffered = false
   readonly #counters: Counters
+  #leavesLeft = 0
+  #hasHandledAll = false
   readonly #shipped = { ...nothingShipped }
   #verdict: PartitionOutcome['verdict'] = 'later'
   #reason = 'the session ended before the partition was compared'
@@ -61,7 +65,23 @@ export class PartitionProgress {
     return this.#rowsToStream
   }
 
+  /** For operators: only the confirmation and the proof can be missing. */
+  get isHandled(): boolean {
+    if (this.phase === 'over') return this.#verdict === 'equal' || this.#hasHandledAll
+    return this.phase === 'equal' || this.#hasHandledAll
+  }
+
+  expectLeaves(leaves: number): void {
+    this.hasDiffered = true
+    this.#leavesLeft = leaves
+  }
+
+  countLeaf(): void {
+    this.#hasHandledAll ||= --this.#leavesLeft === 0
+  }
+
   expectRows(rows: number): void {
+    this.hasDiffered ||= rows > 0
     this.#counters.rowsToShip += rows - this.#rowsToStream
     this.#rowsToStream = rows
   }
@@ -133,6 +153,7 @@ export class PartitionProgress {
 
   countStreamed(rows: number): void {
     this.expectRows(Math.max(0, this.#rowsToStream - rows))
+    this.#hasHandledAll ||= this.#rowsToStream === 0
     this.countDifferences(rows)
   }
 

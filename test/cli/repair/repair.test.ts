@@ -75,7 +75,6 @@ function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) 
   })
 }
 
-const untouched = { done: 0, total: 16 }
 const running = { state: 'running', finishedAt: null, underWay: 16, etaSeconds: 90 } as const
 
 test('repair waits for the end, and prints JSON only with --json', async (t) => {
@@ -129,37 +128,11 @@ test('repair draws no bar with NO_COLOR or --json', async (t) => {
   assert.deepEqual(JSON.parse(json.stdout), finished)
 })
 
-test('progress never decreases and ignores the first estimates', () => {
-  const progress = new RepairProgress(0)
-  const shares = [
-    { atMs: 10, eta: 0.1 },
-    { atMs: 2000, eta: 0.5 },
-    { atMs: 4000, eta: 36 },
-    { atMs: 9000, eta: 9 },
-    { atMs: 10_000, eta: 30 },
-    { atMs: 17_000, eta: null }
-  ].map(({ atMs, eta }) => {
-    const run: RepairRunStatus = { ...finished, ...running, partitions: untouched, etaSeconds: eta }
-    return progress.observe(run, atMs).fraction
-  })
-  assert.deepEqual(shares, [0, 0, 0.1, 0.5, 0.5, 0.5])
-  assert.equal(progress.observe(finished, 18_000).fraction, 1)
-})
-
-test('progress accounts for peers whose session has not started', () => {
-  const progress = new RepairProgress(0)
-  const first: RepairRunStatus = {
-    ...{ ...finished, ...running, partitions: untouched },
-    ...{ underWay: 8, etaSeconds: 1 }
-  }
-  const nearlyHalf = progress.observe(first, 19_000)
-  assert.equal(nearlyHalf.fraction, 0.475)
-  assert.match(progressLine(first, nearlyHalf), /^ 47 % {2}at least 1s left/)
-  const second = { ...first, partitions: { done: 8, total: 16 }, etaSeconds: 20 }
-  assert.equal(progress.observe(second, 20_000).fraction, 0.5)
-  const later = progress.observe({ ...second, etaSeconds: 10 }, 30_000)
-  assert.equal(later.fraction, 0.75)
-  assert.match(progressLine(second, later), /^ 75 % {2}20s left/)
+test("the progress is the node's estimate, or the share of the partitions", () => {
+  const run: RepairRunStatus = { ...finished, ...running, partitions: { done: 8, total: 16 } }
+  const lineOf = (one: RepairRunStatus) => progressLine(one, new RepairProgress().observe(one, 0))
+  assert.match(lineOf({ ...run, progress: 0.125 }), /^ 12 % {2}1m 30s left/)
+  assert.match(lineOf(run), /^ 50 %/)
 })
 
 test('repair --watch prints progress on stderr', async (t) => {

@@ -13,6 +13,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
     dryRun: false,
     peers: Object.entries(partitions).map(([id, partitions]) => ({ id, partitions })),
     skipped: [],
+    keysIn: () => 0,
     clock: { monotonic: () => time.nowMs, now: () => time.nowMs + 1000 },
     random: new SeededRandom(1),
     ...options
@@ -148,6 +149,7 @@ describe('a repair run', () => {
     const session = start('n2')
     const leaves = Math.min(rows, 262_144)
     const totalMs = leaves * costs.leafMs + rows * costs.rowMs
+    const lastPassMs = 300
     const seen: { readonly fraction: number; readonly ratio: number }[] = []
     for (let elapsedMs = 0; elapsedMs < totalMs; elapsedMs += Math.max(100, totalMs / 200)) {
       const fraction = elapsedMs / totalMs
@@ -158,6 +160,7 @@ describe('a repair run', () => {
         ...noCounters,
         leavesCompared: Math.round(leaves * listed),
         leavesToCompare: Math.round(leaves * (1 - listed)),
+        differences: Math.round(rows * listed),
         rowsReceived: shipped,
         rowsToShip: Math.round(rows * listed) - shipped
       }
@@ -165,11 +168,23 @@ describe('a repair run', () => {
       session.progress(counters)
       const eta = run.status().etaSeconds
       if (fraction >= 0.1 && eta !== null) {
-        seen.push({ fraction, ratio: (eta * 1000) / (totalMs - elapsedMs) })
+        seen.push({ fraction, ratio: (eta * 1000) / (totalMs + lastPassMs - elapsedMs) })
       }
     }
     return seen
   }
+
+  it('expects the work with the peers whose session has not started', () => {
+    const { time, run, start, workOf } = setUp({ n2: [0], n3: [0] }, { keysIn: () => 1000 })
+    workOf('n3').keys = [0]
+    const session = start('n2')
+    time.nowMs = 5000
+    session.progress({ ...noCounters, rowsSent: 500, rowsToShip: 500 })
+    const { progress, etaSeconds } = run.status()
+    assert.deepEqual([progress, Math.round(etaSeconds ?? 0)], [0.25, 15])
+    time.nowMs = 11_000
+    assert.equal(run.status().etaSeconds, null, 'a repair that stands still promises nothing')
+  })
 
   it('gives no estimate before it has a rate', () => {
     const { time, run, start } = setUp({ n2: [0] })
