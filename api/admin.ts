@@ -1,5 +1,6 @@
 import { Type } from 'typebox'
 import { count, dateTime, nullable, text } from './common.ts'
+import { overviewSchema } from './overview.ts'
 
 const member = Type.Object({
   id: Type.String(),
@@ -48,7 +49,8 @@ export const statusSchema = Type.Object({
     neverEqual: Type.Integer(),
     sessionsInFlight: Type.Integer(),
     partitions: Type.Record(Type.String(), Type.Integer())
-  })
+  }),
+  overview: Type.Optional(overviewSchema)
 })
 
 const partition = Type.Object({

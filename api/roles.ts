@@ -29,6 +29,7 @@ const lesserRoles: Readonly<Record<string, RouteRole>> = {
   'GET /admin/events': 'read',
   'GET /admin/hints': 'read',
   'GET /admin/keys/{bucket}/{key}': 'read',
+  'GET /admin/load': 'read',
   'GET /admin/quarantine': 'read',
   'GET /admin/repair': 'read',
   'GET /admin/repair/{id}': 'read',

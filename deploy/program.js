@@ -18,6 +18,7 @@ const ingredients = [
     'wire',
     'config',
     'api',
+    'overview',
     'storage',
     'proto',
     'repair',

@@ -22,6 +22,7 @@ import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
+import { usageProbe } from './process/usage.ts'
 
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
@@ -55,6 +56,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       directoryMark: lock.mark,
       release: packageVersion,
       readDisk: () => readDisk(data),
+      usage: usageProbe(data),
       eventLoopDelayMs: watchEventLoop()
     }
     const database = { data, level: config.storage, log, signal: stopping.signal }

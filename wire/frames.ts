@@ -28,6 +28,7 @@ export type Request =
   | PeerCheckRequest
   | ReportRequest
   | Body<'survey'>
+  | OverviewRequest
   | Body<'fetchBuckets'>
   | Body<'askProgress'>
   | Body<'compareLeaves'>
@@ -44,6 +45,9 @@ export type Response =
   | Body<'peerCheckReply'>
   | Reported
   | Surveyed
+  | NodeStatusReply
+  | HistoryShared
+  | Body<'load'>
   | Progress
   | Body<'leavesCompared'>
   | Body<'bucketsFetched', { buckets: BucketTable }>
@@ -82,6 +86,10 @@ export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type Surveyed = Body<'surveyed'>
+export type OverviewRequest = Body<'askStatus'> | ShareHistory | Body<'askLoad'>
+export type NodeStatusReply = Body<'nodeStatus'>
+export type ShareHistory = Body<'shareHistory'>
+export type HistoryShared = Body<'historyShared'>
 export type Progress = Body<'progress'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 

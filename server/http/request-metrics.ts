@@ -36,13 +36,14 @@ export class RequestMetrics {
   }
 
   record({ method = '', url = '' }: IncomingMessage, arrivedMs: number, status: number): void {
-    const { metrics, foreground } = this.#node
+    const { metrics, foreground, overview } = this.#node
     const operation = url.startsWith(dataPrefix) ? operations.get(method) : undefined
     metrics.countResponse(operation ?? 'other', status)
     if (operation === undefined) return
     const durationMs = performance.now() - arrivedMs
     if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
     this.onRequest?.(operation, durationMs)
+    overview.load.observe(operation === 'get' || operation === 'head', durationMs, status)
     // The latency of a listing or a batch depends on its size, so it must not slow repair down.
     const isOneKey = url.includes('/', dataPrefix.length)
     if (isOneKey && status < 500) foreground.observe(durationMs)

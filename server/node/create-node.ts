@@ -1,5 +1,6 @@
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
+import { clusterMetrics } from './metrics/cluster-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
 import { peerMetrics, trafficMetrics } from './metrics/peer-metrics.ts'
@@ -11,6 +12,7 @@ import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { type NodeCore, openCore } from './open-core.ts'
 import { openHints } from './open-hints.ts'
+import { openHistory, openOverview } from './open-overview.ts'
 import { createGovernor, openRepair } from './open-repair.ts'
 import { openReplica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
@@ -21,6 +23,7 @@ const metricTables = [
   storageMetrics,
   peerMetrics,
   trafficMetrics,
+  clusterMetrics,
   hintMetrics,
   sessionMetrics,
   ledgerMetrics,
@@ -60,19 +63,23 @@ async function assemble(core: NodeCore): Promise<Node> {
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints
   })
-  const repair = openRepair(core, { replica, governor, handoff, requests })
+  const history = openHistory(core)
+  const repair = openRepair(core, { replica, governor, handoff, requests, history })
   const parts = {
     ...core,
     replica,
     handoff,
     requests,
     repair,
+    history,
     data: requests.data,
     topology: repair.topology,
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({ ...core, ...replica, ...requests })
   }
-  const node = Object.assign(new NodeLifecycle(parts), parts)
+  const running = Object.assign(new NodeLifecycle(parts), parts)
+  const node = Object.assign(running, { overview: openOverview(running) })
+  node.services.push(node.overview)
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node

@@ -4,6 +4,7 @@ import type { Clock, Log, RandomSource, Timers, Transport } from '../../core/por
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { DiskSpace } from '../process/full-disk.ts'
+import type { UsageProbe } from '../process/usage.ts'
 
 /** Everything a node needs from outside. Production passes real ports, the simulator its own. */
 export interface NodePorts {
@@ -23,6 +24,8 @@ export interface NodePorts {
   readonly release: string
   /** Null if there is no disk to watch. */
   readonly readDisk: (() => Promise<DiskSpace>) | null
+  /** Absent in the simulator. */
+  readonly usage?: UsageProbe
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
   /** Lets the simulator reach the size limit of a causal context in a short life. */

@@ -1,4 +1,6 @@
 import type { TimerHandle } from '../../core/ports.ts'
+import type { History } from '../../overview/history/history.ts'
+import type { OverviewService } from '../../overview/overview-service.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -9,7 +11,7 @@ import type { Replica } from './open-replica.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
 
 /** One running node. Production and the simulator both build it with `createNode`. */
-export type Node = NodeParts & NodeLifecycle
+export type Node = NodeParts & NodeLifecycle & { readonly overview: OverviewService }
 
 interface NodeParts extends Readonly<NodeCore> {
   readonly replica: Replica
@@ -20,6 +22,7 @@ interface NodeParts extends Readonly<NodeCore> {
   readonly topology: NodeRepair['topology']
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
+  readonly history: History
 }
 
 export interface ReadinessCheck {
@@ -38,6 +41,8 @@ export class NodeLifecycle {
   readonly #startedMs: number
   #announceTimer: TimerHandle | null = null
   #isStopping = false
+  /** Work that needs the whole node, and starts and stops with it. */
+  readonly services: { start(): void; stop(): void }[] = []
 
   constructor(parts: NodeParts) {
     this.id = parts.selfId
@@ -54,6 +59,7 @@ export class NodeLifecycle {
     else this.#announceTimer = timers.set(() => cluster.announceSelf(), announceAfterMs)
     peers.start()
     repair.start()
+    for (const service of this.services) service.start()
   }
 
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
@@ -67,6 +73,7 @@ export class NodeLifecycle {
     const { timers, disk, repair, peers, store } = this.#parts
     this.#isStopping = true
     if (this.#announceTimer !== null) timers.clear(this.#announceTimer)
+    for (const service of this.services) service.stop()
     disk?.close()
     await repair.stop()
     await peers.close()

@@ -1,4 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
+import type { History } from '../../overview/history/history.ts'
+import { repairEvents } from '../../overview/history/repair-events.ts'
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
@@ -27,6 +29,7 @@ interface RepairParts {
   readonly governor: Governor
   readonly handoff: HintedHandoff
   readonly requests: Requests
+  readonly history: History
 }
 
 const compareTimeoutMs = 5000
@@ -135,6 +138,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     ...core,
     ...config.repair,
     ...scheduleRows(core),
+    ...repairEvents(parts.history),
     filled: replica.filled,
     newestLayout: () => core.cluster.metadata.layouts.at(-1),
     refusal: () => core.writesRefused('value')?.message ?? null,
@@ -146,6 +150,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     },
     isFar: (peer) => core.cluster.isFar(peer),
     keysIn: (partition) => core.trees.keysIn(partition),
+    keysOf: (peer) => keysOf(core, peer),
     pace: () => governor.pace,
     hintsBetween: (peer) => {
       if (replica.watermarks.isBehindAnywhere || peers.isBehind(peer)) return 0
@@ -161,6 +166,15 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       })
   })
   return { service, requestFailures }
+}
+
+function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
+  const body = { kind: 'askProgress', wantsSizes: false } as const
+  return new Promise((resolve) =>
+    peers.request(peer, 'small', body, compareTimeoutMs, (outcome) =>
+      resolve(outcome.kind === 'progress' ? outcome.rows : [])
+    )
+  )
 }
 
 function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {

@@ -6,6 +6,7 @@ import { encodeDetails } from '../../wire/failure-details.ts'
 import type {
   GossipRequest,
   NodeCondition,
+  OverviewRequest,
   Request,
   Response,
   Surveyed
@@ -20,7 +21,7 @@ import type { Node } from './node.ts'
 type Respond = (response: Response) => void
 type DataRequest = Exclude<
   Request,
-  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'antiEntropy' }
+  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'antiEntropy' } | OverviewRequest
 >
 
 const uint32Max = 2 ** 32 - 1
@@ -39,6 +40,7 @@ export class PeerService implements PeerHandler {
     const { reports, service } = this.#node.repair
     void reports.gossipWith(id)
     service.cameUp(id)
+    this.#node.overview.cameUp(id)
   }
 
   readonly condition = (): NodeCondition => {
@@ -85,7 +87,15 @@ export class PeerService implements PeerHandler {
       const found = buckets.differing(groupDigests, from, smallMessageBytesMax)
       return respond({ kind: 'bucketsFetched', ...found })
     }
-    // A survey works across ring epochs, so that the dashboard can show a mismatch.
+    // These work across ring epochs, so that an operator sees a mismatch.
+    if (
+      request.kind === 'askStatus' ||
+      request.kind === 'shareHistory' ||
+      request.kind === 'askLoad'
+    ) {
+      const fail = (error: unknown) => respond(this.#failure(request, origin, error))
+      return void this.#node.overview.answer(request).then(respond, fail)
+    }
     if (request.kind === 'survey') return respond(surveyOf(this.#node))
     // A peer with another ring may choose other replicas for a key: a write that {A, B}
     // acknowledged could then be read from {C, D}.
@@ -180,7 +190,7 @@ export class PeerService implements PeerHandler {
   }
 }
 
-/** The node's view of itself and its peers, for the dashboard. */
+/** The node's view of itself and its peers, for a node of release 0.2. */
 export function surveyOf(node: Node): Surveyed {
   const { cluster, peers } = node
   const others = cluster.others.map(({ id }) => id).sort()

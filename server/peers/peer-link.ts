@@ -283,6 +283,9 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'peerCheck',
   'report',
   'survey',
+  'askStatus',
+  'shareHistory',
+  'askLoad',
   'fetchBuckets',
   'askProgress',
   'compareLeaves'

@@ -1,4 +1,5 @@
 import { contextEntriesMax } from '../../core/limits.ts'
+import { replicaCount } from '../../ring/replication.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { knowsHeads } from './context-token.ts'
@@ -6,6 +7,7 @@ import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
 import { KeyScan } from './list/key-scan.ts'
+import { resolveQuorum } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
@@ -34,6 +36,14 @@ export function openRequests(parts: RequestParts) {
     data: new DataService(context, reads, writes),
     keyScan: new KeyScan(context, reads),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
+    defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
+      const [{ ring }, spec] = [cluster, config.replication[name]]
+      const replicas = ring.replicas(partition)
+      // A request would be refused: a change has left fewer replicas than the setting asks for.
+      if (typeof spec === 'number' && spec > replicaCount(ring.replication))
+        return [{ replicas, needed: spec }]
+      return resolveQuorum(context, name, spec, partition, replicas, region)
+    },
     shortage: () => memberShortage(context)
   }
 }

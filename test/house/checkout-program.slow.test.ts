@@ -27,6 +27,7 @@ before(() => {
     'wire',
     'config',
     'api',
+    'overview',
     'storage',
     'proto',
     'repair',

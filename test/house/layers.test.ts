@@ -21,6 +21,7 @@ const layers = [
   ['server/peers'],
   ['server/cluster'],
   ['server/process'],
+  ['overview'],
   ['api'],
   ['config'],
   ['wire'],

@@ -2,15 +2,31 @@ import { Type } from 'typebox'
 import { inspectionSchema, ringSchema, statusSchema } from '../../../api/admin.ts'
 import { json, operation, optionalFields } from '../../../api/common.ts'
 import { keyParams } from '../../../api/data.ts'
+import { loadSchema } from '../../../api/overview.ts'
+import { loadKeptSeconds } from '../../../overview/collect/load-recorder.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
 import type { App } from '../response.ts'
 
-const status = operation('admin', 'Show this node and its view of the cluster', {
-  200: json('The status', statusSchema)
-})
+const status = {
+  ...operation('admin', 'Show this node and the whole cluster', {
+    200: json('The status', statusSchema)
+  }),
+  querystring: optionalFields({
+    local: Type.Boolean({ description: 'Ask no other node, and omit the overview' })
+  })
+}
+const load = {
+  ...operation('admin', 'Show the load of the whole cluster over time', {
+    200: json('The load', loadSchema)
+  }),
+  querystring: optionalFields({
+    seconds: Type.Integer({ minimum: 1, maximum: loadKeptSeconds, description: 'Default: 3600' }),
+    step: Type.Integer({ minimum: 10, maximum: 3600, description: 'In seconds. Default: 60' })
+  })
+}
 const showRing = operation('admin', 'List the partitions and their replicas', {
   200: json('The ring', ringSchema)
 })
@@ -26,9 +42,16 @@ const repairKey = {
   params: keyParams
 }
 
-/** `/admin/status`, `/admin/ring` and `/admin/keys`. */
+/** `/admin/status`, `/admin/load`, `/admin/ring` and `/admin/keys`. */
 export function registerAdminRoutes(app: App, node: Node): void {
-  app.get('/admin/status', { schema: status }, () => describeStatus(node))
+  app.get('/admin/status', { schema: status }, async ({ query }) => {
+    const collected = query.local === true ? null : await node.overview.collect()
+    return { ...describeStatus(node), ...(collected && { overview: collected.overview }) }
+  })
+
+  app.get('/admin/load', { schema: load }, ({ query: { seconds = 3600, step = 60 } }) =>
+    node.overview.collectLoad(seconds, step)
+  )
 
   app.get('/admin/ring', { schema: showRing }, () => {
     const { ring } = node.cluster

@@ -116,6 +116,7 @@ const apiCalls = [
   'get /admin/events',
   'get /admin/hints',
   'get /admin/keys/{bucket}/{key}',
+  'get /admin/load',
   'get /admin/quarantine',
   'get /admin/repair',
   'get /admin/repair/{id}',

@@ -29,6 +29,7 @@ const copied = [
   'core',
   'ring',
   'wire',
+  'overview',
   'config',
   'api',
   'storage',

@@ -1,0 +1,90 @@
+import type { ClusterView, Quorum } from '../cluster-view.ts'
+import { namesThat } from '../wording.ts'
+import type { Liveness } from './liveness.ts'
+
+export interface Availability {
+  /** Shares of the keys. Tokens are hashes, so all partitions have about the same number. */
+  readonly unreadable: number
+  readonly unwritable: number
+  readonly copiesMissing: number
+  /** A sentence without its full stop. */
+  readonly text: string
+}
+
+const numberWords = ['no', 'one', 'two', 'three', 'four', 'five']
+
+/** Decides, by the rules of the coordinators, which partitions still reach their default quorums. */
+export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
+  const { ring } = view
+  const { isUp, members, answered, down } = liveness
+  const behind = new Map(answered.map(({ id, answer }) => [id, new Set(answer.facts.behind)]))
+  const full = members
+    .filter(({ answer, isReachable, acceptsWrites }) =>
+      answer?.figures ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
+    )
+    .map(({ id }) => id)
+  const canWrite = (id: string) => isUp(id) && !full.includes(id)
+  const isMet = quorumCheck(view, liveness)
+  const failing = { r: 0, w: 0 }
+  const missing: number[] = []
+  for (let partition = 0; partition < ring.partitions; partition++) {
+    const replicas = ring.replicas(partition)
+    const canRead = (id: string) => isUp(id) && behind.get(id)?.has(partition) !== true
+    // Fallbacks have only the latest writes, so a read needs a replica too.
+    if (!replicas.some(canRead) || !isMet('r', partition, canRead)) failing.r++
+    if (replicas.length === 0 || !isMet('w', partition, canWrite)) failing.w++
+    missing.push(replicas.filter((id) => !isUp(id)).length)
+  }
+  const [unreadable, unwritable] = [failing.r / ring.partitions, failing.w / ring.partitions]
+  const copiesMissing = missing.reduce((most, each) => Math.max(most, each), 0)
+  const lagging = [...behind].flatMap(([id, partitions]) => (partitions.size > 0 ? id : []))
+  const causes = [
+    down.length > 0 && namesThat(down, 'is down', 'are down'),
+    unwritable > 0 && full.length > 0 && namesThat(full, 'has a full disk', 'have full disks'),
+    unreadable > 0 && lagging.length > 0 && namesThat(lagging, 'is catching up', 'are catching up'),
+    view.shortage !== null && 'there are too few members'
+  ].filter(Boolean)
+  const effect = describeLoss(unreadable, unwritable) ?? describeCopies(copiesMissing, missing)
+  const text = causes.length === 0 ? effect : `${effect}: ${causes.join(', and ')}`
+  return { unreadable, unwritable, copiesMissing, text }
+}
+
+/** Returns a test of whether every region that still has a node can reach the quorum of a partition. */
+function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Liveness) {
+  const regionOf = (id: string) => ('n' in ring.replication ? '' : liveness.member(id)?.region)
+  const running = ring.memberIds.filter(liveness.isUp)
+  const regions = [...new Set(running.map((id) => regionOf(id) ?? ''))]
+  return (operation: 'r' | 'w', partition: number, serves: (id: string) => boolean): boolean => {
+    const replicas = ring.replicas(partition)
+    const counted = new Set(replicas.filter(serves))
+    const down = hasFallbacks ? replicas.filter((id) => !liveness.isUp(id)) : []
+    const spares = down.length === 0 ? [] : ring.preferenceList(partition).slice(replicas.length)
+    for (const replica of down) {
+      const at = spares.findIndex((id) => serves(id) && regionOf(id) === regionOf(replica))
+      if (at < 0) continue
+      spares.splice(at, 1)
+      counted.add(replica)
+    }
+    const isMet = (quorum: Quorum) =>
+      quorum.every((group) => group.replicas.filter((id) => counted.has(id)).length >= group.needed)
+    return regions.every((region) => isMet(quorumOf(operation, partition, region)))
+  }
+}
+
+function describeLoss(unreadable: number, unwritable: number): string | null {
+  const cannot = (share: number, verbs: string) =>
+    share === 1
+      ? `no key can be ${verbs}`
+      : `${Math.min(99, Math.max(1, Math.round(share * 100)))} % of the keys cannot be ${verbs}`
+  if (unreadable === 0) return unwritable === 0 ? null : cannot(unwritable, 'written')
+  if (unwritable === 0) return cannot(unreadable, 'read')
+  if (unreadable === unwritable) return cannot(unreadable, 'read or written')
+  return `${cannot(unreadable, 'read')}, and ${cannot(unwritable, 'written')}`
+}
+
+function describeCopies(most: number, missing: readonly number[]): string {
+  if (most === 0) return 'all data can be read and written'
+  const keys = missing.every((each) => each === most) ? 'every key' : 'some keys'
+  const copies = most === 1 ? `copy of ${keys} is` : `copies of ${keys} are`
+  return `${numberWords[most] ?? most} ${copies} missing, nothing is unavailable`
+}

@@ -1,0 +1,78 @@
+import { assessAvailability } from '../assess/availability.ts'
+import { Liveness } from '../assess/liveness.ts'
+import type { ClusterView } from '../cluster-view.ts'
+import type { History } from './history.ts'
+
+/** What a node knows without asking. It is read every few seconds, so it must be cheap. */
+export interface Vitals {
+  readonly members: readonly string[]
+  readonly down: readonly string[]
+  /** The peers that are up and refuse values. */
+  readonly full: readonly string[]
+  readonly isDiskFull: boolean
+  readonly isBehind: boolean
+  readonly isDamaged: boolean
+  readonly hasQuarantine: boolean
+}
+
+/**
+ * Records in the history when an alarm begins and ends. A node raises the alarms about itself. The running member with
+ * the lowest id raises those about the cluster.
+ */
+export class AlarmWatch {
+  readonly #selfId: string
+  readonly #history: History
+  readonly #view: () => ClusterView
+  #checked = ''
+
+  constructor(selfId: string, history: History, view: () => ClusterView) {
+    this.#selfId = selfId
+    this.#history = history
+    this.#view = view
+  }
+
+  check(vitals: Vitals): void {
+    const [selfId, history] = [this.#selfId, this.#history]
+    const situation = JSON.stringify(vitals) + history.digest
+    if (situation === this.#checked) return
+    this.#checked = situation
+    const isUp = (id: string) => vitals.members.includes(id) && !vitals.down.includes(id)
+    const isReporter = vitals.members.find(isUp) === selfId
+    const own = ownAlarms(selfId, vitals)
+    const shared = this.#clusterAlarms(vitals)
+    const open = history.entries.filter(({ outcome }) => outcome === 'raised')
+    for (const subject of isReporter ? [...shared, ...own] : own) {
+      if (open.every((alarm) => alarm.subject !== subject)) {
+        history.record({ kind: 'alarm', subject, outcome: 'raised' })
+      }
+    }
+    for (const alarm of open) {
+      // Two nodes that disagree would otherwise raise and resolve an alarm for ever.
+      const isOurs = alarm.node === selfId || (isReporter && !isUp(alarm.node))
+      const isUnknown = vitals.down.includes(alarm.node) && isAbout(alarm.node, alarm.subject)
+      if (isOurs && !isUnknown && ![...shared, ...own].includes(alarm.subject))
+        history.resolve(alarm)
+    }
+  }
+
+  #clusterAlarms({ down, full, isDiskFull }: Vitals): string[] {
+    if (down.length + full.length === 0 && !isDiskFull) return []
+    const view = this.#view()
+    const { unreadable, unwritable, text } = assessAvailability(view, new Liveness(view))
+    return [...down.map((id) => `${id} is down`), ...(unreadable + unwritable > 0 ? [text] : [])]
+  }
+}
+
+function ownAlarms(id: string, vitals: Omit<Vitals, 'members' | 'down' | 'full'>): string[] {
+  return [
+    vitals.isDiskFull && `the disk of ${id} is full`,
+    vitals.isBehind && `${id} answers no reads of some partitions`,
+    vitals.isDamaged && `stored rows of ${id} were damaged`,
+    vitals.hasQuarantine && `${id} keeps resurrected versions in quarantine`
+  ].filter((subject) => subject !== false)
+}
+
+function isAbout(id: string, subject: string): boolean {
+  const all = { isDiskFull: true, isBehind: true, isDamaged: true, hasQuarantine: true }
+  return ownAlarms(id, all).includes(subject)
+}

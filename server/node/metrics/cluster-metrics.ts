@@ -1,0 +1,43 @@
+import { findingKinds, healthStates, type Overview } from '../../../api/overview.ts'
+import type { Node } from '../node.ts'
+import type { MetricTable } from './node-metrics.ts'
+
+/** The metrics of one scrape share a description. */
+const keepMs = 100
+
+/** The overview as far as this node knows it. A scrape asks no peer, so an alert takes the worst of all nodes. */
+export function clusterMetrics({ overview, clock }: Node): MetricTable {
+  let latest: { readonly atMs: number; readonly value: Overview } | null = null
+  const read = () => {
+    if (latest === null || clock.monotonic() - latest.atMs > keepMs) {
+      latest = { value: overview.describeAlone(), atMs: clock.monotonic() }
+    }
+    return latest.value
+  }
+  const problems = (kind: string) =>
+    read().findings.filter((each) => each.kind === kind && each.severity === 'problem').length
+  return {
+    anneal_cluster_health: [
+      '1 for the health of the cluster, as far as this node knows it',
+      () => healthStates.map((state) => [state, Number(read().health.state === state)]),
+      'state'
+    ],
+    anneal_cluster_unavailable_ratio: [
+      'Share of the keys that cannot reach the default quorum',
+      () => [
+        ['read', read().health.unreadable],
+        ['write', read().health.unwritable]
+      ],
+      'operation'
+    ],
+    anneal_cluster_copies_missing: [
+      'The most replicas of one partition that are down',
+      () => read().health.copiesMissing
+    ],
+    anneal_cluster_problems: [
+      'Problems that this node knows of, as `anneal status` lists them',
+      () => findingKinds.map((kind) => [kind, problems(kind)]),
+      'kind'
+    ]
+  }
+}

@@ -1,0 +1,77 @@
+import type { Ask } from '../../overview/collect/ask.ts'
+import { History } from '../../overview/history/history.ts'
+import { OverviewService, type OverviewSources } from '../../overview/overview-service.ts'
+import { historyOf } from '../../ring/changes/history.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import { versionOfRelease03 } from '../peers/protocol-versions.ts'
+import type { Node } from './node.ts'
+import type { NodeCore } from './open-core.ts'
+import { OwnStatus } from './own-status.ts'
+
+const askTimeoutMs = 2000
+const historyRow = 'history'
+
+export function openHistory(core: NodeCore): History {
+  const { store } = core
+  return new History({
+    ...core,
+    ...linksOf(core),
+    storage: {
+      read: () => store.readMeta(historyRow),
+      async write(bytes) {
+        // On a full disk the entries stay in memory, and on the other nodes.
+        if (core.accepts('value')) await store.writeMeta(historyRow, bytes)
+      }
+    }
+  })
+}
+
+/** Connects the overview to a node. */
+export function openOverview(node: Omit<Node, 'overview'>): OverviewService {
+  const { cluster, peers, config, clock, selfId } = node
+  const own = new OwnStatus(node)
+  const view: OverviewSources['view'] = (answers) => ({
+    selfId,
+    nowMs: clock.now(),
+    ring: cluster.ring,
+    members: cluster.members
+      .filter((member) => member.id === selfId || isPresent(member))
+      .map((member) => ({
+        ...member,
+        waiting: cluster.isWaiting(member.id),
+        isReachable: member.id === selfId || peers.isUp(member.id),
+        acceptsWrites: peers.accepts(member.id, 'value'),
+        answer: answers.get(member.id) ?? null
+      })),
+    quorumOf: node.requests.defaultQuorum,
+    hasFallbacks: config.replication.sloppy && config.hints.enabled,
+    shortage: node.shortage,
+    pastChanges: historyOf(cluster.metadata.layouts)
+  })
+  return new OverviewService({
+    ...node,
+    ...linksOf(node),
+    view,
+    measure: own.measure,
+    status: (load) => own.status(load),
+    meters: () => own.meters,
+    vitals: () => own.vitals,
+    async change() {
+      const change = cluster.ring.phase === 'settled' ? null : (await node.topology.status()).change
+      return change && { ...change, changes: [...change.changes] }
+    }
+  })
+}
+
+function linksOf({ cluster, peers }: Pick<NodeCore, 'cluster' | 'peers'>) {
+  const isOlder = (id: string) => peers.versionOf(id) < versionOfRelease03
+  const others = () => cluster.others.map(({ id }) => id)
+  const ask: Ask = (id, request) =>
+    new Promise((resolve) => {
+      if (isOlder(id) && request.kind !== 'survey') return resolve(null)
+      peers.request(id, 'small', request, askTimeoutMs, (outcome) =>
+        resolve(outcome.kind === 'noResponse' ? null : outcome)
+      )
+    })
+  return { ask, isOlder, others, peers: () => others().filter((id) => peers.isUp(id)) }
+}

@@ -1,0 +1,124 @@
+import type { NodeFacts, NodeStatus } from '../../overview/cluster-view.ts'
+import type { LoadRecorder, Meters } from '../../overview/collect/load-recorder.ts'
+import { OwnRepairs } from '../../overview/collect/own-repairs.ts'
+import type { Vitals } from '../../overview/history/alarm-watch.ts'
+import { hintsReport } from '../../repair/hints/hints-report.ts'
+import type { Node } from './node.ts'
+import { backgroundReport } from './repair-report.ts'
+
+/** Nodes that start together find each other within this time. */
+const startMs = 5000
+
+/** Reads what this node tells its peers about itself. */
+export class OwnStatus {
+  readonly #node: Omit<Node, 'overview'>
+  readonly #repairs: OwnRepairs
+  readonly #startedMs: number
+  #usage = { dataBytes: 0, memoryBytes: 0, openFiles: 0, openFilesMax: 0 }
+
+  constructor(node: Omit<Node, 'overview'>) {
+    this.#node = node
+    this.#repairs = new OwnRepairs(node.repair.service, node.clock)
+    this.#startedMs = node.clock.now()
+  }
+
+  readonly measure = async (): Promise<void> => {
+    this.#usage = (await this.#node.usage?.read()) ?? this.#usage
+  }
+
+  status(load: LoadRecorder['current']): NodeStatus {
+    const { repair, trees, disk, clock } = this.#node
+    const { state, reason } = repair.governor.pace
+    const counts = Array.from({ length: trees.partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+    const figures = {
+      ...this.#usage,
+      ...load,
+      nowMs: clock.now(),
+      diskFreeBytes: disk?.space?.freeBytes ?? 0,
+      diskBytes: disk?.space?.totalBytes ?? 0,
+      hints: hintsReport(repair.hints).map((each) => ({
+        ...each,
+        oldestSeconds: each.oldestSeconds ?? 0
+      }))
+    }
+    const repairs = this.#repairs.running(state === 'paused' ? `less load: ${reason}` : '')
+    return {
+      facts: this.#facts,
+      ledger: { peers: this.#repairs.ledger },
+      keys: { counts },
+      figures,
+      repairs
+    }
+  }
+
+  get meters(): Meters {
+    const { clock, usage, repair, handoff } = this.#node
+    const totals = [...repair.service.totals.byPeer.values()]
+    return {
+      nowMs: clock.now(),
+      cpuMs: usage?.cpuMs() ?? 0,
+      rowsRepaired: totals.reduce((sum, { counters }) => sum + counters.rowsReceived, 0),
+      hints: handoff.store.targets.reduce((sum, id) => sum + handoff.store.countFor(id), 0)
+    }
+  }
+
+  get vitals(): Vitals | null {
+    const node = this.#node
+    const { cluster, peers, replica } = node
+    const members = cluster.ring.memberIds
+    const others = members.filter((id) => id !== node.id)
+    const down = others.filter((id) => !peers.isUp(id))
+    if (!node.isReady || (down.length > 0 && node.uptimeMs < startMs)) return null
+    return {
+      members,
+      down,
+      full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
+      isDiskFull: node.diskRefusal !== null,
+      isBehind: replica.watermarks.isBehindAnywhere,
+      isDamaged: this.#isDamaged,
+      hasQuarantine: replica.quarantine.count > 0
+    }
+  }
+
+  get #facts(): NodeFacts {
+    const node = this.#node
+    const { cluster, peers, replica, repair } = node
+    const { watermarks, filled } = replica
+    const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
+    const background = backgroundReport(repair.service, repair.governor)
+    return {
+      release: node.release,
+      state: node.state,
+      unreadiness: node.unreadiness,
+      startedMs: this.#startedMs,
+      epoch: cluster.ring.epoch,
+      down: cluster.others.map(({ id }) => id).filter((id) => !peers.isUp(id)),
+      diskRefusal: node.diskRefusal ?? '',
+      refusals: peers.refusals.map(
+        ({ address, detail }) =>
+          `${node.id} and the node at ${address} refuse each other: ${detail}`
+      ),
+      strangers: peers.foreignRefusals,
+      behind: partitions.filter(
+        (id) => filled.roleIn(id) !== 'unfilled' && watermarks.isBehind(id)
+      ),
+      unfilled: partitions.filter((id) => filled.roleIn(id) === 'unfilled'),
+      quarantined: replica.quarantine.count,
+      isDamaged: this.#isDamaged,
+      repairState: background.state,
+      repairReason: background.reason ?? '',
+      isPausedByOperator: repair.service.isPaused,
+      repairIntervalMs: repair.service.intervalMs,
+      unreported: watermarks.withoutReport(cluster.ring.memberIds)
+    }
+  }
+
+  get #isDamaged(): boolean {
+    const { marks, repair, handoff, isSalvaged } = this.#node
+    return (
+      isSalvaged ||
+      marks.hasFoundDamage ||
+      repair.scrubbed.leaves + handoff.store.counters.damaged > 0
+    )
+  }
+}

@@ -1,0 +1,39 @@
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { openFileLimit } from './open-file-limit.ts'
+
+export type UsageProbe = ReturnType<typeof usageProbe>
+
+const recountMs = { min: 5000, perFile: 50 }
+/** A longer count ends in the background. */
+const waitMs = 300
+
+/** Measures what this process uses. Counting files takes time, so a large directory is counted rarely. */
+export function usageProbe(directory: string) {
+  const limit = openFileLimit() ?? 0
+  const counted = { dataBytes: 0, openFiles: 0, openFilesMax: Number.isFinite(limit) ? limit : 0 }
+  let dueMs = 0
+  const count = async () => {
+    dueMs = Number.POSITIVE_INFINITY
+    const files = await readdir(directory, { recursive: true }).catch(() => [])
+    let bytes = 0
+    // A compaction may delete a file meanwhile.
+    for (const file of files)
+      bytes += (await stat(join(directory, file)).catch(() => null))?.size ?? 0
+    counted.dataBytes = bytes
+    counted.openFiles = (await readdir('/proc/self/fd').catch(() => [])).length
+    dueMs = performance.now() + recountMs.min + recountMs.perFile * files.length
+  }
+  return {
+    cpuMs(): number {
+      const { user, system } = process.cpuUsage()
+      return (user + system) / 1000
+    },
+    async read() {
+      if (performance.now() >= dueMs) {
+        await Promise.race([count(), new Promise((done) => setTimeout(done, waitMs).unref())])
+      }
+      return { ...counted, memoryBytes: process.memoryUsage.rss() }
+    }
+  }
+}
