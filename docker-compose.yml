@@ -51,6 +51,8 @@ x-environment: &environment
   # Wait for all five founders. A node that serves alone could found a second cluster.
   # The number applies only until the first change of the members.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
+  # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
+  ANNEAL_HTTP__AUTH__OPEN: 'true'
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
 

@@ -1,7 +1,15 @@
-import type { Role } from '../core/roles.ts'
+import type { Role } from '../ring/access/grant.ts'
 
-/** `none`: the route needs no token. */
-export type RouteRole = Role | 'none'
+/** What a route asks of a token. */
+export interface RouteAccess {
+  /** `none`: the route needs no token. */
+  readonly role: Role | 'none'
+  /**
+   * `path`: the token must match the bucket in the path. `all`: it must not be limited to some buckets. `any`: the route
+   * names no bucket, or itself hides those that the token does not match.
+   */
+  readonly buckets: 'path' | 'all' | 'any'
+}
 
 /**
  * The routes that need less than `admin`. A route that is not listed is safe: it needs `admin`.
@@ -9,7 +17,7 @@ export type RouteRole = Role | 'none'
  * A token with bucket patterns must match the `{bucket}` of a path. It gets no `admin` route without a bucket. Any
  * other route must itself hide the buckets that the token does not match.
  */
-const lesserRoles: Readonly<Record<string, RouteRole>> = {
+const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /livez': 'none',
   'GET /readyz': 'none',
   'GET /': 'none',
@@ -37,13 +45,18 @@ const lesserRoles: Readonly<Record<string, RouteRole>> = {
   'GET /admin/status': 'read',
   'GET /admin/topology': 'read',
   'GET /admin/topology/plan': 'read',
-  'GET /admin/trees': 'read'
+  'GET /admin/trees': 'read',
+  'GET /admin/whoami': 'read'
 }
 
-/** The role that a route needs. `path` is in Fastify's or OpenAPI's notation. */
-export function roleOfRoute(method: string, path: string): RouteRole {
+/** Routes below `admin` whose responses may name any bucket. */
+const namingAnyBucket = new Set(['GET /admin/topology/plan'])
+
+/** `path` is in Fastify's or OpenAPI's notation. */
+export function accessOfRoute(method: string, path: string): RouteAccess {
   const route = `${method === 'HEAD' ? 'GET' : method} ${path.replace(/:(\w+)/g, '{$1}')}`
   // The files of the dashboard hold no data, and it needs them to ask for a token.
-  if (route.startsWith('GET /dashboard/')) return 'none'
-  return lesserRoles[route] ?? 'admin'
+  const role = route.startsWith('GET /dashboard/') ? 'none' : (lesserRoles[route] ?? 'admin')
+  if (route.includes('{bucket}') || route === 'GET /kv/batch') return { role, buckets: 'path' }
+  return { role, buckets: role === 'admin' || namingAnyBucket.has(route) ? 'all' : 'any' }
 }

@@ -14,6 +14,13 @@ import type {
 import { DataClient } from './data-client.ts'
 import type { Call } from './http-caller.ts'
 import { callLimits, jsonBody, segment, withQuery } from './requests.ts'
+import type {
+  CreatedToken,
+  Permissions,
+  Revocation,
+  TokenInfo,
+  TokenOptions
+} from './token-types.ts'
 import type { ChangePlan, ChangeRequest, ChangeStep, TopologyStatus } from './topology-types.ts'
 import type { BucketProperties, CallOptions, NamedBucket } from './types.ts'
 
@@ -60,6 +67,41 @@ export class AnnealClient extends DataClient {
   async status(): Promise<ClusterStatus> {
     const answer = await this.caller.call({ method: 'GET', path: '/admin/status' })
     return answer.json<ClusterStatus>('node', 'cluster')
+  }
+
+  /** Returns the metrics of one node in the Prometheus text format. */
+  async metrics(): Promise<string> {
+    return (await this.caller.call({ method: 'GET', path: '/metrics' })).text()
+  }
+
+  /** Returns what the token of this client allows. */
+  async whoami(): Promise<Permissions> {
+    const answer = await this.caller.call({ method: 'GET', path: '/admin/whoami' })
+    return answer.json<Permissions>('role', 'buckets')
+  }
+
+  /** Creates a token. It works on every reachable node when this resolves. */
+  async createToken(name: string, options: TokenOptions = {}): Promise<CreatedToken> {
+    const body = jsonBody({ name, ...options })
+    const answer = await this.caller.call({ method: 'POST', path: '/admin/tokens', ...body })
+    return answer.json<CreatedToken>('token', 'unreached')
+  }
+
+  /** Returns the tokens without their secrets, and the revoked ones only with `all`. */
+  async tokens(
+    options: { readonly all?: boolean | undefined } = {}
+  ): Promise<readonly TokenInfo[]> {
+    const path = withQuery('/admin/tokens', { all: options.all })
+    const answer = await this.caller.call({ method: 'GET', path })
+    return answer.json<{ readonly tokens: readonly TokenInfo[] }>('tokens').tokens
+  }
+
+  /** Revokes the token with this name or id. Every reachable node refuses it when this resolves. */
+  async revokeToken(nameOrId: string): Promise<Revocation> {
+    const path = `/admin/tokens/${segment('token', nameOrId)}`
+    // Repeating a revocation does no harm.
+    const answer = await this.caller.call({ method: 'DELETE', path, isRead: true })
+    return answer.json<Revocation>('tokens', 'unreached')
   }
 
   async ring(): Promise<RingStatus> {

@@ -1,6 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import { type Answer, HttpCaller } from './http-caller.ts'
 import { callLimits, callQuery, dataPath, jsonBody, segment, withQuery } from './requests.ts'
+import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
   BatchOperation,
   BatchResult,
@@ -34,6 +35,8 @@ export interface AnnealClientOptions {
   readonly nodes: readonly string[]
   /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
   readonly timeoutMs?: number
+  /** The access token. Default in Node.js: ANNEAL_TOKEN, or the file that ANNEAL_TOKEN_FILE names. */
+  readonly token?: TokenOption | undefined
   /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
   readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
 }
@@ -42,9 +45,10 @@ export interface AnnealClientOptions {
 export class DataClient {
   protected readonly caller: HttpCaller
 
-  /** Throws TypeError if `nodes` is empty or contains an invalid URL. */
+  /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token is unusable. */
   constructor(options: AnnealClientOptions) {
-    this.caller = new HttpCaller(options.nodes, options.timeoutMs ?? 10_000, options.moreNodes)
+    const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
+    this.caller = new HttpCaller(nodes, timeoutMs, authorizer(token), moreNodes)
   }
 
   /** The base URLs of the nodes, in the order in which the next call tries them. */

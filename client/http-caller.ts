@@ -61,6 +61,7 @@ function isObject<T>(value: unknown): value is T & object {
   return typeof value === 'object' && value !== null
 }
 
+type Authorize = (headers: Headers) => void
 type MoreNodes = () => Promise<readonly string[]>
 
 /** Sends calls to the preferred node and fails over to the others. */
@@ -68,13 +69,20 @@ export class HttpCaller {
   #nodes: readonly string[]
   readonly #timeoutMs: number
   readonly #moreNodes: MoreNodes | undefined
+  readonly #authorize: Authorize
   #preferred = 0
 
-  constructor(nodes: readonly string[], timeoutMs: number, moreNodes?: MoreNodes) {
+  constructor(
+    nodes: readonly string[],
+    timeoutMs: number,
+    authorize: Authorize,
+    moreNodes?: MoreNodes
+  ) {
     if (nodes.length === 0) throw new TypeError('nodes is empty; pass at least one URL')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#nodes = nodes.map(baseUrl)
     this.#timeoutMs = timeoutMs
+    this.#authorize = authorize
     this.#moreNodes = moreNodes
   }
 
@@ -136,11 +144,13 @@ export class HttpCaller {
   async #fetch(node: string, call: Call, timeoutMs: number): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
+    const headers = new Headers(call.headers)
+    this.#authorize(headers)
     const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
     try {
       const response = await fetch(`${node}${call.path}`, {
         method: call.method,
-        headers: call.headers ?? new Headers(),
+        headers,
         body: call.body === undefined ? null : Uint8Array.from(call.body),
         redirect: 'manual',
         // A browser must never answer a read from its cache.

@@ -38,7 +38,7 @@ export function dataPath(bucket: string, key: string, query: Query): string {
  * Encodes a path segment. `fetch` removes the segments `.` and `..` however they are encoded, so the request would
  * address another resource. A lone surrogate cannot be encoded.
  */
-export function segment(what: 'bucket' | 'key', text: string): string {
+export function segment(what: 'bucket' | 'key' | 'token', text: string): string {
   if (text === '.' || text === '..' || !text.isWellFormed())
     throw AnnealClientError.unaddressable(what, text)
   return encodeURIComponent(text)

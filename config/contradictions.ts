@@ -24,6 +24,12 @@ export function findContradictions(config: Config): readonly ConfigProblem[] {
     const advice = 'set ANNEAL_CLUSTER_SECRET_FILE, or accept the risk with cluster.insecure: true'
     report('cluster.secret', problem, advice)
   }
+  if (http.auth.rootTokenFile === null && !http.auth.open && !isLoopback(node.http)) {
+    const problem = `is missing, and node.http ${node.http} is not a loopback address, so any client could read, write and administrate`
+    const advice =
+      'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
+    report('http.auth.rootTokenFile', problem, advice)
+  }
   if (limits.maxInFlightBytes < limits.maxValueBytes) {
     const problem = `${formatByteSize(limits.maxInFlightBytes)} is less than limits.maxValueBytes, ${formatByteSize(limits.maxValueBytes)}`
     report('limits.maxInFlightBytes', problem, 'raise it, or lower the other')

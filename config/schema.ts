@@ -171,7 +171,19 @@ export const configSchema = {
     requestTimeoutMs: setting(durationMs(1), 30_000, 'The time limit for receiving a request.'),
     defaultTimeoutMs: setting(durationMs(1), 5000, 'The default `timeout` of data requests.'),
     drainMs: setting(durationMs(), 5000, 'How long a stopping node lets requests finish.'),
-    fastPath: setting(flag, true, 'Serve plain gets and small puts without the HTTP framework.')
+    fastPath: setting(flag, true, 'Serve plain gets and small puts without the HTTP framework.'),
+    auth: {
+      rootTokenFile: optional(
+        text,
+        'A file with the root token. With it, requests need a token. A change of the file applies at once.'
+      ),
+      open: setting(
+        flag,
+        false,
+        'Allow a non-loopback `node.http` without a root token: every client may then do anything.'
+      ),
+      metrics: setting(flag, false, 'With a root token, `/metrics` needs a token too.')
+    }
   },
   storage: {
     cacheBytes: setting(bytes(0, tebi), 8 * mebi, "LevelDB's block cache."),

@@ -34,11 +34,14 @@ function flatten(tree: SettingTree, prefix: string): readonly Setting[] {
 
 export const settings = flatten(configSchema, '')
 export const settingsByPath = new Map(settings.map((setting) => [setting.path, setting]))
-/** The settings of each group, such as `repair`. */
-export const groups = Map.groupBy(
-  settings.filter(({ path }) => path.includes('.')),
-  ({ path }) => path.slice(0, path.indexOf('.'))
-)
+/** The settings of each group, such as `repair` or `http.auth`. */
+export const groups = new Map<string, Setting[]>()
+for (const setting of settings) {
+  for (const { index } of setting.path.matchAll(/\./g)) {
+    const group = setting.path.slice(0, index)
+    groups.set(group, [...(groups.get(group) ?? []), setting])
+  }
+}
 
 /** Validates a value, and converts a size such as "16 MiB" to bytes. */
 export function checkValue(setting: Setting, given: unknown): { ok: boolean; value: unknown } {

@@ -36,7 +36,12 @@ export function flagLayer(flags: ConfigFlags): Layer {
 }
 
 /** Variables of this program that are not node settings. */
-const otherVariables = new Set(['ANNEAL_NODE', 'ANNEAL_PARENT_PIPE'])
+const otherVariables = new Set([
+  'ANNEAL_NODE',
+  'ANNEAL_TOKEN',
+  'ANNEAL_TOKEN_FILE',
+  'ANNEAL_PARENT_PIPE'
+])
 const settingsByVariable = new Map<string, Setting>()
 for (const setting of settings) {
   for (const variable of setting.variables) {

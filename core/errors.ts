@@ -15,6 +15,7 @@ export const errorStatus = {
   impossible_change: 409,
   plan_changed: 409,
   plan_has_warnings: 409,
+  token_exists: 409,
   precondition_failed: 412,
   value_too_large: 413,
   expectation_failed: 417,

@@ -60,12 +60,16 @@ export const bucketsMax = 16_384
 /** Includes buckets that were reset to the defaults. */
 export const bucketRecordsMax = 4 * bucketsMax
 
+/** Access tokens, including those that were revoked or have expired. */
+export const tokensMax = 16_384
+
 /**
  * Limits for decoding cluster metadata. Partitioned nodes may each fill it, and the merged result must still be
  * readable.
  */
 export const metadataMembersMax = 16 * membersMax
 export const metadataBucketsMax = 4 * bucketRecordsMax
+export const metadataTokensMax = 4 * tokensMax
 
 /** The status line and headers of a response. Common proxies answer 502 above this size. */
 export const answerHeadBytesMax = 4 * kibi

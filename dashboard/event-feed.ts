@@ -19,6 +19,12 @@ interface EventFeedOptions {
   readonly listenersMax: number
 }
 
+interface Listener {
+  readonly isAllowed: () => boolean
+  sent: EventTexts
+  skipped: number
+}
+
 const intervalMs = 1000
 /** A client that reads nothing for this many intervals is disconnected. */
 const skippedMax = 30
@@ -29,7 +35,7 @@ const skippedMax = 30
  */
 export class EventFeed {
   readonly #options: EventFeedOptions
-  readonly #listeners = new Map<EventSink, { readonly sent: EventTexts; skipped: number }>()
+  readonly #listeners = new Map<EventSink, Listener>()
   #latest: EventTexts = new Map()
   #timer: NodeJS.Timeout | undefined
 
@@ -53,8 +59,8 @@ export class EventFeed {
     )
   }
 
-  /** Sends all events at once and then their changes. Throws like `checkRoom`. */
-  add(sink: EventSink): void {
+  /** Sends all events at once and then their changes, for as long as `isAllowed`. Throws like `checkRoom`. */
+  add(sink: EventSink, isAllowed = () => true): void {
     this.checkRoom()
     if (this.listenerCount === 0) {
       const read = this.#options.open()
@@ -63,7 +69,9 @@ export class EventFeed {
     }
     sink.once('close', () => this.#remove(sink))
     sink.write(`retry: ${intervalMs}\n\n`)
-    this.#send(sink, new Map())
+    const listener = { isAllowed, sent: new Map(), skipped: 0 }
+    this.#listeners.set(sink, listener)
+    this.#send(sink, listener)
   }
 
   close(): void {
@@ -76,7 +84,10 @@ export class EventFeed {
   #publish(events: EventTexts): void {
     this.#latest = events
     for (const [sink, listener] of this.#listeners) {
-      if (sink.writableLength === 0) this.#send(sink, listener.sent)
+      if (!listener.isAllowed()) {
+        sink.end()
+        this.#remove(sink)
+      } else if (sink.writableLength === 0) this.#send(sink, listener)
       else if (++listener.skipped >= skippedMax) {
         sink.destroy()
         this.#remove(sink)
@@ -85,8 +96,10 @@ export class EventFeed {
     if (this.#options.isStopping()) this.close()
   }
 
-  #send(sink: EventSink, sent: EventTexts): void {
-    this.#listeners.set(sink, { sent: this.#latest, skipped: 0 })
+  #send(sink: EventSink, listener: Listener): void {
+    const { sent } = listener
+    listener.sent = this.#latest
+    listener.skipped = 0
     let text = ''
     for (const [name, data] of this.#latest) {
       if (sent.get(name) !== data) text += `event: ${name}\ndata: ${data}\n\n`

@@ -1,3 +1,4 @@
+import { isRejection } from '../server/http/auth/authenticator.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
 import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
@@ -8,7 +9,8 @@ import { registerPageRoutes } from './page-routes.ts'
 export const eventListenersMax = 32
 
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
-export const registerDashboard: ExtraRoutes = (app, { node, admission, requestMetrics }) => {
+export const registerDashboard: ExtraRoutes = (app, http) => {
+  const { node, admission, authenticator, requestMetrics } = http
   const feed = new EventFeed({
     open: () => {
       const state = new DashboardState(node)
@@ -36,7 +38,7 @@ export const registerDashboard: ExtraRoutes = (app, { node, admission, requestMe
       'x-coordinator': node.id,
       'request-id': request.id
     })
-    feed.add(reply.raw)
+    feed.add(reply.raw, () => !isRejection(authenticator.identify(request.raw)))
   })
   registerPageRoutes(app)
 }

@@ -49,6 +49,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   try {
     const ports = {
       log,
+      auditLog: lines,
       keys: await deriveKeys(config.cluster.name, config.cluster.secret ?? ''),
       clock: systemClock,
       timers: systemTimers,

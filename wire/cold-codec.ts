@@ -3,6 +3,7 @@ import { assert } from '../core/assert.ts'
 import { DecodeError, errorCodes } from '../core/errors.ts'
 import { decodeMessage } from '../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { decodeToken, encodeToken } from '../ring/access/token-record.ts'
 import {
   decodeBuckets,
   decodeMetadata,
@@ -51,6 +52,9 @@ function toGenerated(body: ColdBody): Record<string, unknown> {
       return { metadata: body.metadata && encodeMetadata(body.metadata) }
     case 'bucketsFetched':
       return { ...body, buckets: [...body.buckets].map(encodeBucket) }
+    case 'exchangeTokens':
+    case 'tokensExchanged':
+      return { ...body, tokens: body.tokens.map(encodeToken) }
     default:
       return body
   }
@@ -69,6 +73,9 @@ function fromGenerated(body: Generated): ColdBody {
       return { ...body, metadata: decodeMetadata(body.metadata) }
     case 'bucketsFetched':
       return { ...body, buckets: decodeBuckets(body.buckets) }
+    case 'exchangeTokens':
+    case 'tokensExchanged':
+      return { ...body, tokens: body.tokens.map(decodeToken) }
     case 'failure':
       return { ...body, code: failureCodes.find((code) => code === body.code) ?? 'internal' }
     default:

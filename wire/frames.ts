@@ -2,6 +2,7 @@ import type { ErrorCode } from '../core/errors.ts'
 import type { Plain } from '../core/protobuf.ts'
 import type * as schema from '../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../repair/anti-entropy/messages.ts'
+import type { TokenRecord } from '../ring/access/token-record.ts'
 import type { BucketTable } from '../ring/bucket-table.ts'
 import type { ClusterMetadata } from '../ring/cluster-metadata.ts'
 import type { Sibling } from '../storage/versions/apply-write.ts'
@@ -30,6 +31,7 @@ export type Request =
   | Body<'survey'>
   | OverviewRequest
   | Body<'fetchBuckets'>
+  | ExchangeTokensRequest
   | Body<'askProgress'>
   | Body<'compareLeaves'>
 
@@ -51,6 +53,7 @@ export type Response =
   | Progress
   | Body<'leavesCompared'>
   | Body<'bucketsFetched', { buckets: BucketTable }>
+  | Body<'tokensExchanged', { tokens: readonly TokenRecord[] }>
   | Failure
 
 type Bodies = schema.Frame['body']
@@ -82,6 +85,7 @@ export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
 export type GossipRequest = Body<'gossip', { metadata: ClusterMetadata | null }>
+export type ExchangeTokensRequest = Body<'exchangeTokens', { tokens: readonly TokenRecord[] }>
 export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>

@@ -51,5 +51,9 @@ function clientExit(error: AnnealClientError): CliExit {
       : 'is a node running there? (--node URL or ANNEAL_NODE names others, with commas)'
     return new CliExit(exitCodes.failed, `${error.message}; ${advice}`)
   }
+  if (error.code === 'unauthenticated') {
+    const advice = 'this command takes its token from ANNEAL_TOKEN or ANNEAL_TOKEN_FILE'
+    return new CliExit(exitCodes.failed, `${error.message} (${error.code}); ${advice}`)
+  }
   return new CliExit(exitCodeOf(error), `${error.message} (${error.code})`)
 }

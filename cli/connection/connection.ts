@@ -1,4 +1,11 @@
-import { AnnealClient, type AnnealClientOptions, type NodeIdentity } from '../../client/index.ts'
+import {
+  AnnealClient,
+  type AnnealClientOptions,
+  type NodeIdentity,
+  type TokenOption,
+  tokenFromEnvironment
+} from '../../client/index.ts'
+import { messageOf } from '../../core/errors.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
@@ -29,6 +36,7 @@ interface Reached extends NodeIdentity {
 export class Connection {
   readonly #terminal: Terminal
   readonly #given: readonly string[]
+  readonly #token: TokenOption
   /** Null if the command must use only the given addresses. */
   readonly #file: string | null
   #known: KnownMembers | null
@@ -40,6 +48,7 @@ export class Connection {
   constructor(nodes: readonly string[], mayLearn: boolean, terminal: Terminal) {
     this.#terminal = terminal
     this.#given = parseNodes(nodes)
+    this.#token = tokenOf(terminal)
     this.#file = mayLearn ? fileOfKnownMembers(this.#given[0] ?? '', terminal.env) : null
     this.#known = this.#file === null ? null : readKnownMembers(this.#file)
   }
@@ -69,7 +78,7 @@ export class Connection {
 
   /** Returns a client with the user's credentials. Pass only the URLs of another client, or of `reach`. */
   clientFor(options: AnnealClientOptions): AnnealClient {
-    return new AnnealClient(options)
+    return new AnnealClient({ token: this.#token, ...options })
   }
 
   /**
@@ -137,7 +146,7 @@ export class Connection {
   /** Asks the servers at these URLs who they are, and returns those that answer. This must never send a token. */
   async #probeAll(urls: readonly string[]): Promise<Reached[]> {
     const probe = (url: string) =>
-      new AnnealClient({ nodes: [url], timeoutMs: probeTimeoutMs }).identify().then(
+      new AnnealClient({ nodes: [url], timeoutMs: probeTimeoutMs, token: null }).identify().then(
         (identity) => [{ ...identity, url }],
         () => []
       )
@@ -145,9 +154,17 @@ export class Connection {
   }
 }
 
+function tokenOf({ env }: Terminal): TokenOption {
+  try {
+    return tokenFromEnvironment(env)
+  } catch (thrown) {
+    throw new CliExit(exitCodes.usage, messageOf(thrown))
+  }
+}
+
 function parseNodes(nodes: readonly string[]): readonly string[] {
   try {
-    return new AnnealClient({ nodes }).nodes
+    return new AnnealClient({ nodes, token: null }).nodes
   } catch {
     const problem = `${JSON.stringify(nodes.join())} is not the URL of a node`
     throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)

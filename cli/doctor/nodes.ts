@@ -1,4 +1,5 @@
 import { showSize } from '../../core/show-size.ts'
+import { memberClient } from '../common/members.ts'
 import { type Check, checkFrom } from './check.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from './machine.ts'
 
@@ -30,8 +31,8 @@ export async function checkNodes(addresses: readonly NodeAddress[]): Promise<Che
 
 /** Reads the metrics without labels. There are none if the request fails. */
 async function readMetrics({ id, url }: NodeAddress) {
-  const text = await fetch(new URL('metrics', url), { signal: AbortSignal.timeout(timeoutMs) })
-    .then((response) => response.text())
+  const text = await memberClient({ http: url }, timeoutMs)
+    .metrics()
     .catch(() => '')
   const lines = [...text.matchAll(/^([a-z_]+) (\S+)$/gm)]
   return { id, metrics: new Map(lines.map(([, name, value]) => [name, Number(value)])) }

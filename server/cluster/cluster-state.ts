@@ -2,8 +2,13 @@ import { asBuffer, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
+import { TokenTable } from '../../ring/access/token-table.ts'
 import { BucketTable } from '../../ring/bucket-table.ts'
-import { type ClusterIdentity, mergeClusterIds } from '../../ring/cluster-identity.ts'
+import {
+  type ClusterIdentity,
+  mergeClusterIds,
+  shareClusterId
+} from '../../ring/cluster-identity.ts'
 import {
   type BucketProperties,
   type BucketRecord,
@@ -41,6 +46,8 @@ export const defaultProperties: BucketProperties = {
 
 /** This node's copy of the cluster metadata, and the ring computed from it. */
 export class ClusterState {
+  /** Has its own rows, digest and messages, which older releases do not touch. */
+  readonly tokens: TokenTable
   readonly #options: ClusterStateOptions
   #metadata: ClusterMetadata
   #digest: string
@@ -55,7 +62,8 @@ export class ClusterState {
   #lastMode: ConflictMode | null = null
   #persisted: Promise<void> = Promise.resolve()
 
-  constructor(options: ClusterStateOptions, stored: ClusterMetadata) {
+  constructor(options: ClusterStateOptions, stored: ClusterMetadata, tokens = new TokenTable()) {
+    this.tokens = tokens
     this.#options = options
     const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
     this.#metadata = this.#completed(isNew ? { ...stored, ids: [options.newId] } : stored)
@@ -177,6 +185,8 @@ export class ClusterState {
     if (learned === null) return false
     const hadAnnounced = this.self !== undefined
     const hasJoined = learned.sealed && !this.#metadata.sealed
+    // Experiments on a new node must not give access to a cluster that it joins.
+    if (hasJoined && !shareClusterId(learned.ids, this.#metadata.ids)) this.tokens.clear()
     this.#replace(learned)
     if (hadAnnounced && hasJoined) this.announceSelf()
     return true

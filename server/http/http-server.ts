@@ -10,6 +10,9 @@ import type { Node } from '../node/node.ts'
 import { connectionsWithin } from '../process/open-file-limit.ts'
 import { tokenCharactersMax } from '../requests/context-token.ts'
 import { Admission, jsonBytesMax } from './admission.ts'
+import { AuditLog } from './auth/audit-log.ts'
+import { Authenticator } from './auth/authenticator.ts'
+import { guardRoutes } from './auth/guard-routes.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { Drain } from './connections/drain.ts'
 import { refuseMalformedRequest } from './connections/malformed-request.ts'
@@ -32,6 +35,7 @@ import { registerListRoutes } from './routes/list-keys.ts'
 import { registerOpenApi } from './routes/openapi.ts'
 import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
+import { registerTokenRoutes } from './routes/tokens.ts'
 import { registerTopologyRoutes } from './routes/topology.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
 
@@ -63,7 +67,14 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
   }).withTypeProvider()
   const { server, routing } = app
   const admission = new Admission(config.limits)
-  const http = { node, admission, server, requestMetrics: new RequestMetrics(node, admission) }
+  const http: HttpContext = {
+    node,
+    admission,
+    server,
+    authenticator: new Authenticator(node),
+    audit: new AuditLog(node.auditLog ?? node.log, node.clock, node.timers),
+    requestMetrics: new RequestMetrics(node, admission)
+  }
   addHooks(app, http)
   await registerRoutes(app, http)
   extraRoutes?.(app, http)
@@ -117,6 +128,8 @@ function addHooks(app: App, http: HttpContext): void {
     request.arrivedMs = performance.now()
     afterEarlierRequests(reply.raw, done)
   })
+  guardRoutes(app, http)
+  app.addHook('preClose', async () => http.audit.summarize())
   app.addHook('onRequest', (request, _reply, done) => {
     checkRequest(request.raw)
     done()
@@ -153,9 +166,10 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   await registerOpenApi(app, node)
   await app.register(async (scope) => registerKeyRoutes(scope.withTypeProvider(), http))
   registerListRoutes(app, node, admission)
-  registerBatchRoute(app, node, admission)
+  registerBatchRoute(app, http)
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)
+  registerTokenRoutes(app, node)
   registerTopologyRoutes(app, node)
   registerQuarantineRoutes(app, node)
   registerRepairRoutes(app, node)

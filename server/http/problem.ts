@@ -40,6 +40,7 @@ export function problemResponse(
   const problem = problemOf(failure)
   node.metrics.countProblem(failure.code)
   headers.push('content-type', `${problemType}; charset=utf-8`)
+  if (problem.status === 401) headers.push('www-authenticate', 'Bearer')
   if (problem.status === 503) headers.push('retry-after', '1')
   return { status: problem.status, headers, body: Buffer.from(JSON.stringify(problem)) }
 }
@@ -48,7 +49,9 @@ export function problemResponse(
 export function sendError(http: HttpContext, call: Call, thrown: unknown): void {
   const { log, config, id } = http.node
   const error = toAnnealError(thrown, config.limits)
-  log.debug({ requestId: call.id, code: error.code }, 'a request was refused')
+  if (error.code === 'unauthenticated' || error.code === 'forbidden') {
+    http.audit.refusal(call, http.authenticator.identify(call.request).name, error)
+  } else log.debug({ requestId: call.id, code: error.code }, 'a request was refused')
   if (error.code === 'internal') {
     const { method, url } = call.request
     log.error({ requestId: call.id, method, url, error: thrown }, 'a request failed')

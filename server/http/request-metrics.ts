@@ -39,7 +39,8 @@ export class RequestMetrics {
     const { metrics, foreground, overview } = this.#node
     const operation = url.startsWith(dataPrefix) ? operations.get(method) : undefined
     metrics.countResponse(operation ?? 'other', status)
-    if (operation === undefined) return
+    // A flood of refusals must not distort the latency by which repair is paced.
+    if (operation === undefined || status === 401 || status === 403) return
     const durationMs = performance.now() - arrivedMs
     if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
     this.onRequest?.(operation, durationMs)

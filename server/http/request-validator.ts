@@ -16,6 +16,7 @@ interface Schema {
   readonly items?: Schema
   readonly minimum?: number
   readonly maximum?: number
+  readonly minItems?: number
   readonly maxItems?: number
   /** The allowed values, in words. */
   readonly 'x-takes'?: string
@@ -74,9 +75,10 @@ function coerceQuery({ properties }: Schema, query: Record<string, unknown>): vo
 
 /** Finds the first violation. TypeBox's own error list visits every entry of an oversized array, which takes seconds. */
 function findViolation(schema: Schema, value: unknown, path: string): Violation | null {
-  const { items, maxItems = Number.POSITIVE_INFINITY, properties } = schema
+  const { items, minItems = 0, maxItems = Number.POSITIVE_INFINITY, properties } = schema
   if (Array.isArray(value)) {
-    if (items === undefined || value.length > maxItems) return { path, value, schema }
+    const fits = value.length >= minItems && value.length <= maxItems
+    if (items === undefined || !fits) return { path, value, schema }
     const at = value.findIndex((entry) => findViolation(items, entry, '') !== null)
     return at < 0 ? null : findViolation(items, value[at], `${path}[${at}]`)
   }

@@ -3,6 +3,8 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
 import type { FastifyReply } from 'fastify'
 import type { Node } from '../node/node.ts'
 import type { Admission } from './admission.ts'
+import type { AuditLog } from './auth/audit-log.ts'
+import type { Authenticator } from './auth/authenticator.ts'
 import type { RequestMetrics } from './request-metrics.ts'
 
 /** A Fastify instance that derives the types of requests from their schemas. */
@@ -12,6 +14,8 @@ export type App = Parameters<FastifyPluginAsyncTypebox>[0]
 export interface HttpContext {
   readonly node: Node
   readonly admission: Admission
+  readonly authenticator: Authenticator
+  readonly audit: AuditLog
   readonly requestMetrics: RequestMetrics
   readonly server: { readonly listening: boolean }
 }

@@ -18,6 +18,8 @@ export interface NodePorts {
   /** The database was salvaged from damaged files: any row may be missing or stale. */
   readonly isSalvaged: boolean
   readonly log: Log
+  /** Like `log`, but it never leaves out a line. Default: `log`. */
+  readonly auditLog?: Log
   readonly config: Config
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
   readonly directoryMark: string

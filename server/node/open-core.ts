@@ -6,6 +6,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
+import { openTokens } from '../cluster/token-rows.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import { checkFoundingReplicas } from './directory-identity.ts'
@@ -42,7 +43,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       // Async, so that a failed store rejects instead of throwing into a peer's request.
       persist: async (change) => writeCluster(store, change)
     },
-    stored
+    stored,
+    await openTokens(store)
   )
   const peers = openPeers(ports, cluster, directory, process)
   return {
@@ -52,6 +54,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     peers,
     selfId: config.node.id,
     partitions,
+    /** The data directory was restored or salvaged, so it may lack what this node once knew. */
+    mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged,
     /** How often background work checks for something to do. */
     pollMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,

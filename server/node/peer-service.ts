@@ -4,6 +4,7 @@ import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { compareLeaves } from '../../repair/moves/handover.ts'
 import { encodeDetails } from '../../wire/failure-details.ts'
 import type {
+  ExchangeTokensRequest,
   GossipRequest,
   NodeCondition,
   OverviewRequest,
@@ -21,7 +22,8 @@ import type { Node } from './node.ts'
 type Respond = (response: Response) => void
 type DataRequest = Exclude<
   Request,
-  { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'survey' | 'antiEntropy' } | OverviewRequest
+  | { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'exchangeTokens' | 'survey' | 'antiEntropy' }
+  | OverviewRequest
 >
 
 const uint32Max = 2 ** 32 - 1
@@ -74,6 +76,7 @@ export class PeerService implements PeerHandler {
       return respond({
         kind: 'pong',
         ...digestsFor(origin.version, cluster),
+        tokensDigest: cluster.tokens.digest,
         clockMs: this.#node.clock.monotonic(),
         ...this.condition()
       })
@@ -96,6 +99,7 @@ export class PeerService implements PeerHandler {
       const fail = (error: unknown) => respond(this.#failure(request, origin, error))
       return void this.#node.overview.answer(request).then(respond, fail)
     }
+    if (request.kind === 'exchangeTokens') return this.#exchangeTokens(request, origin, respond)
     if (request.kind === 'survey') return respond(surveyOf(this.#node))
     // A peer with another ring may choose other replicas for a key: a write that {A, B}
     // acknowledged could then be read from {C, D}.
@@ -173,6 +177,21 @@ export class PeerService implements PeerHandler {
     cluster.merge(request.metadata)
     cluster.persisted.then(answer, (error: unknown) =>
       respond(this.#failure(request, origin, error))
+    )
+  }
+
+  /** Answers once the merged tokens are durable. */
+  #exchangeTokens(request: ExchangeTokensRequest, origin: RequestOrigin, respond: Respond): void {
+    const { cluster } = this.#node
+    if (isRemoved(cluster, origin.nodeId)) {
+      throw new AnnealError('not_ready', `node ${origin.nodeId} was removed from the cluster`)
+    }
+    const { tokens } = cluster
+    tokens.merge(request.tokens)
+    tokens.persisted.then(
+      () =>
+        respond({ kind: 'tokensExchanged', ...tokens.differing(request.digest, request.after) }),
+      (error: unknown) => respond(this.#failure(request, origin, error))
     )
   }
 

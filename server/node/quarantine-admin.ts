@@ -23,9 +23,14 @@ export class QuarantineAdmin {
     this.#options = options
   }
 
-  /** Lists entries in the order of their ids. */
-  async list(limit: number, after = ''): Promise<readonly QuarantineEntry[]> {
-    const entries = await this.#options.quarantine.list(limit, after)
+  /** Lists the entries of the visible buckets in the order of their ids. */
+  async list(
+    limit: number,
+    after = '',
+    isVisible = (_bucket: string) => true
+  ): Promise<readonly QuarantineEntry[]> {
+    const isWanted = ({ key }: Quarantined) => isVisible(Buffer.from(key.bucket).toString())
+    const entries = await this.#options.quarantine.list(limit, after, isWanted)
     return entries.map((entry) => describe(entry, this.#options.selfId))
   }
 

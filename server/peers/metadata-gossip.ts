@@ -2,8 +2,9 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { type ClusterMetadata, metadataDigest } from '../../ring/cluster-metadata.ts'
 import type { Pong } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { versionOfRelease02 } from './protocol-versions.ts'
+import { versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
 import type { RemoteNode } from './remote-node.ts'
+import { exchangeTokens } from './token-gossip.ts'
 
 const timeoutMs = 5000
 
@@ -25,13 +26,15 @@ export function metadataFor(
 }
 
 /**
- * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the buckets that
- * differ. The pull comes first so that a new node knows the cluster before it announces itself.
+ * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the tokens and buckets
+ * that differ. The pull comes first so that a new node knows the cluster before it announces itself.
  * A round that is in progress may have missed the caller's news, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
   const { small } = remote
   if (remote.nextGossip !== null) return void remote.nextGossip.push(done)
+  const fetchRecords = (finish: () => void) =>
+    fetchTokens(cluster, remote, () => fetchBuckets(cluster, remote, 0, finish))
   exclusively(cluster, remote, done, (finish) =>
     small.request({ kind: 'gossip', metadata: null }, timeoutMs, (pulled) => {
       if (pulled.kind !== 'gossiped' || isRemoved(cluster, small.peer?.nodeId)) return finish()
@@ -43,12 +46,12 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
       cluster.announceSelf()
       // Layouts make the metadata large, and each command of an operator gossips with all nodes.
       if (cluster.hasLayouts && metadataDigest(pulled.metadata) === cluster.digest) {
-        return fetchBuckets(cluster, remote, 0, finish)
+        return fetchRecords(finish)
       }
       const metadata = metadataFor(small.version, cluster)
       small.request({ kind: 'gossip', metadata }, timeoutMs, (pushed) => {
         if (pushed.kind !== 'gossiped' || !cluster.merge(pushed.metadata)) return finish()
-        fetchBuckets(cluster, remote, 0, finish)
+        fetchRecords(finish)
       })
     })
   )
@@ -60,13 +63,27 @@ export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pon
   const ours = digestsFor(remote.small.version, cluster)
   if (pong.metadataDigest !== ours.metadataDigest) gossip(cluster, remote)
   else if (!equalBytes(pong.bucketsDigest, ours.bucketsDigest)) {
-    exclusively(cluster, remote, null, (finish) => fetchBuckets(cluster, remote, 0, finish))
-  }
+    const fetch = (finish: () => void) => fetchBuckets(cluster, remote, 0, finish)
+    exclusively(cluster, remote, null, (finish) =>
+      fetchTokens(cluster, remote, () => fetch(finish))
+    )
+  } else exclusively(cluster, remote, null, (finish) => fetchTokens(cluster, remote, finish))
 }
 
 /** A removed node may have gone on alone and changed the members, so its metadata is ignored. */
 export function isRemoved(cluster: ClusterState, id = ''): boolean {
   return cluster.member(id)?.state === 'removed'
+}
+
+/** Sends nothing if the latest heartbeat shows equal tokens. The caller has made sure that the peer belongs to this cluster. */
+function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: () => void): void {
+  const { tokens } = cluster
+  if (small.version < versionOfRelease03 || isRemoved(cluster, small.peer?.nodeId)) return done()
+  if (pong === null || !equalBytes(pong.tokensDigest, tokens.digest)) {
+    return exchangeTokens(tokens, [], (body, reply) => small.request(body, timeoutMs, reply), done)
+  }
+  tokens.hasCaughtUp = true
+  done()
 }
 
 /** The caller has made sure that the peer belongs to this cluster. */

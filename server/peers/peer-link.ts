@@ -287,6 +287,7 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'shareHistory',
   'askLoad',
   'fetchBuckets',
+  'exchangeTokens',
   'askProgress',
   'compareLeaves'
 ])

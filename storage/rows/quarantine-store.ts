@@ -93,15 +93,20 @@ export class QuarantineStore {
     return content === null ? null : decodeEntry(id, content)
   }
 
-  /** Lists up to `limit` entries after the id `after`, without their values. */
-  async list(limit: number, after = ''): Promise<readonly Quarantined[]> {
+  /** Lists up to `limit` wanted entries after the id `after`, without their values. */
+  async list(
+    limit: number,
+    after = '',
+    isWanted = (_entry: Quarantined) => true
+  ): Promise<readonly Quarantined[]> {
     const listed: Quarantined[] = []
     const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : start
     for await (const { key, content } of this.#store.systemRowsIn({ from, to: end }, limit)) {
       const id = toHex(key.subarray(1))
       const entry = content && decodeEntry(id, content)
       if (entry === null) this.#dropDamaged(id)
-      else listed.push({ ...entry, version: { ...entry.version, value: null } })
+      else if (isWanted(entry))
+        listed.push({ ...entry, version: { ...entry.version, value: null } })
       if (listed.length >= limit) break
     }
     return listed

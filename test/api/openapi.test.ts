@@ -13,6 +13,8 @@ interface Shape {
   readonly pattern?: string
   readonly minimum?: number
   readonly maximum?: number
+  readonly minLength?: number
+  readonly minItems?: number
   readonly maxItems?: number
   readonly anyOf?: readonly Shape[]
   readonly items?: Shape
@@ -75,7 +77,7 @@ test('a null body is not accepted as an object', async () => {
         : [[method.toUpperCase(), path.replace('{bucket}', 'b')] as const]
     )
   )
-  assert.equal(calls.length, 5)
+  assert.equal(calls.length, 6)
   for (const [method, path] of calls) {
     const answer = await send(url, method, path, { headers, body: 'null' })
     assert.equal(answer.status, 400, describe(answer))
@@ -168,9 +170,10 @@ function valueFor(schema: Shape): fc.Arbitrary<unknown> {
   if (type === 'integer') return fc.integer({ min: minimum, max: Math.min(maximum, 2 ** 31 - 1) })
   if (type === 'boolean') return fc.boolean()
   if (type === 'null') return fc.constant(null)
-  if (type === 'array') return fc.array(valueFor(schema.items ?? {}), { maxLength: 5 })
+  if (type === 'array')
+    return fc.array(valueFor(schema.items ?? {}), { minLength: schema.minItems ?? 0, maxLength: 5 })
   if (pattern !== undefined) return fc.stringMatching(new RegExp(pattern))
-  if (type !== 'object') return fc.string()
+  if (type !== 'object') return fc.string({ minLength: schema.minLength ?? 0 })
   const fields = Object.entries(properties).map(([name, shape]) => {
     const field = valueFor(shape)
     return [name, required.includes(name) ? field : fc.option(field, { nil: undefined })] as const

@@ -72,6 +72,9 @@ test('every command prints with --json the fields that the reference names', asy
   const plain = ['status', 'ring', 'doctor', 'quarantine', 'repair', 'repair --all']
   for (const command of plain) await assertAsDocumented(command)
   for (const command of ['status', 'pause', 'resume']) await assertAsDocumented(`repair ${command}`)
+  await assertAsDocumented('token create', 'shop')
+  await assertAsDocumented('token list')
+  await assertAsDocumented('token revoke', 'shop')
   await assertAsDocumented('node remove --force', 'n3')
   await assertAsDocumented('node discard')
   await assertAsDocumented('node join', 'n3')

@@ -28,6 +28,7 @@ const commands = [
   'repair',
   'hints',
   'quarantine',
+  'token',
   'doctor',
   'completion'
 ]

@@ -96,7 +96,16 @@ const contradictions = [
   ['replication: {n: 2, w: 3}', 'replication.w', /there are 2 replicas/],
   ['replication: {regions: {eu: 1, us: 1}, r: 3}', 'replication.r', /there are 2 replicas/],
   ['node: {peer: "0.0.0.0:9801"}', 'cluster.secret', /node\.peer .* cluster\.insecure: true/],
-  ['node: {http: "0.0.0.0:8801"}', 'cluster.secret', /node\.http .* cluster\.insecure: true/],
+  [
+    '{node: {http: "0.0.0.0:8801"}, http: {auth: {open: true}}}',
+    'cluster.secret',
+    /node\.http .* cluster\.insecure: true/
+  ],
+  [
+    '{node: {http: "0.0.0.0:8801"}, cluster: {secret: x}}',
+    'http.auth.rootTokenFile',
+    /node\.http .* http\.auth\.open: true/
+  ],
   ['limits: {maxInFlightBytes: 1 KiB}', 'limits.maxInFlightBytes', /maxValueBytes, 1 MiB/],
   ['http: {defaultTimeoutMs: 40000}', 'http.defaultTimeoutMs', /requestTimeoutMs, 30000/],
   ['node: {http: "127.0.0.1:9801"}', 'node.http', /also node\.peer/]

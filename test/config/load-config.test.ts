@@ -83,9 +83,8 @@ test('every setting can be given by every one of its variables', () => {
       const extra = setting.path === 'http.requestTimeoutMs' ? ['http.defaultTimeoutMs=1'] : []
       const extraEnv = { [variable]: setting.path === 'limits.maxInFlightBytes' ? '9 MiB' : text }
       const config = load({ env: extraEnv, flags: { set: [...set, ...extra] } })
-      const [group = '', key = ''] = setting.path.split('.')
-      const value: unknown = Reflect.get(config, group)
-      const leaf: unknown = key === '' ? value : Reflect.get(Object(value), key)
+      const keys = setting.path.split('.')
+      const leaf = keys.reduce<unknown>((group, key) => Reflect.get(Object(group), key), config)
       const changed = JSON.stringify(leaf) !== JSON.stringify(setting.default)
       assert.ok(changed || leaf === true, `${variable}=${text} changes ${setting.path}`)
     }

@@ -70,7 +70,7 @@ export const networkScenario: Scenario = {
     arena.undo(() => network.remove(nodes))
     await arena.plan({
       nodes,
-      set: ['cluster.secret=of the fault suite'],
+      set: ['cluster.secret=of the fault suite', 'http.auth.open=true'],
       launcherOf: launcherIn,
       addressesOf: addressesIn
     })

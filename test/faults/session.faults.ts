@@ -66,6 +66,7 @@ export const sessionScenario: Scenario = {
       nodes,
       set: [
         'cluster.secret=of the fault suite',
+        'http.auth.open=true',
         'readRepair.mode=off',
         'hints.enabled=false',
         `repair.maxBytesPerSecond=${bytesPerSecond}`

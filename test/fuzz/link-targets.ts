@@ -61,7 +61,13 @@ const handle: RequestHandler = (request, _origin, respond) => respond(answerTo(r
 function answerTo(request: Request): Response {
   switch (request.kind) {
     case 'ping':
-      return { ...request, kind: 'pong', acceptsWrites: true, clockMs: 0 }
+      return {
+        ...request,
+        kind: 'pong',
+        acceptsWrites: true,
+        clockMs: 0,
+        tokensDigest: new Uint8Array()
+      }
     case 'replicate':
       try {
         decodeForeignObject(request.object)

@@ -1,7 +1,8 @@
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { freePorts } from './free-ports.ts'
+import { bearer, rootToken } from './root-token.ts'
 import { ServerProcess } from './server-process.ts'
 
 export { freePorts }
@@ -12,6 +13,8 @@ export interface ClusterSettings {
   readonly partitions?: number
   /** For every node, as after `--set`. */
   readonly set?: readonly string[]
+  /** Gives the nodes the root token `rootToken`, in the file `root-token` of the directory. */
+  readonly needsTokens?: boolean
   /** Another build to run. */
   readonly program?: string
 }
@@ -34,12 +37,15 @@ export class ClusterProcess {
     const directory = await mkdtemp(join(tmpdir(), 'anneal-cluster-'))
     const addresses = (await freePorts(nodes * 2)).map((port) => `127.0.0.1:${port}`)
     const peers = addresses.slice(nodes)
+    const tokenFile = join(directory, 'root-token')
+    const auth = settings.needsTokens ? [`http.auth.rootTokenFile=${tokenFile}`] : []
+    if (settings.needsTokens) await writeFile(tokenFile, `${rootToken}\n`)
     const processes = peers.map((peer, index) => {
       const id = `n${index + 1}`
       const http = addresses[index] ?? ''
       const shape = [`cluster.expectedNodes=${nodes}`, `cluster.partitions=${partitions}`]
       const data = join(directory, id)
-      const all = [...shape, ...set]
+      const all = [...shape, ...auth, ...set]
       return new ServerProcess({ id, data, http, peer, seeds: peers, set: all }, program)
     })
     const cluster = new ClusterProcess(processes, directory)
@@ -100,7 +106,7 @@ export interface MemberSeen {
 
 /** The members as this node sees them. */
 export async function membersOf(node: ServerProcess): Promise<readonly MemberSeen[]> {
-  const answer = await fetch(`${node.url}/admin/status`)
+  const answer = await fetch(`${node.url}/admin/status`, { headers: bearer(rootToken) })
   const status = (await answer.json()) as { cluster: { members: MemberSeen[] } }
   return status.cluster.members
 }

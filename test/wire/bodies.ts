@@ -116,10 +116,36 @@ const heartbeat = {
   )
 }
 
+const tokenName = fc.stringMatching(/^[a-z]{1,8}$/)
+const timeMs = fc.nat({ max: 2 ** 31 })
+export const tokenRecords = fc.record(
+  {
+    id: fc.stringMatching(/^[0-9a-f]{16}$/),
+    name: tokenName,
+    role: fc.constantFrom('read', 'write', 'admin'),
+    buckets: fc.array(fc.string({ minLength: 1 }), { minLength: 1, maxLength: 3 }),
+    hash: fc.uint8Array({ minLength: 32, maxLength: 32 }),
+    createdBy: tokenName,
+    createdAtMs: timeMs,
+    expiresAtMs: timeMs,
+    revokedAtMs: fc.oneof(fc.constant(0), timeMs)
+  },
+  plain
+)
+const tokens = fc.array(tokenRecords, { maxLength: 3 })
+
 /** The other bodies. */
 export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('ping'), ...heartbeat }, plain),
-  fc.record({ kind: kind('pong'), ...heartbeat, clockMs: fc.double({ min: 0, max: 1e15 }) }, plain),
+  fc.record(
+    {
+      kind: kind('pong'),
+      ...heartbeat,
+      tokensDigest: bytes,
+      clockMs: fc.double({ min: 0, max: 1e15 })
+    },
+    plain
+  ),
   fc.record({ kind: kind('inspect'), bucket: bytes, key: bytes }, plain),
   fc.record({ kind: kind('inspected'), state: text, object: bytes }, plain),
   fc.record(
@@ -177,6 +203,8 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
+  fc.record({ kind: kind('exchangeTokens'), tokens, digest: bytes, after: text }, plain),
+  fc.record({ kind: kind('tokensExchanged'), tokens, next: text }, plain),
   fc.record({ kind: kind('survey') }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),

@@ -64,10 +64,14 @@ async function isScaledAway(): Promise<boolean> {
   return false
 }
 
+// A node with authentication has its root token at hand.
+const rootTokenFile = process.env['ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE']
+const env = { ANNEAL_TOKEN_FILE: rootTokenFile, ...process.env }
+
 // If the leave is refused, the node keeps serving, and the operator has the grace period to react.
 while (await isScaledAway()) {
   console.error(`pre-stop: ${pod} is scaled away and leaves the cluster`)
   const leave = ['bin/anneal.js', 'node', 'leave', pod, '--now']
-  if (spawnSync(process.execPath, leave, { stdio: 'inherit' }).status === 0) break
+  if (spawnSync(process.execPath, leave, { stdio: 'inherit', env }).status === 0) break
   await sleep(leaveRetryMs)
 }

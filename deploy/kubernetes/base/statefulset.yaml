@@ -95,6 +95,9 @@ spec:
             # A pod that is added by scaling joins by itself.
             - name: ANNEAL_CLUSTER__AUTO_JOIN
               value: 'true'
+            # No tokens: every client that the network policy admits may do anything.
+            - name: ANNEAL_HTTP__AUTH__OPEN
+              value: 'true'
             - name: ANNEAL_HTTP__DRAIN_MS
               value: '15000'
           # No CPU limit: a throttled node misses heartbeats, and its peers consider it down.

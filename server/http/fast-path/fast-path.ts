@@ -22,7 +22,7 @@ export function fastPath(
   requestId: (request: IncomingMessage) => string,
   route: RequestListener
 ): RequestListener {
-  const { node, admission } = http
+  const { node, admission, authenticator } = http
 
   async function serve(call: Call, bucket: string, key: string): Promise<void> {
     const { request, response } = call
@@ -50,9 +50,14 @@ export function fastPath(
   return (request, response) => {
     const isPipelined = response.socket === null
     const path = !isPipelined && isSmallGetOrPut(request) && plainPath.exec(request.url ?? '')
-    if (!path || !node.servesData || !admission.tryEnter()) return route(request, response)
+    if (!path || !node.servesData) return route(request, response)
+    const [, bucket = '', key = ''] = path
+    const role = request.method === 'GET' ? 'read' : 'write'
+    // The route sends and logs the refusal.
+    const isAdmitted = authenticator.allows(request, role, bucket) && admission.tryEnter()
+    if (!isAdmitted) return route(request, response)
     const call = { id: requestId(request), arrivedMs: performance.now(), request, response }
-    void serve(call, path[1] ?? '', path[2] ?? '')
+    void serve(call, bucket, key)
   }
 }
 

@@ -1,30 +1,46 @@
 import { type BatchOperation, batchSchema } from '../../../api/data.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { checkGrant, type Grant } from '../../../ring/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
-import type { Admission } from '../admission.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-formats.ts'
 import { problemOf } from '../problem.ts'
 import { requireReady } from '../request-checks.ts'
-import type { App } from '../response.ts'
+import { type App, callOf, type HttpContext } from '../response.ts'
 import { joinBatch, requestsPerTick } from '../tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
-export function registerBatchRoute(app: App, node: Node, admission: Admission): void {
+export function registerBatchRoute(app: App, { node, admission, audit }: HttpContext): void {
   const route = { schema: batchSchema(), onRequest: requireReady(node) }
-  app.post('/kv/batch', route, ({ raw, query, body }, reply) =>
+  app.post('/kv/batch', route, ({ raw, query, body, grant }, reply) =>
     admission.admit(async () => {
       const stillWanted = () => checkStillWanted(node, raw, true)
       const options = { ...optionsOf(raw, query), stillWanted }
       const hold = admission.holdGrowingResponse(reply.raw)
-      const results = await runAll(body.ops, (operation) => runOne(node, operation, options, hold))
+      let isAudited = false
+      const results = await runAll(body.ops, async (operation) => {
+        const refusal = refusalOf(grant, operation)
+        if (refusal === null) return runOne(node, operation, options, hold)
+        if (!isAudited) audit.refusal(callOf(reply), grant.name, refusal)
+        isAudited = true
+        return toJson(problemOf(refusal))
+      })
       return reply.type('application/json; charset=utf-8').send(joinResults(results))
     })
   )
+}
+
+function refusalOf(grant: Grant, { op, bucket }: BatchOperation): AnnealError | null {
+  try {
+    checkGrant(grant, op === 'get' ? 'read' : 'write', bucket)
+    return null
+  } catch (thrown) {
+    return AnnealError.from(thrown)
+  }
 }
 
 /**

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { Type } from 'typebox'
 import { empty, json, nullable, operation, optionalFields, text } from '../../../api/common.ts'
 import { bucketParams as params, quorumMark } from '../../../api/data.ts'
+import { hasBucket } from '../../../ring/access/grant.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
@@ -15,8 +16,9 @@ export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
   const { list, get, put, reset, body } = bucketSchemas()
 
-  app.get('/buckets', { schema: list }, () => ({
+  app.get('/buckets', { schema: list }, ({ grant }) => ({
     buckets: [...cluster.metadata.buckets]
+      .filter(([bucket]) => hasBucket(grant, bucket))
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .flatMap(([bucket, { properties }]) => (properties ? describe(bucket, properties) : []))
   }))

@@ -4,7 +4,7 @@ import { bucketParams, listLimitDefault, listSchema } from '../../../api/data.ts
 import { noBytes } from '../../../core/bytes.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import type { Node } from '../../node/node.ts'
-import { decodeCursor, encodeCursor } from '../../requests/list/cursor.ts'
+import { decodeCursor, encodeCursor, withoutForeignKey } from '../../requests/list/cursor.ts'
 import type { Admission } from '../admission.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { optionsOf } from '../kv/request-options.ts'
@@ -47,7 +47,7 @@ async function listKeys(node: Node, bucket: string, query: ListQuery, reply: Fas
     sloppy: options.sloppy ?? node.config.replication.sloppy,
     timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
   })
-  const cursor = next === null ? null : encodeCursor(next, listing)
+  const cursor = next === null ? null : encodeCursor(withoutForeignKey(next, listing), listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   if (!prefersOverJson(raw.headers.accept, ndjson)) return reply.send({ keys, cursor })
   const lines = keys.map((key) => `${JSON.stringify({ key })}\n`)

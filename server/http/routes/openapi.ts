@@ -10,14 +10,26 @@ const tags = [
   { name: 'data', description: 'Keys and their values' },
   { name: 'buckets', description: 'Properties that apply to all keys of a bucket' },
   { name: 'admin', description: 'Administration of a node' },
+  { name: 'tokens', description: 'Who may do what' },
   { name: 'health', description: 'Probes and metrics' }
 ]
+const token = {
+  type: 'http',
+  scheme: 'bearer',
+  description:
+    'Needed if the node has a root token. `x-role` is the least role of an operation: none, read, write or admin. `x-buckets` says what it asks of a token with bucket patterns: `path` needs a match with the bucket of the path, `all` refuses such a token, and `any` shows it only its own buckets.'
+} as const
 
 /** `/openapi.json`: describes the routes that are registered after this call. */
 export async function registerOpenApi(app: App, node: Node): Promise<void> {
   const version = node.release
   await app.register(fastifySwagger, {
-    openapi: { openapi: '3.1.0', info: { title: 'Anneal', version, description }, tags },
+    openapi: {
+      openapi: '3.1.0',
+      info: { title: 'Anneal', version, description },
+      tags,
+      components: { securitySchemes: { token } }
+    },
     // The library marks every body as required, but two are optional.
     transformObject: (document) => {
       if (!('openapiObject' in document)) return document.swaggerObject

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { empty, json, operation, optionalFields, text } from '../../../api/common.ts'
 import { quarantinedSchema } from '../../../api/repair.ts'
+import { hasBucket } from '../../../ring/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import type { App } from '../response.ts'
@@ -30,8 +31,8 @@ const restore = {
 
 /** `/admin/quarantine`: resurrected versions, which reappeared after all replicas had deleted them. */
 export function registerQuarantineRoutes(app: App, node: Node): void {
-  app.get('/admin/quarantine', { schema: list }, ({ query }) =>
-    node.quarantine.list(query.limit ?? limitMax, query.after)
+  app.get('/admin/quarantine', { schema: list }, ({ query, grant }) =>
+    node.quarantine.list(query.limit ?? limitMax, query.after, (bucket) => hasBucket(grant, bucket))
   )
 
   app.post('/admin/quarantine/:id/restore', { schema: restore }, async (request, reply) => {

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { checksum64 } from '../../../core/hash.ts'
-import { partitionRange } from '../../../storage/rows/keys.ts'
+import { namesBucket, partitionRange, withoutNames } from '../../../storage/rows/keys.ts'
 
 /** A position in a key scan. An empty `from` is the start of the partition. */
 export interface Cursor {
@@ -20,6 +20,11 @@ const headBytes = checksumBytes + 4
 export function encodeCursor({ partition, from }: Cursor, { bucket, prefix }: Listing): string {
   const checksum = checksum64(uint32(bucket.length), bucket, prefix)
   return Buffer.concat([checksum, uint32(partition), from]).toString('base64url')
+}
+
+/** A scan may stop at a row of another bucket, whose name and key the client must not learn. */
+export function withoutForeignKey(cursor: Cursor, { bucket }: Listing): Cursor {
+  return namesBucket(cursor.from, bucket) ? cursor : { ...cursor, from: withoutNames(cursor.from) }
 }
 
 /** Errors: `bad_parameter` for a cursor that this listing did not return. */

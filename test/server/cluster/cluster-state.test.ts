@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import fc from 'fast-check'
 import { type ClusterMetadata, emptyMetadata } from '../../../ring/cluster-metadata.ts'
 import { ClusterState, defaultProperties } from '../../../server/cluster/cluster-state.ts'
 import { foundersOf } from '../../ring/arbitraries.ts'
+import { tokenRecords } from '../../wire/bodies.ts'
 
 const founders = foundersOf(3)
 
@@ -65,4 +67,17 @@ describe('a cluster that release 0.1 has founded and that has no data yet', () =
     node.merge(afterFirstWrite)
     assert.equal(node.propertiesOf('b').conflict, 'lww')
   })
+})
+
+test('a new node keeps its tokens only if it is a founder of the cluster that it joins', () => {
+  const [first = assert.fail(), ...others] = startedWith(emptyMetadata)
+  const [founder = assert.fail()] = others
+  first.merge(founder.metadata)
+  first.seal()
+  const kept = others.map((node) => {
+    node.tokens.merge(fc.sample(tokenRecords, 1))
+    node.merge(first.metadata)
+    return node.tokens.size
+  })
+  assert.deepEqual(kept, [1, 0])
 })

@@ -110,6 +110,7 @@ interface Operation {
 const apiCalls = [
   'delete /admin/quarantine/{id}',
   'delete /admin/repair/{id}',
+  'delete /admin/tokens/{name}',
   'delete /admin/topology/stage',
   'delete /buckets/{bucket}',
   'delete /kv/{bucket}/{key}',
@@ -122,9 +123,11 @@ const apiCalls = [
   'get /admin/repair/{id}',
   'get /admin/ring',
   'get /admin/status',
+  'get /admin/tokens',
   'get /admin/topology',
   'get /admin/topology/plan',
   'get /admin/trees',
+  'get /admin/whoami',
   'get /buckets',
   'get /buckets/{bucket}',
   'get /kv/batch',
@@ -140,6 +143,7 @@ const apiCalls = [
   'post /admin/repair',
   'post /admin/repair/pause',
   'post /admin/repair/resume',
+  'post /admin/tokens',
   'post /admin/topology/cancel',
   'post /admin/topology/commit',
   'post /admin/topology/stage',
@@ -181,9 +185,9 @@ test('the description of the API has every call with its parameters and its answ
   const statusesOf = (path: string, method: string) =>
     Object.keys(paths[path]?.[method]?.responses ?? {})
   const key = '/kv/{bucket}/{key}'
-  const get = ['200', '300', '304', '400', '404', '412', '503', '504']
+  const get = ['200', '300', '304', '400', '401', '403', '404', '412', '503', '504']
   assert.deepEqual(statusesOf(key, 'get'), get)
-  const put = ['200', '204', '300', '400', '409', '412', '413', '503', '504', '507']
+  const put = ['200', '204', '300', '400', '401', '403', '409', '412', '413', '503', '504', '507']
   assert.deepEqual(statusesOf(key, 'put'), put)
   const names = (paths[key]?.['put']?.parameters ?? []).map((parameter) => parameter.name)
   for (const name of ['r', 'w', 'sloppy', 'timeout', 'ttl', 'return', 'If-Match']) {

@@ -95,7 +95,7 @@ test('a taken peer address is named', () =>
 
 test('an address of another machine is named', () =>
   assertRefused(
-    { http: '192.0.2.1:80', set: ['cluster.insecure=true'] },
+    { http: '192.0.2.1:80', set: ['cluster.insecure=true', 'http.auth.open=true'] },
     '192.0.2.1:80',
     /not available|not an address/
   ))

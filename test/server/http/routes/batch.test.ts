@@ -5,8 +5,8 @@ import { type TestContext, test } from 'node:test'
 import Fastify from 'fastify'
 import { Admission } from '../../../../server/http/admission.ts'
 import { validateRequests } from '../../../../server/http/request-validator.ts'
+import type { HttpContext } from '../../../../server/http/response.ts'
 import { registerBatchRoute } from '../../../../server/http/routes/batch.ts'
-import type { Node } from '../../../../server/node/node.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { version } from '../../../repair/anti-entropy/memory-replica.ts'
 
@@ -21,7 +21,10 @@ async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promis
   const app = Fastify({ forceCloseConnections: true })
   validateRequests(app, () => 3)
   const node = { servesData: true, data: { get }, config: { replication: { n: 3, regions: null } } }
-  registerBatchRoute(app, node as unknown as Node, admission)
+  app.addHook('onRequest', async (request) => {
+    request.grant = { name: null, role: 'admin', buckets: ['*'], expiresAtMs: 0 }
+  })
+  registerBatchRoute(app, { node, admission } as unknown as HttpContext)
   const url = await app.listen({ port: 0, host: '127.0.0.1' })
   t.after(() => app.close())
   return { app, admission, url }

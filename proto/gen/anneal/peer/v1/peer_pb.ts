@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCK2AgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki5w4KBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABJAChNsZWdhY3lfYW50aV9lbnRyb3B5GAogASgLMiEuYW5uZWFsLnBlZXIudjEuTGVnYWN5QW50aUVudHJvcHlIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIoCgZzdXJ2ZXkYDiABKAsyFi5hbm5lYWwucGVlci52MS5TdXJ2ZXlIABI1Cg1mZXRjaF9idWNrZXRzGA8gASgLMhwuYW5uZWFsLnBlZXIudjEuRmV0Y2hCdWNrZXRzSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEiwKCHN1cnZleWVkGB8gASgLMhguYW5uZWFsLnBlZXIudjEuU3VydmV5ZWRIABI5Cg9idWNrZXRzX2ZldGNoZWQYICABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzRmV0Y2hlZEgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASNQoNc2hhcmVfaGlzdG9yeRhmIAEoCzIcLmFubmVhbC5wZWVyLnYxLlNoYXJlSGlzdG9yeUgAEjcKDmhpc3Rvcnlfc2hhcmVkGGcgASgLMh0uYW5uZWFsLnBlZXIudjEuSGlzdG9yeVNoYXJlZEgAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSABCBgoEYm9keUoECBsQHCLIAQoEUGluZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMItoBCgRQb25nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFgoOYnVja2V0c19kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siSgoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIIl8KCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIQCgh1c2VfYnVsaxgDIAEoCBIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCJICglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMIsADCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb250ZXh0X3RpbWVfbXMYCSABKAQSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZyJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSK5AQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIXCg9jb250ZXh0X3RpbWVfbXMYAiABKAQSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIn0KCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBIOCgZwcmVmaXgYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEgwKBGZyb20YBCABKAwSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAEoCSJDCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbmV4dBgCIAEoDCJICglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSCwoDcm93GAQgASgMIjsKBkdvc3NpcBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YSI9CghHb3NzaXBlZBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YSKDAgoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISJwoHYnVja2V0cxgCIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIOCgZzZWFsZWQYAyABKAgSCwoDaWRzGAQgAygJEjAKC3JlcGxpY2F0aW9uGAUgASgLMhsuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRpb24SJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQiigEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA1KBAgJEApKBAgKEAsibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSIICgZTdXJ2ZXkirAEKCFN1cnZleWVkEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSFgoOdXB0aW1lX3NlY29uZHMYAyABKA0SDQoFZXBvY2gYBCABKAkSCgoCdXAYBSADKAkSDAoEZG93bhgGIAMoCRINCgVoaW50cxgHIAEoDRITCgtxdWFyYW50aW5lZBgIIAEoDRIbChNyZXBhaXJfcGF1c2VfcmVhc29uGAkgASgJIhkKEUxlZ2FjeUFudGlFbnRyb3B5SgQIARAEIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCK2AgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki3w8KBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABJAChNsZWdhY3lfYW50aV9lbnRyb3B5GAogASgLMiEuYW5uZWFsLnBlZXIudjEuTGVnYWN5QW50aUVudHJvcHlIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIoCgZzdXJ2ZXkYDiABKAsyFi5hbm5lYWwucGVlci52MS5TdXJ2ZXlIABI1Cg1mZXRjaF9idWNrZXRzGA8gASgLMhwuYW5uZWFsLnBlZXIudjEuRmV0Y2hCdWNrZXRzSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEiwKCHN1cnZleWVkGB8gASgLMhguYW5uZWFsLnBlZXIudjEuU3VydmV5ZWRIABI5Cg9idWNrZXRzX2ZldGNoZWQYICABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzRmV0Y2hlZEgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASNQoNc2hhcmVfaGlzdG9yeRhmIAEoCzIcLmFubmVhbC5wZWVyLnYxLlNoYXJlSGlzdG9yeUgAEjcKDmhpc3Rvcnlfc2hhcmVkGGcgASgLMh0uYW5uZWFsLnBlZXIudjEuSGlzdG9yeVNoYXJlZEgAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSAASOQoPZXhjaGFuZ2VfdG9rZW5zGEYgASgLMh4uYW5uZWFsLnBlZXIudjEuRXhjaGFuZ2VUb2tlbnNIABI7ChB0b2tlbnNfZXhjaGFuZ2VkGEcgASgLMh8uYW5uZWFsLnBlZXIudjEuVG9rZW5zRXhjaGFuZ2VkSABCBgoEYm9keUoECBsQHCLIAQoEUGluZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIvEBCgRQb25nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFgoOYnVja2V0c19kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSFQoNdG9rZW5zX2RpZ2VzdBhGIAEoDCJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIkgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgiSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwiwAMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvbnRleHRfdGltZV9tcxgJIAEoBBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoMCCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKKAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDUoECAkQCkoECAoQCyJtCgZCdWNrZXQSDAoEbmFtZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciMwoMRmV0Y2hCdWNrZXRzEhUKDWdyb3VwX2RpZ2VzdHMYASABKAwSDAoEZnJvbRgCIAEoDSJHCg5CdWNrZXRzRmV0Y2hlZBInCgdidWNrZXRzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0EgwKBG5leHQYAiABKA0irQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCJcCg5FeGNoYW5nZVRva2VucxIrCgZ0b2tlbnMYASADKAsyGy5hbm5lYWwucGVlci52MS5BY2Nlc3NUb2tlbhIOCgZkaWdlc3QYAiABKAwSDQoFYWZ0ZXIYAyABKAkiTAoPVG9rZW5zRXhjaGFuZ2VkEisKBnRva2VucxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkFjY2Vzc1Rva2VuEgwKBG5leHQYAiABKAkiPQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIggKBlN1cnZleSKsAQoIU3VydmV5ZWQSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoDRINCgVlcG9jaBgEIAEoCRIKCgJ1cBgFIAMoCRIMCgRkb3duGAYgAygJEg0KBWhpbnRzGAcgASgNEhMKC3F1YXJhbnRpbmVkGAggASgNEhsKE3JlcGFpcl9wYXVzZV9yZWFzb24YCSABKAkiGQoRTGVnYWN5QW50aUVudHJvcHlKBAgBEAQiOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -528,6 +528,18 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Load;
     case: "load";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.ExchangeTokens exchange_tokens = 70;
+     */
+    value: ExchangeTokens;
+    case: "exchangeTokens";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.TokensExchanged tokens_exchanged = 71;
+     */
+    value: TokensExchanged;
+    case: "tokensExchanged";
   } | { case: undefined; value?: undefined };
 };
 
@@ -704,6 +716,13 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
    * @generated from field: anneal.peer.v1.FullDisk full_disk = 12;
    */
   fullDisk?: FullDisk | undefined;
+
+  /**
+   * The digest of all access tokens; empty if there are none. A mismatch triggers ExchangeTokens. Since version 7.
+   *
+   * @generated from field: bytes tokens_digest = 70;
+   */
+  tokensDigest: Uint8Array;
 };
 
 /**
@@ -1564,6 +1583,136 @@ export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
+ * An access token, without its secret. Of two records with one id, a revoked one wins. Since version 7.
+ *
+ * @generated from message anneal.peer.v1.AccessToken
+ */
+export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
+  /**
+   * 16 random hexadecimal digits.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * "read", "write" or "admin".
+   *
+   * @generated from field: string role = 3;
+   */
+  role: string;
+
+  /**
+   * Patterns in which "*" stands for any text.
+   *
+   * @generated from field: repeated string buckets = 4;
+   */
+  buckets: string[];
+
+  /**
+   * SHA-256 of the whole token, ID.SECRET.
+   *
+   * @generated from field: bytes hash = 5;
+   */
+  hash: Uint8Array;
+
+  /**
+   * @generated from field: string created_by = 6;
+   */
+  createdBy: string;
+
+  /**
+   * @generated from field: uint64 created_at_ms = 7;
+   */
+  createdAtMs: bigint;
+
+  /**
+   * 0: never.
+   *
+   * @generated from field: uint64 expires_at_ms = 8;
+   */
+  expiresAtMs: bigint;
+
+  /**
+   * 0: not revoked.
+   *
+   * @generated from field: uint64 revoked_at_ms = 9;
+   */
+  revokedAtMs: bigint;
+};
+
+/**
+ * Describes the message anneal.peer.v1.AccessToken.
+ * Use `create(AccessTokenSchema)` to create a new message.
+ */
+export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 34);
+
+/**
+ * Sends new records and asks for the receiver's. The response follows once the merged records are durable.
+ *
+ * @generated from message anneal.peer.v1.ExchangeTokens
+ */
+export type ExchangeTokens = Message<"anneal.peer.v1.ExchangeTokens"> & {
+  /**
+   * @generated from field: repeated anneal.peer.v1.AccessToken tokens = 1;
+   */
+  tokens: AccessToken[];
+
+  /**
+   * As in Pong.
+   *
+   * @generated from field: bytes digest = 2;
+   */
+  digest: Uint8Array;
+
+  /**
+   * The id after which the page starts; empty for the first page.
+   *
+   * @generated from field: string after = 3;
+   */
+  after: string;
+};
+
+/**
+ * Describes the message anneal.peer.v1.ExchangeTokens.
+ * Use `create(ExchangeTokensSchema)` to create a new message.
+ */
+export const ExchangeTokensSchema: GenMessage<ExchangeTokens> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 35);
+
+/**
+ * @generated from message anneal.peer.v1.TokensExchanged
+ */
+export type TokensExchanged = Message<"anneal.peer.v1.TokensExchanged"> & {
+  /**
+   * A page of all records in the order of their ids, or nothing if the digests are equal.
+   *
+   * @generated from field: repeated anneal.peer.v1.AccessToken tokens = 1;
+   */
+  tokens: AccessToken[];
+
+  /**
+   * The value of `after` for the next page, or empty at the end.
+   *
+   * @generated from field: string next = 2;
+   */
+  next: string;
+};
+
+/**
+ * Describes the message anneal.peer.v1.TokensExchanged.
+ * Use `create(TokensExchangedSchema)` to create a new message.
+ */
+export const TokensExchangedSchema: GenMessage<TokensExchanged> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 36);
+
+/**
  * Asks a replica to vote on versions that may be resurrected.
  *
  * @generated from message anneal.peer.v1.PeerCheckRequest
@@ -1592,7 +1741,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1619,7 +1768,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -1695,7 +1844,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -1755,7 +1904,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -1781,7 +1930,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -1810,7 +1959,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38, 0);
+  messageDesc(file_anneal_peer_v1_peer, 41, 0);
 
 /**
  * Asks a member for its state and its view of the cluster. Since version 7, AskStatus takes its place.
@@ -1825,7 +1974,7 @@ export type Survey = Message<"anneal.peer.v1.Survey"> & {
  * Use `create(SurveySchema)` to create a new message.
  */
 export const SurveySchema: GenMessage<Survey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * @generated from message anneal.peer.v1.Surveyed
@@ -1894,7 +2043,7 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
  * Use `create(SurveyedSchema)` to create a new message.
  */
 export const SurveyedSchema: GenMessage<Surveyed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * An anti-entropy request of protocol version 3 or 4. The response is a Failure that asks for an upgrade.
@@ -1909,7 +2058,7 @@ export type LegacyAntiEntropy = Message<"anneal.peer.v1.LegacyAntiEntropy"> & {
  * Use `create(LegacyAntiEntropySchema)` to create a new message.
  */
 export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -1941,7 +2090,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

@@ -1,0 +1,107 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { Role, TokenInfo } from '../client/index.ts'
+import { roles } from '../ring/access/grant.ts'
+import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { printable, table } from './common/format.ts'
+import { timeToLive } from './common/options.ts'
+import type { Terminal } from './common/terminal.ts'
+
+interface CreateOptions {
+  readonly role: Role
+  readonly bucket?: readonly string[]
+  readonly expires?: number
+}
+
+export function registerToken(program: Command, terminal: Terminal): void {
+  const token = addCommand(program, 'token', {
+    summary: 'create, list or revoke access tokens',
+    details:
+      'Every command sends the token in ANNEAL_TOKEN, or in the file that ANNEAL_TOKEN_FILE names. These commands need the role admin, which the root token has.',
+    examples: ['token create shop --role write', 'token list', 'token revoke shop']
+  })
+  const creating = addCommand(token, 'create', {
+    summary: 'create a token and print it, only this once',
+    details: 'The token works on every reachable node when the command returns.',
+    examples: [
+      'token create monitor',
+      "token create shop --role write --bucket 'cart*' --expires 90d"
+    ]
+  })
+    .argument('<name>', 'the name under which the audit log shows the token')
+    .addOption(new Option('--role <role>', 'what it may do').choices(roles).default('read'))
+    .option('--bucket <pattern>', 'only these buckets; * is any text; repeatable', addPattern)
+    .option('--expires <time>', 'its lifetime, such as 12h or 90d (default: never)', timeToLive)
+  clusterAction(creating, terminal, create)
+  const listing = addCommand(token, 'list', {
+    summary: 'list the tokens, without their secrets',
+    examples: ['token list']
+  }).option('--all', 'include revoked tokens')
+  clusterAction(listing, terminal, list)
+  const revoking = addCommand(token, 'revoke', {
+    summary: 'revoke a token for ever',
+    details: 'Every reachable node refuses the token when the command returns.',
+    examples: ['token revoke shop']
+  }).argument('<name>', 'the name or the id of the token')
+  clusterAction(revoking, terminal, revoke)
+}
+
+/** An empty pattern usually comes from an unset variable. */
+function addPattern(pattern: string, earlier: readonly string[] = []): string[] {
+  if (pattern === '') throw new InvalidArgumentError('It takes a bucket name or a pattern.')
+  return [...earlier, pattern]
+}
+
+/** Only the token goes to stdout, so that a script can capture it. */
+async function create(invocation: Invocation<CreateOptions>, name: string): Promise<void> {
+  const { client, options, terminal, print } = invocation
+  const { role, bucket: buckets, expires } = options
+  const expiresInSeconds = expires || undefined
+  const created = await client.createToken(name, { role, buckets, expiresInSeconds })
+  await print(created, () => `${created.token}\n`)
+  const scope = `role ${role}, buckets ${printable(created.buckets.join(', '))}, expires ${showTime(created.expires)}`
+  if (!options.json) terminal.err(`created ${name}: ${scope}. The token is not shown again.\n`)
+  if (created.createdBy === null) {
+    terminal.err('anneal: this node checks no tokens until http.auth.rootTokenFile is set\n')
+  }
+  warnOf(created.unreached, 'the token', terminal)
+}
+
+async function list({ client, options, print }: Invocation<{ readonly all?: boolean }>) {
+  const tokens = await client.tokens({ all: options.all })
+  await print({ tokens }, () => formatTokens(tokens))
+}
+
+async function revoke({ client, terminal, print }: Invocation, name: string): Promise<void> {
+  // A whole token names itself by its id. Its secret must not get into a URL.
+  const revocation = await client.revokeToken(name.replace(/^([0-9a-f]{16})\.[\w-]{43}$/, '$1'))
+  const lines = revocation.tokens.map((token) => `revoked ${token.name} (${token.id})\n`)
+  await print(revocation, () => lines.join(''))
+  warnOf(revocation.unreached, 'the revocation', terminal)
+}
+
+function warnOf(unreached: readonly string[], what: string, terminal: Terminal): void {
+  if (unreached.length === 0) return
+  const nodes = printable(unreached.join(', '))
+  terminal.err(`anneal: ${what} reaches ${nodes} later: down, cut off or not upgraded\n`)
+}
+
+function formatTokens(tokens: readonly TokenInfo[]): string {
+  if (tokens.length === 0) return 'there are no tokens; `anneal token create NAME` makes one\n'
+  const rows = tokens.map(({ name, id, role, buckets, state, expires, created, createdBy }) =>
+    [
+      name,
+      id,
+      role,
+      buckets.join(', '),
+      state,
+      showTime(expires),
+      showTime(created),
+      createdBy ?? '-'
+    ].map(printable)
+  )
+  return table(['name', 'id', 'role', 'buckets', 'state', 'expires', 'created', 'by'], rows)
+}
+
+function showTime(time: string | null): string {
+  return time?.replace(/\.\d+Z$/, 'Z') ?? 'never'
+}

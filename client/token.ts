@@ -1,0 +1,63 @@
+type Environment = Readonly<Record<string, string | undefined>>
+
+// The package has no dependencies and must load in a browser, so it names what it needs of Node.js itself.
+interface NodeProcess {
+  readonly env?: Environment
+  getBuiltinModule?(name: 'node:fs'): { readFileSync(path: string, encoding: 'utf8'): string }
+}
+
+/** A token, a function that returns the current one, or null for none. */
+export type TokenOption = string | (() => string) | null
+
+const nodeProcess: NodeProcess | undefined = Reflect.get(globalThis, 'process')
+const rereadMs = 1000
+
+/**
+ * Returns ANNEAL_TOKEN, or else the first line of the file ANNEAL_TOKEN_FILE, or else null. The file may be replaced
+ * while the client runs. Throws TypeError if it cannot be read now.
+ */
+export function tokenFromEnvironment(env: Environment = nodeProcess?.env ?? {}): TokenOption {
+  const { ANNEAL_TOKEN: given, ANNEAL_TOKEN_FILE: path } = env
+  if (given) return checked(given, 'ANNEAL_TOKEN')
+  if (!path) return null
+  let token = readToken(path)
+  let readMs = performance.now()
+  return () => {
+    if (performance.now() - readMs < rereadMs) return token
+    readMs = performance.now()
+    try {
+      token = readToken(path)
+    } catch {
+      // The file is being replaced. The previous token may still be valid.
+    }
+    return token
+  }
+}
+
+/** Returns a function that adds the token to the headers of a request. Throws TypeError if it is malformed. */
+export function authorizer(option: TokenOption): (headers: Headers) => void {
+  if (option === null) return () => {}
+  if (typeof option === 'string') checked(option, 'the option token')
+  return (headers) => {
+    const token = typeof option === 'string' ? option : option()
+    headers.set('authorization', `Bearer ${checked(token, 'the option token')}`)
+  }
+}
+
+function readToken(path: string): string {
+  let text: string
+  try {
+    text = nodeProcess?.getBuiltinModule?.('node:fs').readFileSync(path, 'utf8') ?? ''
+  } catch (cause) {
+    // The system's message quotes the path, which may be a token that was put into the wrong variable.
+    const reason = cause instanceof Error && 'code' in cause ? cause.code : 'unknown reason'
+    throw new TypeError(`the file that ANNEAL_TOKEN_FILE names cannot be read: ${reason}`)
+  }
+  return checked(text.trim().split('\n', 1).join(), `the file ${path} (ANNEAL_TOKEN_FILE)`)
+}
+
+/** The error of `Headers` would quote the token. */
+function checked(token: string, source: string): string {
+  if (/^[!-~]+$/.test(token.trim())) return token.trim()
+  throw new TypeError(`${source} does not hold a token, which is ASCII text without spaces`)
+}

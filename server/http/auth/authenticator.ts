@@ -1,0 +1,97 @@
+import { timingSafeEqual } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import { allBuckets, type Grant, hasBucket, hasRole } from '../../../ring/access/grant.ts'
+import { stateOf } from '../../../ring/access/token-record.ts'
+import type { Node } from '../../node/node.ts'
+import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
+import { RootTokens } from './root-tokens.ts'
+import { hashOfToken } from './token-hash.ts'
+
+/** Why a request has no grant. */
+export interface Rejection {
+  readonly code: 'unauthenticated' | 'not_ready'
+  readonly message: string
+  /** The name of a token that has expired or was revoked; otherwise null. */
+  readonly name: string | null
+}
+
+export const rootName = 'root'
+const everything = { role: 'admin', buckets: allBuckets, expiresAtMs: 0 } as const
+const rootGrant: Grant = { name: rootName, ...everything }
+const openGrant: Grant = { name: null, ...everything }
+
+const rejection = (message: string, name: string | null = null): Rejection => ({
+  code: 'unauthenticated',
+  message,
+  name
+})
+const missing = rejection('this needs a token: send the header Authorization: Bearer TOKEN')
+const wrong = rejection('the token is not valid: check it, or ask an administrator for a new one')
+const notYet: Rejection = {
+  code: 'not_ready',
+  message:
+    'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token',
+  name: null
+}
+const bearer = /^bearer +([!-~]+)$/i
+/** Compared in place of an unknown token, which then takes as long as a wrong secret. */
+const noHash = Buffer.alloc(32)
+
+export function isRejection(identity: Grant | Rejection): identity is Rejection {
+  return 'code' in identity
+}
+
+/** Finds out what the sender of a request may do. It caches nothing, so a revocation applies to the next request. */
+export class Authenticator {
+  readonly #node: Node
+  /** Null on a node without authentication. */
+  readonly #root: RootTokens | null
+  #isCurrent = false
+
+  /** Errors: AnnealError if the root token cannot be read. */
+  constructor(node: Node) {
+    const { rootTokenFile } = node.config.http.auth
+    this.#node = node
+    this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node.clock, node.log)
+    node.metrics.expose({
+      anneal_root_token_reload_failed: [
+        '1 if the root token file is unusable, so the previous root token is in force',
+        () => Number(this.#root?.isBroken === true)
+      ]
+    })
+  }
+
+  identify({ headers }: IncomingMessage): Grant | Rejection {
+    if (this.#root === null) return openGrant
+    const text = bearer.exec(headers.authorization ?? '')?.[1]
+    if (text === undefined) return missing
+    const hash = hashOfToken(text)
+    if (this.#root.has(hash)) return rootGrant
+    const token = this.#node.cluster.tokens.get(text.slice(0, text.indexOf('.')))
+    const isGenuine = timingSafeEqual(token?.hash ?? noHash, hash)
+    if (token === undefined || !isGenuine) return this.#knowsTokens ? wrong : notYet
+    const state = stateOf(token, this.#node.clock.now())
+    if (state === 'active') return this.#knowsTokens ? token : notYet
+    const what = state === 'revoked' ? 'was revoked' : 'has expired'
+    return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)
+  }
+
+  allows(request: IncomingMessage, role: 'read' | 'write', bucket: string): boolean {
+    const identity = this.identify(request)
+    return !isRejection(identity) && hasRole(identity, role) && hasBucket(identity, bucket)
+  }
+
+  /**
+   * Whether this node has learned what it missed while it was down. Otherwise a restart, or an old disk, would bring a
+   * revoked token back for a moment. A node that reaches no peer trusts its disk, unless that was restored or salvaged.
+   */
+  get #knowsTokens(): boolean {
+    if (this.#isCurrent) return true
+    const { peers, cluster, mayBeOutdated } = this.#node
+    if (peers.awaited.length > 0) return false
+    const canAsk = (id: string) => peers.isUp(id) && peers.versionOf(id) >= versionOfRelease03
+    const mustAsk = cluster.others.some(({ id }) => mayBeOutdated || canAsk(id))
+    this.#isCurrent = cluster.tokens.hasCaughtUp || !mustAsk
+    return this.#isCurrent
+  }
+}

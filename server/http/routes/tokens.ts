@@ -1,0 +1,95 @@
+import {
+  bucketPatternsTake,
+  createTokenSchema,
+  listTokensSchema,
+  revokeTokenSchema,
+  whoamiSchema
+} from '../../../api/tokens.ts'
+import { asBuffer, toHex } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { allBuckets } from '../../../ring/access/grant.ts'
+import { areBucketPatterns, stateOf, type TokenRecord } from '../../../ring/access/token-record.ts'
+import type { Node } from '../../node/node.ts'
+import { addToken, revokeTokens } from '../../requests/change-tokens.ts'
+import { checkStillWanted } from '../abandoned-writes.ts'
+import { rootName } from '../auth/authenticator.ts'
+import { hashOfToken } from '../auth/token-hash.ts'
+import { requireReady } from '../request-checks.ts'
+import type { App } from '../response.ts'
+
+const idBytes = 8
+const secretBytes = 32
+
+/** `/admin/tokens` and `/admin/whoami`. */
+export function registerTokenRoutes(app: App, node: Node): void {
+  const describe = (token: TokenRecord) => describeToken(token, node.clock.now())
+  // A member with a new disk knows no other members yet, and would be a majority by itself.
+  const onRequest = requireReady(node)
+
+  app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => {
+    const { name, role, buckets, expiresAtMs } = grant
+    return { name, role, buckets, expires: dateOf(expiresAtMs) }
+  })
+
+  app.get('/admin/tokens', { schema: listTokensSchema }, ({ query }) => ({
+    tokens: node.cluster.tokens.all
+      .filter(({ revokedAtMs }) => query.all === true || revokedAtMs === 0)
+      .sort((a, b) => a.name.localeCompare(b.name, 'en') || a.createdAtMs - b.createdAtMs)
+      .map(describe)
+  }))
+
+  app.post('/admin/tokens', { schema: createTokenSchema, onRequest }, async (request, reply) => {
+    const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
+    checkNewToken(name, buckets)
+    await checkStillWanted(node, request.raw)
+    const id = toHex(node.random.bytes(idBytes))
+    const token = `${id}.${asBuffer(node.random.bytes(secretBytes)).toString('base64url')}`
+    const createdAtMs = Math.floor(node.clock.now())
+    const expiresAtMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0
+    const origin = { createdBy: request.grant.name ?? '', createdAtMs, revokedAtMs: 0 }
+    const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
+    const subject = { id, name, role, buckets, expires: dateOf(expiresAtMs) }
+    Object.assign(request.audited, { subject })
+    const unreached = await addToken(node, record)
+    reply.code(201).header('cache-control', 'no-store')
+    return { token, ...describe(record), unreached }
+  })
+
+  app.delete('/admin/tokens/:name', { schema: revokeTokenSchema, onRequest }, async (request) => {
+    const { name } = request.params
+    if (name === rootName) {
+      const problem = 'the root token cannot be revoked: replace it in http.auth.rootTokenFile'
+      throw new AnnealError('bad_parameter', problem)
+    }
+    const { revoked, unreached } = await revokeTokens(node, name)
+    return { tokens: revoked.map(describe), unreached }
+  })
+}
+
+function checkNewToken(name: string, buckets: readonly string[]): void {
+  if (name === rootName) {
+    const problem = 'the name root belongs to the root token: choose another'
+    throw new AnnealError('token_exists', problem)
+  }
+  if (areBucketPatterns(buckets)) return
+  throw new AnnealError('bad_body', `buckets must be ${bucketPatternsTake}`, { field: 'buckets' })
+}
+
+function describeToken(token: TokenRecord, nowMs: number) {
+  const { id, name, role, buckets, createdBy, createdAtMs, expiresAtMs, revokedAtMs } = token
+  return {
+    id,
+    name,
+    role,
+    buckets,
+    state: stateOf(token, nowMs),
+    created: new Date(createdAtMs).toISOString(),
+    createdBy: createdBy || null,
+    expires: dateOf(expiresAtMs),
+    revoked: dateOf(revokedAtMs)
+  }
+}
+
+function dateOf(ms: number): string | null {
+  return ms === 0 ? null : new Date(ms).toISOString()
+}

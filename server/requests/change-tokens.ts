@@ -1,0 +1,105 @@
+import type { Config } from '../../config/schema.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { tokensMax } from '../../core/limits.ts'
+import type { Clock } from '../../core/ports.ts'
+import { stateOf, type TokenRecord } from '../../ring/access/token-record.ts'
+import { majority } from '../../ring/bucket-record.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Peers } from '../peers/peers.ts'
+import { versionOfRelease03 } from '../peers/protocol-versions.ts'
+import { exchangeTokens } from '../peers/token-gossip.ts'
+
+interface Coordinator {
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly config: Config
+  readonly clock: Clock
+  checkDisk(): void
+  written(work: Promise<void>): Promise<void>
+}
+
+/**
+ * Adds a token. Resolves once every reachable node has it on disk, with the ids of the other nodes. It needs a majority
+ * of the members, so that a revocation through any other majority finds the token by its name.
+ *
+ * Errors: `token_exists`, `bad_parameter`, `quorum_unavailable`, `disk_full`.
+ */
+export async function addToken(node: Coordinator, token: TokenRecord): Promise<string[]> {
+  const { tokens } = node.cluster
+  if (tokens.size >= tokensMax) {
+    const problem = `this cluster has created ${tokens.size} tokens, which is the limit`
+    throw new AnnealError('bad_parameter', problem)
+  }
+  checkName(node, token)
+  node.checkDisk()
+  try {
+    const unreached = await spread(node, [token], 'no token was created')
+    // The peers may know a token of this name that this node had missed.
+    checkName(node, token)
+    return unreached
+  } catch (thrown) {
+    // The client never learns the secret, so the record would only block the name.
+    void spread(node, [revoked(node, token)], '').catch(() => {})
+    throw thrown
+  }
+}
+
+/**
+ * Revokes the tokens with this name or id. Resolves once every reachable node refuses them, with the ids of the other
+ * nodes. The revocation stands and spreads even if this rejects.
+ *
+ * Errors: `not_found`, `quorum_unavailable`, `disk_full`.
+ */
+export async function revokeTokens(node: Coordinator, nameOrId: string) {
+  const named = () =>
+    node.cluster.tokens.all.filter(({ id, name }) => [id, name].includes(nameOrId))
+  const consequence =
+    'the nodes that were reached refuse the token, and the others will once they are back; retry to be sure'
+  for (;;) {
+    const valid = named().filter(({ revokedAtMs }) => revokedAtMs === 0)
+    // A retry finds no valid token, and must send the revocations again.
+    const news = (valid.length > 0 ? valid : named()).map((token) => revoked(node, token))
+    const unreached = await spread(node, news, news.length > 0 ? consequence : 'retry')
+    if (named().length === 0) {
+      const problem = 'there is no token with this name or id: `anneal token list` shows them'
+      throw new AnnealError('not_found', problem)
+    }
+    // Otherwise a peer knew a token of this name that this node had missed.
+    if (named().every(({ revokedAtMs }) => revokedAtMs > 0)) return { revoked: news, unreached }
+  }
+}
+
+function revoked({ clock }: Coordinator, token: TokenRecord): TokenRecord {
+  return { ...token, revokedAtMs: token.revokedAtMs || Math.max(1, Math.floor(clock.now())) }
+}
+
+function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): void {
+  const isRival = (other: TokenRecord) =>
+    other.name === name && other.id !== id && stateOf(other, clock.now()) === 'active'
+  if (!cluster.tokens.all.some(isRival)) return
+  const problem = `a token named ${name} exists: choose another name, or revoke it first`
+  throw new AnnealError('token_exists', problem)
+}
+
+/** Stores records on all reachable nodes, and learns what those know. Returns the ids of the other nodes. */
+async function spread(node: Coordinator, records: readonly TokenRecord[], consequence: string) {
+  const { cluster, peers, config } = node
+  const { tokens, others } = cluster
+  const reach = (id: string) =>
+    new Promise<boolean>((resolve) => {
+      if (peers.versionOf(id) < versionOfRelease03) return resolve(false)
+      const timeoutMs = config.http.defaultTimeoutMs
+      const send = peers.request.bind(peers, id, 'small')
+      exchangeTokens(tokens, records, (body, done) => send(body, timeoutMs, done), resolve)
+    })
+  tokens.merge(records)
+  const stored = node.written(tokens.persisted)
+  const [, ...reached] = await Promise.all([stored, ...others.map(({ id }) => reach(id))])
+  const unreached = others.filter((_, index) => !reached[index]).map(({ id }) => id)
+  const { memberIds } = cluster.ring
+  const [asked, needed] = [memberIds.length, majority(memberIds.length)]
+  const answered = memberIds.filter((id) => !unreached.includes(id)).length
+  if (answered >= needed) return unreached
+  const problem = `${answered} of ${asked} nodes answered and ${needed} are needed (down or not upgraded: ${unreached.join(', ')}); ${consequence}`
+  throw new AnnealError('quorum_unavailable', problem, { needed, answered, asked })
+}

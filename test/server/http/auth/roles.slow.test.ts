@@ -1,0 +1,193 @@
+import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { ClusterProcess } from '../../../support/cluster-process.ts'
+import { describe, jsonOf, send } from '../../../support/http-request.ts'
+import { bearer, rootToken } from '../../../support/root-token.ts'
+import { runAnneal } from '../../../support/run-anneal.ts'
+import type { ServerProcess } from '../../../support/server-process.ts'
+import { ask, createToken, statusWith } from './secured-cluster.ts'
+
+interface Operation {
+  readonly 'x-role'?: string
+  readonly 'x-buckets'?: string
+  readonly responses: object
+}
+
+const ranks = ['none', 'read', 'write', 'admin']
+let cluster: ClusterProcess
+let node: ServerProcess
+let operations: (Operation & { readonly call: string })[]
+
+before(async () => {
+  const set = ['replication.n=1', 'http.auth.metrics=true']
+  cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set })
+  node = cluster.node(1)
+  type Document = { paths: Record<string, Record<string, Operation>> }
+  const { paths } = jsonOf<Document>(await ask(node, rootToken, 'GET /openapi.json'))
+  operations = Object.entries(paths).flatMap(([path, methods]) =>
+    Object.entries(methods).map(([method, one]) => ({
+      ...one,
+      call: `${method.toUpperCase()} ${path}`
+    }))
+  )
+})
+after(() => cluster?.stop())
+
+/** Calls an operation on a bucket, and checks that its status is documented. */
+async function statusOf(
+  operation: (typeof operations)[number],
+  token: string | null,
+  bucket: string
+) {
+  const [method = '', path = ''] = operation.call
+    .replace('{bucket}', bucket)
+    .replaceAll(/\{\w+\}/g, 'x')
+    .split(' ')
+  const answer = await fetch(`${node.url}${path}`, { method, headers: bearer(token) })
+  await answer.body?.cancel()
+  assert.ok(answer.status in operation.responses, `${operation.call}: ${answer.status}`)
+  if (answer.status === 401) assert.equal(answer.headers.get('www-authenticate'), 'Bearer')
+  return [401, 403].includes(answer.status) ? answer.status : 'allowed'
+}
+
+test('only the probes need no token, and only data calls need write', () => {
+  const withRole = (role: string) =>
+    operations.flatMap((one) => (one['x-role'] === role ? one.call : [])).sort()
+  assert.deepEqual(withRole('none'), ['GET /livez', 'GET /readyz'])
+  assert.deepEqual(withRole('write'), ['DELETE /kv/{bucket}/{key}', 'PUT /kv/{bucket}/{key}'])
+  const changing = withRole('read').filter((call) => !/^(GET|HEAD) /.test(call))
+  assert.deepEqual(changing, ['POST /kv/batch'])
+  assert.equal(ranks.flatMap(withRole).length, operations.length)
+})
+
+test('every operation answers every role as the OpenAPI document says', async () => {
+  for (const role of ['read', 'write', 'admin'] as const) {
+    const wide = await createToken(node, role, { role })
+    const limited = await createToken(node, `${role}-carts`, { role, buckets: ['cart*'] })
+    for (const operation of operations) {
+      const { call, 'x-role': needed = '', 'x-buckets': rule = 'any' } = operation
+      const expect = async (token: string, bucket: string, fits: boolean) => {
+        const expected = fits && ranks.indexOf(role) >= ranks.indexOf(needed) ? 'allowed' : 403
+        assert.equal(
+          await statusOf(operation, token, bucket),
+          expected,
+          `${role} ${call} ${bucket}`
+        )
+      }
+      await expect(wide, 'orders', true)
+      await expect(limited, 'orders', rule === 'any')
+      await expect(limited, 'carts', rule === 'any' || call.includes('{bucket}'))
+    }
+  }
+})
+
+test('every operation but the probes refuses a missing or wrong token', async () => {
+  const [id] = (await createToken(node, 'guessed', { role: 'admin' })).split('.')
+  for (const operation of operations) {
+    const expected = operation['x-role'] === 'none' ? 'allowed' : 401
+    for (const token of [null, `${id}.${'A'.repeat(43)}`]) {
+      assert.equal(await statusOf(operation, token, 'b'), expected, operation.call)
+    }
+  }
+  for (const call of ['GET /openapi.json', 'GET /nothing', `GET /buckets?token=${rootToken}`]) {
+    assert.equal((await ask(node, null, call)).status, 401, call)
+  }
+  assert.equal((await ask(node, null, 'GET /')).status, 200)
+})
+
+test('bucket patterns hold in batches, in listings and however a name is encoded', async () => {
+  const token = await createToken(node, 'shop', { role: 'write', buckets: ['cart*'] })
+  const reader = await createToken(node, 'reader')
+  const ops = ['cart', 'orders'].flatMap((bucket) => [
+    { op: 'put', bucket, key: 'k', value: 'eA==' },
+    { op: 'get', bucket, key: 'k' },
+    { op: 'set', bucket, key: 'k', siblings: [{ value: 'eA==' }] },
+    { op: 'delete', bucket, key: 'k' }
+  ])
+  const statuses = async (as: string) => {
+    const answer = await ask(node, as, 'POST /kv/batch', { ops })
+    return jsonOf<{ results: { status: number }[] }>(answer).results.map(({ status }) => status)
+  }
+  assert.deepEqual(await statuses(token), [204, 200, 200, 204, 403, 403, 403, 403])
+  assert.deepEqual(await statuses(reader), [403, 404, 403, 403, 403, 404, 403, 403])
+  for (const bucket of ['cart', 'orders']) {
+    await ask(node, rootToken, `PUT /buckets/${bucket}`, { ttl: 60 })
+  }
+  const { buckets } = jsonOf<{ buckets: { bucket: string }[] }>(
+    await ask(node, token, 'GET /buckets')
+  )
+  assert.deepEqual(
+    buckets.map(({ bucket }) => bucket),
+    ['cart']
+  )
+  assert.equal((await ask(node, token, 'PUT /kv/%63art/k', 'x')).status, 204)
+  for (const path of ['/kv/%6Frders/cart', '/kv/xcart/k', '/kv/batch', '/kv/%2A/k']) {
+    assert.equal((await ask(node, token, `GET ${path}`)).status, 403, path)
+  }
+})
+
+test('an event stream ends when its token is revoked or expires', async () => {
+  for (const expiresInSeconds of [undefined, 3]) {
+    const token = await createToken(node, 'watcher', { expiresInSeconds })
+    const stream = await fetch(`${node.url}/admin/events`, { headers: bearer(token) })
+    assert.equal(stream.status, 200)
+    if (expiresInSeconds === undefined) await ask(node, rootToken, 'DELETE /admin/tokens/watcher')
+    assert.match(await stream.text(), /event: state/)
+    const refused = await ask(node, token, 'GET /kv/b/k')
+    assert.match(refused.text, expiresInSeconds ? /has expired/ : /was revoked/)
+  }
+})
+
+test('the command line creates, lists and revokes tokens', async () => {
+  const env = { ANNEAL_NODE: node.url, ANNEAL_TOKEN_FILE: join(cluster.directory, 'root-token') }
+  const created = await runAnneal(
+    ['token', 'create', 'cli', '--bucket', 'a*', '--expires', '90d'],
+    { env }
+  )
+  const token = String(created.stdout).trim()
+  const refused = await runAnneal(['put', 'a', 'k', 'v'], { env: { ...env, ANNEAL_TOKEN: token } })
+  assert.match(refused.stderr, /the token cli has the role read, and this needs the role write/)
+  const listed = await runAnneal(['token', 'list'], { env })
+  assert.match(String(listed.stdout), /^cli +[0-9a-f]{16} +read +a\* +active +2\S+Z +2\S+Z +root$/m)
+  assert.match(
+    String((await runAnneal(['token', 'revoke', token], { env })).stdout),
+    /^revoked cli/
+  )
+  assert.equal(await statusWith(node, token), 401)
+})
+
+test('refusals and actions are logged with name, address and request id, and without secrets', async () => {
+  const token = await createToken(node, 'audited', { role: 'write' })
+  const lineOf = async (as: string, requestId: string, path: string) => {
+    await send(node.url, 'DELETE', path, { headers: { ...bearer(as), 'Request-Id': requestId } })
+    const find = () => node.log.filter((line) => line['requestId'] === requestId)
+    await node.until(`logged ${requestId}`, () => find().length > 0)
+    return find().map((line) => [line['audit'], line['tokenName'], line['address'], line['status']])
+  }
+  const refusal = [['refusal', 'audited', '127.0.0.1', undefined]]
+  assert.deepEqual(await lineOf(token, 'r1', '/buckets/b'), refusal)
+  assert.deepEqual(await lineOf(rootToken, 'r2', '/buckets/b'), [
+    ['action', 'root', '127.0.0.1', 204]
+  ])
+  await lineOf(rootToken, 'r3', `/admin/tokens/${token}`)
+  const log = JSON.stringify(node.log)
+  assert.ok(!log.includes(token.slice(17)) && !log.includes(rootToken))
+})
+
+test('the root token can be replaced, and a broken file leaves the old one in force', async () => {
+  const file = join(cluster.directory, 'root-token')
+  const next = 'the-next-root-token-of-this-cluster'
+  await writeFile(file, '')
+  const isTold = async () =>
+    /reload_failed 1/.test((await ask(node, rootToken, 'GET /metrics')).text)
+  await node.until('reports the broken file', isTold)
+  await writeFile(file, `${next}\r\n${rootToken}\n`)
+  await node.until('accepts the new token', async () => (await statusWith(node, next)) === 200)
+  assert.equal(await statusWith(node, rootToken), 200)
+  await writeFile(file, next)
+  await node.until('refuses the old token', async () => (await statusWith(node, rootToken)) === 401)
+  const answer = await ask(node, next, 'GET /metrics')
+  assert.match(answer.text, /anneal_root_token_reload_failed 0/, describe(answer))
+})
