@@ -1,4 +1,5 @@
 import { byId, show } from './elements.js'
+import { authorizedFetch } from './session.js'
 
 /**
  * An action that needs confirmation. `run` resolves with the success message. The user has to
@@ -79,7 +80,7 @@ export async function call(method, path, body) {
     body === undefined
       ? { method }
       : { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-  const answer = await fetch(path, init).catch(() => {
+  const answer = await authorizedFetch(path, init).catch(() => {
     throw new Error('The node did not answer. Check that it is running, then try again.')
   })
   const text = await answer.text()

@@ -4,6 +4,7 @@
  */
 
 import { byId } from './elements.js'
+import { readEvents } from './event-stream.js'
 
 const silentMs = 5000
 const retryMs = 1500
@@ -14,8 +15,7 @@ const retryMs = 1500
  * @param {{ onSnapshot: (snapshot: Snapshot) => void, onLost: () => void }} listener
  */
 export function follow({ onSnapshot, onLost }) {
-  /** @type {EventSource | null} */
-  let source = null
+  let stream = new AbortController()
   /** @type {RingEvent | null} */
   let ring = null
   /** @type {PartitionsEvent['partitions']} */
@@ -25,27 +25,28 @@ export function follow({ onSnapshot, onLost }) {
   let heardMs = performance.now()
   let isLost = false
 
-  const open = () => {
-    source?.close()
+  /** @type {(name: string, data: string) => void} */
+  const onEvent = (name, data) => {
+    if (name === 'ring') ring = JSON.parse(data)
+    if (name === 'partitions') partitions = JSON.parse(data).partitions
+    if (name === 'topology') topology = JSON.parse(data)
+    if (name !== 'state') return
     heardMs = performance.now()
-    source = new EventSource('/admin/events')
-    source.addEventListener('ring', ({ data }) => {
-      ring = JSON.parse(data)
+    isLost = false
+    if (ring === null) return
+    showStatus('live', 'Live')
+    onSnapshot({ state: JSON.parse(data), ring, partitions, topology })
+  }
+
+  const open = () => {
+    stream.abort()
+    const own = new AbortController()
+    stream = own
+    heardMs = performance.now()
+    void readEvents('/admin/events', own.signal, onEvent).finally(() => {
+      if (!own.signal.aborted) lost()
+      own.abort()
     })
-    source.addEventListener('partitions', ({ data }) => {
-      partitions = JSON.parse(data).partitions
-    })
-    source.addEventListener('topology', ({ data }) => {
-      topology = JSON.parse(data)
-    })
-    source.addEventListener('state', ({ data }) => {
-      heardMs = performance.now()
-      isLost = false
-      if (ring === null) return
-      showStatus('live', 'Live')
-      onSnapshot({ state: JSON.parse(data), ring, partitions, topology })
-    })
-    source.addEventListener('error', lost)
   }
 
   const lost = () => {
@@ -56,9 +57,8 @@ export function follow({ onSnapshot, onLost }) {
 
   open()
   setInterval(() => {
-    const silence = performance.now() - heardMs
-    // EventSource never retries after an error response, and is slow to notice a dead network.
-    if (silence > silentMs || (source?.readyState === EventSource.CLOSED && silence > retryMs)) {
+    // A browser is slow to notice a dead network.
+    if (stream.signal.aborted || performance.now() - heardMs > silentMs) {
       lost()
       open()
     }

@@ -10,6 +10,7 @@ import { showMembers } from './members.js'
 import { breakPlots, showRequests } from './plots.js'
 import { showRepair } from './repair.js'
 import { showRing } from './ring.js'
+import { signIn } from './session.js'
 import { showStaging } from './staging.js'
 import { showSummary } from './summary.js'
 
@@ -17,6 +18,8 @@ import { showSummary } from './summary.js'
 let current = null
 
 connectButtons(() => current)
+
+await signIn()
 
 follow({
   onSnapshot: (snapshot) => {

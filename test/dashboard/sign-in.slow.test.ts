@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, test } from 'node:test'
+import type { Browser, Page } from 'playwright-core'
+import { ask, createToken } from '../server/http/auth/secured-cluster.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+import { rootToken } from '../support/root-token.ts'
+import { noBrowser, openBrowser, untilText } from './browser.ts'
+
+describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () => {
+  let cluster: ClusterProcess
+  let browser: Browser
+  let page: Page
+  const urls: string[] = []
+
+  before(async () => {
+    cluster = await ClusterProcess.start({ nodes: 1, needsTokens: true, set: ['replication.n=1'] })
+    browser = await openBrowser()
+    page = await browser.newPage()
+    page.on('request', (request) => urls.push(request.url()))
+    await page.goto(cluster.node(1).url)
+  })
+  after(async () => {
+    await browser?.close()
+    await cluster?.stop()
+  })
+
+  const signIn = async (token: string) => {
+    await page.fill('#token', token)
+    await page.keyboard.press('Enter')
+  }
+  const live = () => page.locator('#connection[data-state=live]').waitFor()
+  const controls = () =>
+    Promise.all(['#open-repair', '#stage', '#repair-key'].map((id) => page.isVisible(id)))
+
+  test('says that a token is wrong', async () => {
+    await signIn('wrong')
+    await untilText(page, '#sign-in-error', /not valid/)
+    assert.equal(await page.isVisible('main'), false)
+  })
+
+  test('shows a reader no controls, survives a reload, and asks again after a revocation', async () => {
+    const token = await createToken(cluster.node(1), 'viewer')
+    await signIn(token)
+    await live()
+    await page.reload()
+    await live()
+    await untilText(page, '#signed-in-as', /viewer · read/)
+    assert.deepEqual(await controls(), [false, false, false])
+    await ask(cluster.node(1), rootToken, 'DELETE /admin/tokens/viewer')
+    await untilText(page, '#sign-in-error', /viewer was revoked/)
+    assert.ok(!urls.join().includes(token.slice(17)))
+  })
+
+  test('lets an administrator act, and sign out', async () => {
+    await signIn(rootToken)
+    await live()
+    assert.deepEqual(await controls(), [true, true, true])
+    await page.click('#open-pause')
+    await page.click('#confirm-go')
+    await untilText(page, '#toast', /paused/)
+    await page.click('#sign-out')
+    await page.locator('#token').waitFor()
+    assert.equal(await page.evaluate('sessionStorage.length + localStorage.length'), 0)
+    assert.ok(!urls.join().includes(rootToken))
+  })
+})
