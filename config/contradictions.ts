@@ -30,6 +30,11 @@ export function findContradictions(config: Config): readonly ConfigProblem[] {
       'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
     report('http.auth.rootTokenFile', problem, advice)
   }
+  if (cluster.previousSecret !== null && cluster.secret === null) {
+    report('cluster.previousSecret', 'is set without cluster.secret', 'set the new secret too')
+  } else if (cluster.previousSecret !== null && cluster.acceptNoSecret) {
+    report('cluster.acceptNoSecret', 'is set with cluster.previousSecret', 'remove one of them')
+  }
   if (limits.maxInFlightBytes < limits.maxValueBytes) {
     const problem = `${formatByteSize(limits.maxInFlightBytes)} is less than limits.maxValueBytes, ${formatByteSize(limits.maxValueBytes)}`
     report('limits.maxInFlightBytes', problem, 'raise it, or lower the other')

@@ -67,6 +67,15 @@ export const configSchema = {
       secret,
       'Nodes with different secrets refuse each other. Without one, only loopback addresses are allowed.'
     ),
+    previousSecret: optional(
+      secret,
+      'A second accepted secret, while the secret is being changed.'
+    ),
+    acceptNoSecret: setting(
+      flag,
+      false,
+      'Also accept nodes and causal contexts without a secret, while a cluster gets its first one.'
+    ),
     insecure: setting(flag, false, 'Allow non-loopback addresses without a secret.'),
     partitions: setting(
       partitionCount,

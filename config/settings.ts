@@ -18,7 +18,8 @@ const shortVariables = new Map([
   ['node.zone', 'ANNEAL_ZONE'],
   ['node.region', 'ANNEAL_REGION'],
   ['cluster.name', 'ANNEAL_CLUSTER_NAME'],
-  ['cluster.secret', 'ANNEAL_CLUSTER_SECRET']
+  ['cluster.secret', 'ANNEAL_CLUSTER_SECRET'],
+  ['cluster.previousSecret', 'ANNEAL_CLUSTER_PREVIOUS_SECRET']
 ])
 
 function flatten(tree: SettingTree, prefix: string): readonly Setting[] {

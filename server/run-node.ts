@@ -6,7 +6,8 @@ import { parseAddress } from '../config/address.ts'
 import type { Config } from '../config/schema.ts'
 import type { AnnealError } from '../core/errors.ts'
 import { messageBytesMax } from '../core/limits.ts'
-import { deriveKeys } from '../core/secrets.ts'
+import type { Log } from '../core/ports.ts'
+import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { drainAndStop } from './graceful-shutdown.ts'
@@ -50,7 +51,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
     const ports = {
       log,
       auditLog: lines,
-      keys: await deriveKeys(config.cluster.name, config.cluster.secret ?? ''),
+      keys: await clusterKeys(config, log),
       clock: systemClock,
       timers: systemTimers,
       random: systemRandom,
@@ -112,6 +113,15 @@ async function serve(
   await drainAndStop(node, http, config.http.drainMs)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
+}
+
+function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {
+  const previous = cluster.acceptNoSecret ? '' : cluster.previousSecret
+  if (previous !== null) {
+    const setting = cluster.acceptNoSecret ? 'cluster.acceptNoSecret' : 'cluster.previousSecret'
+    log.warn({ setting }, 'the secret is being changed: remove this setting when it is done')
+  }
+  return deriveKeys(cluster.name, cluster.secret ?? '', previous)
 }
 
 /** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */

@@ -94,7 +94,7 @@ function greetingFrom(hello: Hello): Greeting {
     if (text.length > greetingTextMax)
       throw new DecodeError('a text field of the greeting is too long')
   }
-  for (const bytes of [nonce, process]) {
+  for (const bytes of [nonce, process, ...hello.secretDigests]) {
     if (bytes.length > greetingBytesMax)
       throw new DecodeError('a bytes field of the greeting is too long')
   }

@@ -1,7 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
-import { awaitsUpgrade } from '../anti-entropy/session-outcome.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
 import { type PeerFacts, waitingForSession } from './scheduler.ts'
@@ -119,7 +118,7 @@ export class RepairRuns {
         const peer = peers.find(({ id }) => id === work.peer)
         work.keepOnly(peer?.partitions ?? [])
         work.observe(peer?.up === true)
-        if (peer?.needsUpgrade) work.giveUp(awaitsUpgrade(peer.id))
+        if (peer?.incompatibility) work.giveUp(peer.incompatibility)
         else if (work.isDue) void this.#trySession(run, work)
       }
       run.update()

@@ -22,7 +22,8 @@ interface RepairServiceOptions
   readonly pollMs: number
   readonly timers: Timers
   readonly log: Log
-  readonly needsUpgrade: (peer: string) => boolean
+  /** See `PeerFacts.incompatibility`. */
+  readonly incompatibility: (peer: string) => string | null
   readonly isFar: (peer: string) => boolean
   /** See `PeerFacts.hints`. */
   readonly hintsBetween: (peer: string) => number
@@ -104,7 +105,7 @@ export class RepairService {
       partitions,
       up: isUp(id),
       isFar: isFar(id),
-      needsUpgrade: this.#options.needsUpgrade(id),
+      incompatibility: this.#options.incompatibility(id),
       priority: this.ledger.priorityAmong(partitions, id),
       divergence: this.totals.divergenceFrom(id),
       isRunning: this.outgoing.isRunningWith(id),

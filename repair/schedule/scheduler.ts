@@ -1,6 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { RandomSource } from '../../core/ports.ts'
-import { awaitsUpgrade, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 
 export interface SchedulerOptions {
   readonly selfId: string
@@ -13,8 +13,8 @@ export interface PeerFacts {
   readonly up: boolean
   /** The peer is in another region. */
   readonly isFar: boolean
-  /** The peer speaks a protocol version whose sessions this node does not support. */
-  readonly needsUpgrade: boolean
+  /** Why this node can hold no session with the peer until one of them restarts, or null. */
+  readonly incompatibility: string | null
   /** The partitions that both nodes replicate. */
   readonly partitions: readonly number[]
   /** The shared partitions that have a priority mark. */
@@ -154,7 +154,7 @@ class PeerSchedule {
       const down = `${id} is down (for ${Math.round((nowMs - this.#lastUpMs) / 1000)} s)`
       return hints === 0 ? down : `${down}; ${hints} hints wait for it`
     }
-    if (this.#peer.needsUpgrade) return `waiting: ${awaitsUpgrade(id)}`
+    if (this.#peer.incompatibility !== null) return `waiting: ${this.#peer.incompatibility}`
     if (isRunning) return 'running'
     if (pauseReason !== '') return pauseReason
     if (isBlocked) return waitingForSession

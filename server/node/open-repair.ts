@@ -4,6 +4,7 @@ import { repairEvents } from '../../overview/history/repair-events.ts'
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
+import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
 import { Handover } from '../../repair/moves/handover.ts'
 import { Governor } from '../../repair/pacing/governor.ts'
@@ -144,10 +145,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     refusal: () => core.writesRefused('value')?.message ?? null,
     flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),
-    needsUpgrade: (peer) => {
-      const version = core.peers.versionOf(peer)
-      return version > 0 && version < protobufRepairVersion
-    },
+    incompatibility: (peer) => incompatibility(core, peer),
     isFar: (peer) => core.cluster.isFar(peer),
     keysIn: (partition) => core.trees.keysIn(partition),
     keysOf: (peer) => keysOf(core, peer),
@@ -175,6 +173,13 @@ function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
       resolve(outcome.kind === 'progress' ? outcome.rows : [])
     )
   )
+}
+
+function incompatibility({ peers }: NodeCore, peer: string): string | null {
+  const version = peers.versionOf(peer)
+  if (version > 0 && version < protobufRepairVersion) return awaitsUpgrade(peer)
+  if (!peers.hasOtherSecret(peer)) return null
+  return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
 }
 
 function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {

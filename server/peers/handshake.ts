@@ -1,7 +1,7 @@
 import { ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
-import type { ClusterKeys } from '../../core/secrets.ts'
+import { type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import {
   createGreeting,
   decodeHandshake,
@@ -18,6 +18,7 @@ import {
   layoutsVersion,
   type VersionRange
 } from './protocol-versions.ts'
+import { namesSecrets, secretDigests, sharedKeys } from './shared-secret.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
@@ -42,6 +43,8 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   readonly clock: Clock
   /** Whether another process with this node id is up. */
   isTaken(nodeId: string, process: Uint8Array): boolean
+  /** Whether a peer may run a release that shows its secret only after this node has answered. */
+  expectsOlderPeers(): boolean
 }
 
 export interface AgreedPeer {
@@ -101,7 +104,8 @@ export class DialerHandshake {
     const self = this.greeting
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
-    if (!equalBytes(theirProof, prove(keys, 'acceptor', self, peer))) return wrongSecret(self, peer)
+    if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer)))
+      return wrongSecret(self, peer)
     const foreign = foreignSeedReason(cluster, self, peer)
     if (foreign !== null) return refuse('cluster_id', foreign)
     this.#agreed = agreed
@@ -129,8 +133,10 @@ export class AcceptorHandshake {
   }
 
   #onHello(peer: Greeting): HandshakeOutcome {
-    const { cluster, keys, isTaken } = this.#options
+    const { cluster, keys, isTaken, expectsOlderPeers } = this.#options
     const self = this.greeting
+    const mayBeOlder = !namesSecrets(peer) && expectsOlderPeers()
+    if (!mayBeOlder && sharedKeys(keys, peer, self) === undefined) return refuseStranger(peer)
     if (equalBytes(peer.process, self.process)) return refuse('itself', 'a node has dialed itself')
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
@@ -143,19 +149,20 @@ export class AcceptorHandshake {
   #onProof({ peer, version }: AgreedPeer, theirProof: Uint8Array): HandshakeOutcome {
     const { keys, clock } = this.#options
     const self = this.greeting
-    if (!equalBytes(theirProof, prove(keys, 'dialer', peer, self))) return wrongSecret(self, peer)
+    if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self))) return wrongSecret(self, peer)
     const clockMs = clock.monotonic()
     const send = encodeHandshake({ step: 'accepted', clockMs })
     return { kind: 'ready', send, peer, version, acceptorClockMs: clockMs }
   }
 }
 
-function greet({ self, cluster, random }: HandshakeOptions): Greeting {
+function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
   const { ids, sealed } = cluster.identity
   const seeds = sealed ? [] : cluster.seeds().slice(0, seedsMax)
   const nonce = random.bytes(nonceBytes)
   const { placement } = cluster.directory
-  return createGreeting({ ...placement, ...self, clusterIds: [...ids], sealed, seeds, nonce })
+  const described = { ...placement, ...self, clusterIds: [...ids], sealed, seeds }
+  return createGreeting({ ...described, nonce, secretDigests: secretDigests(keys, nonce) })
 }
 
 /** Returns a refusal unless the two nodes can be members of one cluster. */
@@ -201,7 +208,14 @@ function prove(
   const encode = isFirstRelease ? encodeFirstGreeting : encodeGreeting
   const writer = new ByteWriter()
   writer.string(role).lengthPrefixed(encode(dialer)).lengthPrefixed(encode(acceptor))
-  return keys.handshake(writer.finish())
+  return (sharedKeys(keys, dialer, acceptor) ?? keys).handshake(writer.finish())
+}
+
+/** Tells a dialer without the secret nothing about this node. */
+function refuseStranger(peer: Greeting): HandshakeOutcome {
+  const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
+  const upgrade = namesSecrets(peer) ? '' : ' and release'
+  return refuse('secret', `${problem}: give both the same cluster.secret${upgrade}`)
 }
 
 function wrongSecret(self: Greeting, peer: Greeting): HandshakeOutcome {

@@ -17,6 +17,7 @@ import { versionOfRelease02 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
 import { Traffic } from './traffic.ts'
+import { hasOtherSecret, namesSecrets } from './shared-secret.ts'
 
 interface PeersOptions {
   readonly self: SelfDescription
@@ -60,6 +61,7 @@ export class Peers {
   readonly #silenceMs: number
   /** Null once the start is over. */
   #awaitUntilMs: number | null
+  #isStarted = false
   #handler: PeerHandler | null = null
   #listener: ports.Listener | null = null
 
@@ -112,6 +114,7 @@ export class Peers {
   }
 
   start(): void {
+    this.#isStarted = true
     this.#heartbeats.run(() => {
       this.#cluster.admitNextMember((id) => this.isUp(id))
       this.#cluster.assignId((id) => this.#isUpgradedAndInSync(id))
@@ -215,6 +218,11 @@ export class Peers {
   /** The protocol version agreed with the peer; 0 without a link. */
   versionOf(id: string): number {
     return this.#linked.get(id)?.small.version ?? 0
+  }
+
+  /** Whether the peer is linked and at another step of a change of the secret. */
+  hasOtherSecret(id: string): boolean {
+    return hasOtherSecret(this.#options.keys, this.#linked.get(id)?.small.peer ?? null)
   }
 
   /** The latest protocol version of all members that this process has been linked to. */
@@ -354,6 +362,9 @@ export class Peers {
         member: (id) => cluster.member(id),
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },
+      expectsOlderPeers: () =>
+        !this.#isStarted ||
+        [...this.#discovery.dialed.values()].some(({ small }) => !namesSecrets(small.peer)),
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
   }

@@ -1,8 +1,9 @@
 import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { digestBytes, type Hasher } from '../../core/hash.ts'
+import { checksum64, digestBytes, type Hasher } from '../../core/hash.ts'
 import { contextCharactersMax, contextEntriesMax } from '../../core/limits.ts'
+import { acceptedKeys, type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CausalContext } from '../../storage/versions/causal-context.ts'
 import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
@@ -16,11 +17,17 @@ export interface ClientContext extends CausalContext {
 
 const wholeFormat = 1
 const headsFormat = 2
+/** Added to the format of a token with a MAC for each of two secrets. */
+const twoMacsFlag = 0x80
+const shortMacBytes = 12
+/** A node may be unable to check one of two MACs, so a checksum shows whether that one was altered. */
+const checkBytes = 2
+const twoMacsBytes = 2 * shortMacBytes + checkBytes
 /** Large enough for the tokens of release 0.1. */
 export const tokenCharactersMax = 32 * 1024
 
-// Format, time, number of entries and digest; then an actor and its counter for each entry.
-const tokenBytesMax = 1 + 8 + 1 + digestBytes + contextEntriesMax * 21
+// Format, time, number of entries and MACs; then an actor and its counter for each entry.
+const tokenBytesMax = 1 + 8 + 1 + twoMacsBytes + contextEntriesMax * 21
 assert(Math.ceil((tokenBytesMax * 4) / 3) <= contextCharactersMax, 'a token has room for a context')
 
 /** Whether this peer protocol version understands contexts shortened to their heads. */
@@ -31,36 +38,46 @@ export function knowsHeads(version: number): boolean {
 /**
  * Encodes a Causal-Context token: base64url of format | time | vector | MAC. The MAC also covers bucket and key,
  * because a forged or misplaced context would delete writes that no client has seen.
+ *
+ * During a change of the secret the token has a MAC for each secret, so that nodes at every step of the change accept it.
  */
 export function encodeContext(
-  hasher: Hasher,
+  keys: ClusterKeys,
   key: ObjectKey,
   { context, headsOnly, timeMs }: ClientContext
 ): string {
   const writer = written.clear()
-  writer.uint8(headsOnly ? headsFormat : wholeFormat).varint(timeMs)
+  const format = headsOnly ? headsFormat : wholeFormat
+  writer.uint8(keys.previous === null ? format : format | twoMacsFlag).varint(timeMs)
   encodeVector(writer, context)
-  const mac = authenticate(hasher, key, writer.finish())
-  return writer.bytes(mac).toText('base64url')
+  const content = writer.finish()
+  if (keys.previous === null) {
+    return writer.bytes(authenticate(keys.context, key, content)).toText('base64url')
+  }
+  const macs = Buffer.concat(acceptedKeys(keys).map((one) => shortMac(one.context, key, content)))
+  return writer.bytes(macs).bytes(checksumOf(macs)).toText('base64url')
 }
 
 // Shared between calls, which is safe because each call returns a copy.
 const written = new ByteWriter(1024)
 
 /** Errors: `bad_context` for a token that is malformed, altered, or belongs to another key. */
-export function decodeContext(hasher: Hasher, key: ObjectKey, token: string): ClientContext {
+export function decodeContext(keys: ClusterKeys, key: ObjectKey, token: string): ClientContext {
   if (token.length > tokenCharactersMax) throw refuse('it is too long')
   const bytes = Buffer.from(token, 'base64url')
   if (bytes.length <= digestBytes || bytes.toString('base64url') !== token) {
     throw refuse('it is not a base64url token')
   }
-  const content = bytes.subarray(0, -digestBytes)
-  if (!equalBytes(authenticate(hasher, key, content), bytes.subarray(-digestBytes))) {
-    throw refuse('it was altered, belongs to another key, or comes from another cluster')
+  const hasTwoMacs = (bytes.readUInt8(0) & twoMacsFlag) !== 0
+  const content = bytes.subarray(0, hasTwoMacs ? -twoMacsBytes : -digestBytes)
+  if (!isAuthentic(keys, key, content, bytes.subarray(content.length))) {
+    throw refuse(
+      'it was altered, belongs to another key, or comes from another cluster or an earlier cluster secret'
+    )
   }
   try {
     const reader = new ByteReader(content)
-    const format = reader.uint8()
+    const format = reader.uint8() & ~twoMacsFlag
     if (format !== wholeFormat && format !== headsFormat) throw new DecodeError(`format ${format}`)
     const timeMs = reader.varint()
     const context = decodeVector(reader)
@@ -70,6 +87,28 @@ export function decodeContext(hasher: Hasher, key: ObjectKey, token: string): Cl
     if (thrown instanceof DecodeError) throw refuse(`its format is unknown (${thrown.message})`)
     throw thrown
   }
+}
+
+function isAuthentic(keys: ClusterKeys, key: ObjectKey, content: Buffer, rest: Buffer): boolean {
+  const accepted = acceptedKeys(keys)
+  if (rest.length === digestBytes) {
+    return accepted.some((one) => equalDigests(authenticate(one.context, key, content), rest))
+  }
+  const macs = rest.subarray(0, 2 * shortMacBytes)
+  if (!equalBytes(checksumOf(macs), rest.subarray(macs.length))) return false
+  return accepted.some((one) => {
+    const expected = shortMac(one.context, key, content)
+    const isAt = (at: number) => equalDigests(expected, macs.subarray(at, at + shortMacBytes))
+    return isAt(0) || isAt(shortMacBytes)
+  })
+}
+
+function shortMac(hasher: Hasher, key: ObjectKey, content: Uint8Array): Uint8Array {
+  return authenticate(hasher, key, content).subarray(0, shortMacBytes)
+}
+
+function checksumOf(macs: Uint8Array): Uint8Array {
+  return checksum64(macs).subarray(0, checkBytes)
 }
 
 /** The lengths of bucket and key. */

@@ -196,7 +196,7 @@ export class DataService {
   }
 
   #decodeContext(key: ObjectKey, { context }: RequestOptions): ClientContext | null {
-    return context === undefined ? null : decodeContext(this.#context.keys.context, key, context)
+    return context === undefined ? null : decodeContext(this.#context.keys, key, context)
   }
 
   #read(bucket: string, key: ObjectKey, request: RequestOptions, atLeast: ClientContext | null) {
@@ -281,7 +281,7 @@ export class DataService {
   #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
-    const token = encodeContext(this.#context.keys.context, key, { context, headsOnly, timeMs })
+    const token = encodeContext(this.#context.keys, key, { context, headsOnly, timeMs })
     const view = versions && this.#viewOf(key, { versions, answered, asked, hinted })
     const etag = etagOf(result)
     return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
@@ -295,7 +295,7 @@ export class DataService {
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntries())
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
-    const context = state === 'none' ? null : encodeContext(keys.context, key, shown)
+    const context = state === 'none' ? null : encodeContext(keys, key, shown)
     return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }
   }
 

@@ -53,12 +53,12 @@ const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)
 
 const clock = { now: () => 0, monotonic: () => 0 }
-const withoutPeers = { clock, isTaken: () => false }
+const withoutPeers = { clock, isTaken: () => false, expectsOlderPeers: () => true }
 
 /** The accepting node of all targets. */
 export const acceptorOptions: AcceptorHandshakeOptions = {
   ...selfOptions,
-  clock,
+  ...withoutPeers,
   isTaken: (nodeId) => nodeId === 'taken'
 }
 /** The dialing node of all targets. */

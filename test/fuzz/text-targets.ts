@@ -14,7 +14,7 @@ import { attempt, type FuzzTarget, isAmong, mustHold, type Verdict } from './fuz
 import { mostlySmall, sampleObjects } from './samples.ts'
 import { mutateBase64, mutateText } from './text-mutations.ts'
 
-const { context: hasher } = await deriveKeys('fuzzed', 'secret')
+const keys = await deriveKeys('fuzzed', 'secret')
 const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
 const otherKey = keyOf(Buffer.from('bucketk'), Buffer.from('ey'))
 const macBytes = 16
@@ -23,7 +23,7 @@ function tokensOf(seed: string): readonly Buffer[] {
   const tokens = sampleObjects(seed, 60).map((versions, index) => {
     const timeMs = latestTimeOf(versions)
     const context = { ...contextOfShown(versions, index % 4), timeMs }
-    return Buffer.from(encodeContext(hasher, key, context))
+    return Buffer.from(encodeContext(keys, key, context))
   })
   return mostlySmall(tokens)
 }
@@ -34,13 +34,13 @@ export function tokenTarget(seed: string): FuzzTarget {
   const isGivenOut = isAmong(corpus)
   const run = (input: Buffer): Verdict => {
     const token = input.toString()
-    const context = attempt(() => decodeContext(hasher, key, token), 'bad_context')
+    const context = attempt(() => decodeContext(keys, key, token), 'bad_context')
     const known = isGivenOut(Buffer.from(token))
     mustHold(context.ok === known, 'a token is taken where it was given out, and only there')
-    const moved = attempt(() => decodeContext(hasher, otherKey, token), 'bad_context')
+    const moved = attempt(() => decodeContext(keys, otherKey, token), 'bad_context')
     mustHold(!moved.ok, 'a token is not taken for another key')
     if (!context.ok) return 'refused'
-    mustHold(encodeContext(hasher, key, context.value) === token, 'a token has one encoding')
+    mustHold(encodeContext(keys, key, context.value) === token, 'a token has one encoding')
     return 'accepted'
   }
   return { name: 'token', corpus, donors: corpus, mutate: mutateBase64, run }
@@ -53,11 +53,11 @@ export function tokenContentTarget(seed: string): FuzzTarget {
   )
   const run = (input: Buffer): Verdict => {
     const head = new ByteWriter().uint32(key.bucket.length).uint32(key.key.length).finish()
-    const mac = hasher(head, key.bucket, key.key, input)
+    const mac = keys.context(head, key.bucket, key.key, input)
     const token = Buffer.concat([input, mac]).toString('base64url')
-    const context = attempt(() => decodeContext(hasher, key, token), 'bad_context')
+    const context = attempt(() => decodeContext(keys, key, token), 'bad_context')
     if (!context.ok) return 'refused'
-    mustHold(encodeContext(hasher, key, context.value) === token, 'a token has one encoding')
+    mustHold(encodeContext(keys, key, context.value) === token, 'a token has one encoding')
     return 'accepted'
   }
   return { name: 'token-content', corpus, donors: corpus, mutate: mutateBytes, run }

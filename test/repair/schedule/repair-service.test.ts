@@ -82,7 +82,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
     isFar: () => false,
-    needsUpgrade: () => false,
+    incompatibility: () => null,
     hintsBetween: () => 0,
     pace: () => world.pace,
     storage: {

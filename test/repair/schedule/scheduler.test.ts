@@ -21,7 +21,7 @@ function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
     id,
     up: true,
     isFar: false,
-    needsUpgrade: false,
+    incompatibility: null,
     partitions: [0, 1, 2],
     priority: [],
     divergence: 0,

@@ -10,6 +10,7 @@ import {
   type HandshakeOutcome
 } from '../../../server/peers/handshake.ts'
 import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
+import { hasOtherSecret } from '../../../server/peers/shared-secret.ts'
 import { decodeHandshake, encodeHandshake } from '../../../wire/handshake-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
@@ -34,7 +35,8 @@ function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHan
     keys,
     random: { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 },
     clock: { now: () => 0, monotonic: () => 7 },
-    isTaken: () => false
+    isTaken: () => false,
+    expectsOlderPeers: () => true
   }
 }
 
@@ -162,6 +164,45 @@ describe('nodes with the same cluster name and secret', () => {
     for (const own of [withData(x), withData()]) {
       const { acceptor } = meet(stranger, { ...node('a', 1, versions), cluster: own })
       assert.ok(acceptor.kind === 'refused' && acceptor.code === 'cluster_id')
+    }
+  })
+})
+
+describe('secrets', () => {
+  const versions = { protocolVersion: 3, latestProtocolVersion: 7 }
+  const withSecrets = async (id: string, byte: number, [secret = '', previous]: string[]) => ({
+    ...node(id, byte, versions),
+    keys: await deriveKeys('anneal', secret, previous)
+  })
+
+  test('two nodes link if and only if they share one, and know whether their trees compare', async () => {
+    const secrets = ['', 'x', 'y', 'z']
+    const steps = secrets.flatMap((one) => [[one], ...secrets.map((other) => [one, other])])
+    const dialers = await Promise.all(steps.map((step) => withSecrets('a', 1, step)))
+    const acceptors = await Promise.all(steps.map((step) => withSecrets('b', 2, step)))
+    for (const [i, a] of dialers.entries()) {
+      for (const [k, b] of acceptors.entries()) {
+        const { dialer, acceptor } = meet(a, b)
+        const [ours = [], theirs = []] = [steps[i], steps[k]]
+        const expected = ours.some((secret) => theirs.includes(secret)) ? 'ready' : 'refused'
+        assert.deepEqual([dialer.kind, acceptor.kind], [expected, expected], `${ours} ${theirs}`)
+        if (dialer.kind !== 'ready') continue
+        assert.equal(hasOtherSecret(a.keys, dialer.peer), ours[0] !== theirs[0])
+      }
+    }
+  })
+
+  test('a dialer without the secret learns nothing about the node', async () => {
+    const own = { ...(await withSecrets('hidden', 2, ['x'])), expectsOlderPeers: () => false }
+    const stranger = await withSecrets('a', 1, ['y'])
+    for (const change of [{}, { clusterName: 'guess' }, { partitions: 8 }, { secretDigests: [] }]) {
+      const greeting = { ...new DialerHandshake(stranger).greeting, ...change }
+      const { send } = new AcceptorHandshake(own).receive(
+        encodeHandshake({ step: 'hello', greeting })
+      )
+      const step = decodeHandshake(send ?? Buffer.alloc(0))
+      assert.ok(step.step === 'refused' && step.code === 'secret')
+      assert.doesNotMatch(step.detail, /hidden|anneal|\d/)
     }
   })
 })

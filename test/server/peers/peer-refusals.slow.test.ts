@@ -40,7 +40,7 @@ const intruders: readonly Intruder[] = [
     what: 'another secret',
     set: ['replication.n=2', 'cluster.secret=two'],
     code: 'secret',
-    says: /secret of node .* is not the secret of node .*cluster\.secret/
+    says: /secret of node .* is not the secret of the node that it dialed.*cluster\.secret/
   },
   {
     what: 'another cluster name',
