@@ -14,6 +14,15 @@ const member = Type.Object({
   up: Type.Boolean({ description: 'As this node sees it' })
 })
 
+const tls = Type.Object({
+  listener: Type.Enum(['http', 'peer']),
+  serial: text('The serial number of the certificate in force'),
+  expires: dateTime,
+  caExpires: nullable(dateTime),
+  allowPlain: Type.Boolean(),
+  reloadFailure: nullable(text('Why the files on disk are not in force'))
+})
+
 export const statusSchema = Type.Object({
   node: Type.Object({
     id: Type.String(),
@@ -22,7 +31,8 @@ export const statusSchema = Type.Object({
     reason: nullable(text('Why the node is not ready')),
     uptimeSeconds: Type.Integer(),
     behind: count('Partitions for which the node serves no reads until it has caught up'),
-    diskFull: nullable(text('Why the node refuses values'))
+    diskFull: nullable(text('Why the node refuses values')),
+    tls: Type.Array(tls, { description: 'The listeners that use TLS' })
   }),
   cluster: Type.Object({
     name: Type.String(),

@@ -19,6 +19,8 @@ export const findingKinds = [
   'files',
   'damage',
   'quarantine',
+  'certificates',
+  'transitions',
   'differences',
   'verification',
   'repair',

@@ -5,7 +5,7 @@ const resourceLimits = { maxYoungGenerationSizeMb: 48, maxOldGenerationSizeMb: 1
 
 /**
  * Runs a node in a worker thread, the only documented way for a program to size its own heap. With V8's defaults a
- * node under load needs a third more memory (decision 0019). The main thread only forwards requests to stop, which
+ * node under load needs a third more memory (decision 0019). The main thread only forwards signals, which
  * `server/process/signals.ts` receives.
  */
 export function startNodeThread(argv) {
@@ -13,7 +13,8 @@ export function startNodeThread(argv) {
   worker.on('exit', (code) => {
     process.exitCode = code
   })
-  for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => worker.postMessage(signal))
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
+    process.on(signal, () => worker.postMessage(signal))
   // The demo and the benchmarks hold stdin open, so that their nodes stop even if they are killed.
   if (process.env.ANNEAL_PARENT_PIPE === '1') {
     const stop = () => worker.postMessage('the parent process has exited')

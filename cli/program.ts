@@ -22,6 +22,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   hints: async () => (await import('./hints.ts')).registerHints,
   quarantine: async () => (await import('./quarantine.ts')).registerQuarantine,
   token: async () => (await import('./token.ts')).registerToken,
+  cert: async () => (await import('./cert/cert.ts')).registerCert,
   doctor: async () => (await import('./doctor/doctor.ts')).registerDoctor,
   completion: async () => (await import('./completion/completion.ts')).registerCompletion,
   bench: async () => (await import('./bench/bench.ts')).registerBench

@@ -11,6 +11,17 @@ export interface MemberStatus {
   readonly up: boolean
 }
 
+export interface TlsStatus {
+  readonly listener: 'http' | 'peer'
+  /** The serial number of the certificate in force. */
+  readonly serial: string
+  readonly expires: string
+  readonly caExpires: string | null
+  readonly allowPlain: boolean
+  /** Why the files on disk are not in force; null if they are. */
+  readonly reloadFailure: string | null
+}
+
 export interface ClusterStatus {
   readonly node: {
     readonly id: string
@@ -23,6 +34,8 @@ export interface ClusterStatus {
     readonly behind?: number
     /** Why the disk has no space for writes; null if it has. */
     readonly diskFull?: string | null
+    /** The listeners that use TLS. */
+    readonly tls?: readonly TlsStatus[]
   }
   readonly cluster: {
     readonly name: string

@@ -89,9 +89,10 @@ export class AnnealClientError extends Error {
   /** Converts an error of `fetch`. */
   static unreachable(node: string, thrown: unknown): AnnealClientError {
     const reason = reasonOf(thrown)
-    const detail = `${node} cannot be reached: ${reason}`
+    const advice = tlsAdvice.find(([pattern]) => pattern.test(reason))?.[1]
+    const detail = `${node} cannot be reached: ${advice ? `${advice} (${reason})` : reason}`
     const problem = { code: 'unreachable', title: 'Unreachable', detail, status: 0 }
-    const sent = !neverSent.has(reason) && !failedToConnect(thrown)
+    const sent = advice === undefined && !neverSent.has(reason) && !failedToConnect(thrown)
     return new AnnealClientError(node, problem, sent, thrown)
   }
 }
@@ -107,6 +108,17 @@ const neverSent = new Set([
   // The ports that the fetch standard blocks, such as 6000.
   'bad port'
 ])
+
+/** Failures of the TLS handshake, which precedes the request. */
+const tlsAdvice: readonly (readonly [RegExp, string])[] = [
+  [/^ERR_TLS_CERT_ALTNAME_INVALID$/, 'its certificate does not name this host'],
+  [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, 'its certificate is out of date'],
+  [
+    /^(CERT_|UNABLE_TO_|(DEPTH_ZERO_)?SELF_SIGNED_CERT)/,
+    "its certificate is not trusted; set ANNEAL_CACERT to the cluster's CA file"
+  ],
+  [/^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)$/, 'it does not speak TLS; try http://']
+]
 
 /** Whether connecting failed for every address of the node. */
 function failedToConnect(thrown: unknown): boolean {

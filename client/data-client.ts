@@ -1,6 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import { type Answer, HttpCaller } from './http-caller.ts'
 import { callLimits, callQuery, dataPath, jsonBody, segment, withQuery } from './requests.ts'
+import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
   BatchOperation,
@@ -37,6 +38,11 @@ export interface AnnealClientOptions {
   readonly timeoutMs?: number
   /** The access token. Default in Node.js: ANNEAL_TOKEN, or the file that ANNEAL_TOKEN_FILE names. */
   readonly token?: TokenOption | undefined
+  /**
+   * Default in Node.js: the files that ANNEAL_CACERT, ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY name. With any of them, a
+   * node that is given as `host:port` means HTTPS.
+   */
+  readonly tls?: TlsOptions
   /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
   readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
 }
@@ -45,10 +51,11 @@ export interface AnnealClientOptions {
 export class DataClient {
   protected readonly caller: HttpCaller
 
-  /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token is unusable. */
+  /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable. */
   constructor(options: AnnealClientOptions) {
     const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
-    this.caller = new HttpCaller(nodes, timeoutMs, authorizer(token), moreNodes)
+    const { tls = tlsFromEnvironment() } = options
+    this.caller = new HttpCaller(nodes, timeoutMs, authorizer(token), tls, moreNodes)
   }
 
   /** The base URLs of the nodes, in the order in which the next call tries them. */

@@ -1,4 +1,5 @@
 import { AnnealClientError } from './client-error.ts'
+import { type Fetch, fetchWith, type TlsOptions } from './tls.ts'
 
 export interface Call {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE'
@@ -68,6 +69,9 @@ type MoreNodes = () => Promise<readonly string[]>
 export class HttpCaller {
   #nodes: readonly string[]
   readonly #timeoutMs: number
+  readonly #send: Fetch
+  /** For a node that is given as `host:port`. */
+  readonly #scheme: string
   readonly #moreNodes: MoreNodes | undefined
   readonly #authorize: Authorize
   #preferred = 0
@@ -76,11 +80,14 @@ export class HttpCaller {
     nodes: readonly string[],
     timeoutMs: number,
     authorize: Authorize,
+    tls: TlsOptions,
     moreNodes?: MoreNodes
   ) {
     if (nodes.length === 0) throw new TypeError('nodes is empty; pass at least one URL')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
-    this.#nodes = nodes.map(baseUrl)
+    this.#send = fetchWith(tls)
+    this.#scheme = (tls.ca ?? tls.cert) === undefined ? 'http' : 'https'
+    this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
     this.#authorize = authorize
     this.#moreNodes = moreNodes
@@ -124,7 +131,7 @@ export class HttpCaller {
   }
 
   async #addNodes(): Promise<void> {
-    const more = ((await this.#moreNodes?.()) ?? []).map(baseUrl)
+    const more = ((await this.#moreNodes?.()) ?? []).map((node) => baseUrl(node, this.#scheme))
     this.#nodes = [...this.#nodes, ...more.filter((node) => !this.#nodes.includes(node))]
   }
 
@@ -148,13 +155,10 @@ export class HttpCaller {
     this.#authorize(headers)
     const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
     try {
-      const response = await fetch(`${node}${call.path}`, {
+      const response = await this.#send(`${node}${call.path}`, {
         method: call.method,
         headers,
         body: call.body === undefined ? null : Uint8Array.from(call.body),
-        redirect: 'manual',
-        // A browser must never answer a read from its cache.
-        cache: 'no-store',
         signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
       const body = new Uint8Array(await response.arrayBuffer())
@@ -193,8 +197,8 @@ function wasNotApplied({ code, status, sent, problem }: AnnealClientError): bool
 }
 
 /** Normalizes a URL or `host:port`. Throws TypeError unless it is an HTTP or HTTPS URL. */
-function baseUrl(node: string): string {
-  const text = node.includes('://') ? node : `http://${node}`
+function baseUrl(node: string, scheme: string): string {
+  const text = node.includes('://') ? node : `${scheme}://${node}`
   const url = URL.canParse(text) ? new URL(text) : null
   // A bare port would parse as an address: 8802 is 0.0.34.98.
   const isNumber = /^[0-9]+$/.test(node)

@@ -2,6 +2,7 @@ import { formatByteSize } from './byte-size.ts'
 import type { ConfigProblem } from './config-error.ts'
 import { replicasSetting, replicaTotal } from './replicas-setting.ts'
 import type { Config } from './schema.ts'
+import { missingTlsSettings } from './tls-settings.ts'
 
 /** Finds settings that are valid alone but not together. */
 export function findContradictions(config: Config): readonly ConfigProblem[] {
@@ -43,6 +44,7 @@ export function findContradictions(config: Config): readonly ConfigProblem[] {
     const problem = `${http.defaultTimeoutMs} is longer than http.requestTimeoutMs, ${http.requestTimeoutMs}`
     report('http.defaultTimeoutMs', problem, 'lower it, or raise the other')
   }
+  for (const missing of missingTlsSettings(config)) report(...missing)
   if (node.http === node.peer && !node.http.endsWith(':0')) {
     report('node.http', `${node.http} is also node.peer`, 'give each its own address')
   }

@@ -31,6 +31,17 @@ const yearMs = 365 * 24 * hourMs
 /** Fewer than 8 partitions cannot be balanced over three nodes. The Merkle trees of 4096 take 80 MiB. */
 const partitionCount = oneOf<number>(8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096)
 
+/** The settings of `tls`, for one of the two listeners. */
+function tlsFor(whom: string) {
+  const instead = (name: string) => `For ${whom}, instead of \`tls.${name}\`.`
+  return {
+    cert: optional(text, instead('cert')),
+    key: optional(text, instead('key')),
+    ca: optional(text, instead('ca')),
+    allowPlain: optional(flag, instead('allowPlain'))
+  }
+}
+
 /** Every setting with its type, default and meaning. The published JSON Schema and the reference are generated from this. */
 export const configSchema = {
   node: {
@@ -176,7 +187,29 @@ export const configSchema = {
       'Values are refused below this much free space. Deletes are accepted down to a quarter of it or 64 MiB, whichever is less. Default: 256 MiB, or half of a file system under 512 MiB.'
     )
   },
+  tls: {
+    cert: optional(
+      text,
+      'A PEM file with the certificate of this node, then any intermediate ones. Turns on HTTPS, and mutual TLS between nodes.'
+    ),
+    key: optional(text, 'A PEM file with the unencrypted private key of the certificate.'),
+    ca: optional(text, 'A PEM file with the authorities that vouch for peers and clients.'),
+    allowPlain: setting(
+      flag,
+      false,
+      'Also accept connections without TLS, and dial peers that lack it, while a running cluster moves to TLS.'
+    )
+  },
+  peer: { tls: tlsFor('peers') },
   http: {
+    tls: {
+      ...tlsFor('clients'),
+      clientAuth: setting(
+        flag,
+        false,
+        'Require a client certificate from the CA, except for `/livez` and `/readyz`.'
+      )
+    },
     requestTimeoutMs: setting(durationMs(1), 30_000, 'The time limit for receiving a request.'),
     defaultTimeoutMs: setting(durationMs(1), 5000, 'The default `timeout` of data requests.'),
     drainMs: setting(durationMs(), 5000, 'How long a stopping node lets requests finish.'),

@@ -40,6 +40,9 @@ const otherVariables = new Set([
   'ANNEAL_NODE',
   'ANNEAL_TOKEN',
   'ANNEAL_TOKEN_FILE',
+  'ANNEAL_CACERT',
+  'ANNEAL_CLIENT_CERT',
+  'ANNEAL_CLIENT_KEY',
   'ANNEAL_PARENT_PIPE'
 ])
 const settingsByVariable = new Map<string, Setting>()

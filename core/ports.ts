@@ -42,6 +42,8 @@ export interface ConnectionEvents {
   onMessage(message: Uint8Array): void
   /** Called when backpressure ends, after `send` returned false. */
   onDrain(): void
+  /** The dialed node was reached, but TLS failed because one side is misconfigured. `onClose` follows. */
+  onRefused?(detail: string): void
   /** Called exactly once and last, even if the connection never opened. */
   onClose(reason: string): void
 }

@@ -19,6 +19,7 @@ const ingredients = [
     'config',
     'api',
     'overview',
+    'tls',
     'storage',
     'proto',
     'repair',

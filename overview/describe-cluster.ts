@@ -5,6 +5,7 @@ import { assessCopies, type PartitionState } from './assess/copies.ts'
 import { Liveness } from './assess/liveness.ts'
 import { finding, nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
+import { securityFindings } from './assess/security-findings.ts'
 import type { ClusterView, MemberView } from './cluster-view.ts'
 import { namesThat } from './wording.ts'
 
@@ -27,6 +28,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const findings = [
     ...availabilityFindings(view, availability),
     ...nodeFindings(view, liveness),
+    ...securityFindings(liveness.answered, view.nowMs),
     ...assessed.findings
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   const map = mapOf(view, states)

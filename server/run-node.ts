@@ -10,6 +10,7 @@ import type { Log } from '../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
+import { openTls, reloadTls } from '../tls/node-tls.ts'
 import { drainAndStop } from './graceful-shutdown.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
@@ -21,7 +22,7 @@ import { lockDirectory } from './process/directory-lock.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
-import { stopOnSignals } from './process/signals.ts'
+import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { usageProbe } from './process/usage.ts'
 
@@ -45,6 +46,8 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   const lines = createLog({ ...config.log, node: id })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
   const stopping = stopOnSignals(log)
+  const tls = await openTls(config, advertisedHosts(config), log)
+  onReloadSignal(() => reloadTls(tls))
   const parts = { stopping, extraRoutes, processMetrics: createProcessMetrics() }
   const lock = await lockDirectory(data)
   try {
@@ -52,6 +55,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       log,
       auditLog: lines,
       keys: await clusterKeys(config, log),
+      tls,
       clock: systemClock,
       timers: systemTimers,
       random: systemRandom,
@@ -91,7 +95,7 @@ async function serve(
     process.exitCode = 1
     stopping.abort('storage failure')
   }
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs })
+  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs, tls: ports.tls.peer })
   const node = await createNode({ ...ports, transport, onFailure })
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
@@ -130,6 +134,15 @@ async function resolveAddresses({ node, ...rest }: Config): Promise<Config> {
   const advertiseHttp = node.advertiseHttp ?? reachable(http)
   const advertisePeer = node.advertisePeer ?? reachable(peer)
   return { ...rest, node: { ...node, http, peer, advertiseHttp, advertisePeer } }
+}
+
+function advertisedHosts({ node }: Config) {
+  const hostOf = (advertised: string | null, bound: string) =>
+    parseAddress(advertised ?? reachable(bound)).host
+  return {
+    http: hostOf(node.advertiseHttp, node.http),
+    peer: hostOf(node.advertisePeer, node.peer)
+  }
 }
 
 function reachable(address: string): string {

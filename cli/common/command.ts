@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { Connection, defaultNode } from '../connection/connection.ts'
 import { json, type Paint, painter, type Terminal } from './terminal.ts'
+import { checkTlsVariables } from './tls-variables.ts'
 
 interface Help {
   /** The line in the list of commands. As a sentence, it also starts the command's own help. */
@@ -54,6 +55,7 @@ export function clusterAction<Options>(
     .option('--json', 'print one JSON document')
     .action(async () => {
       const options = optionsWithParent<Options & ClusterOptions>(command)
+      checkTlsVariables(terminal)
       const nodes = nodeUrls(options, terminal)
       const connection = new Connection(
         nodes,
@@ -79,5 +81,7 @@ export function optionsWithParent<T extends object>(command: Command): T {
 }
 
 export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'>): string[] {
-  return (node ?? (env['ANNEAL_NODE'] || defaultNode)).split(',').map((url) => url.trim())
+  const isSecure = env['ANNEAL_CACERT'] || env['ANNEAL_CLIENT_CERT']
+  const fallback = isSecure ? defaultNode.replace('http:', 'https:') : defaultNode
+  return (node ?? (env['ANNEAL_NODE'] || fallback)).split(',').map((url) => url.trim())
 }

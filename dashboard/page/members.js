@@ -26,7 +26,7 @@ export function showMembers({ members, node }) {
     const name =
       id === node.id
         ? element('span', {}, id, element('small', {}, ' this node'))
-        : element('a', { href: `http://${http}/` }, id)
+        : element('a', { href: `${location.protocol}//${http}/` }, id)
     return [
       element('span', { class: 'node-name' }, swatch(nodeColour(id)), name),
       memberState(member),

@@ -13,6 +13,7 @@ export interface Vitals {
   readonly isBehind: boolean
   readonly isDamaged: boolean
   readonly hasQuarantine: boolean
+  readonly hasUnusableTlsFiles: boolean
 }
 
 /**
@@ -68,11 +69,12 @@ function ownAlarms(id: string, vitals: Omit<Vitals, 'members' | 'down' | 'full'>
     vitals.isDiskFull && `the disk of ${id} is full`,
     vitals.isBehind && `${id} answers no reads of some partitions`,
     vitals.isDamaged && `stored rows of ${id} were damaged`,
-    vitals.hasQuarantine && `${id} keeps resurrected versions in quarantine`
+    vitals.hasQuarantine && `${id} keeps resurrected versions in quarantine`,
+    vitals.hasUnusableTlsFiles && `${id} cannot use its TLS files and keeps the earlier ones`
   ].filter((subject) => subject !== false)
 }
 
 function isAbout(id: string, subject: string): boolean {
   const all = { isDiskFull: true, isBehind: true, isDamaged: true, hasQuarantine: true }
-  return ownAlarms(id, all).includes(subject)
+  return ownAlarms(id, { ...all, hasUnusableTlsFiles: true }).includes(subject)
 }

@@ -15,6 +15,7 @@ import { Authenticator } from './auth/authenticator.ts'
 import { guardRoutes } from './auth/guard-routes.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { Drain } from './connections/drain.ts'
+import { certificateRefusal, serveHttps } from './connections/https.ts'
 import { refuseMalformedRequest } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
 import { stalledSocketMs } from './connections/socket-timeout.ts'
@@ -88,6 +89,7 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
     routing(request, response)
   })
   server.maxConnections = connectionsWithin(clientsShare, config.limits.maxConnections)
+  if (node.tls.http !== null) serveHttps(server, node.tls.http)
   const drain = new Drain(app, admission)
   return { address: await listen(app, config.node.http), close: (drainMs) => drain.close(drainMs) }
 }
@@ -126,7 +128,7 @@ function addHooks(app: App, http: HttpContext): void {
   app.decorateRequest('arrivedMs', 0)
   app.addHook('onRequest', (request, reply, done) => {
     request.arrivedMs = performance.now()
-    afterEarlierRequests(reply.raw, done)
+    afterEarlierRequests(reply.raw, () => done(certificateRefusal(node, request.raw) ?? undefined))
   })
   guardRoutes(app, http)
   app.addHook('preClose', async () => http.audit.summarize())

@@ -6,6 +6,7 @@ import { NodeMetrics } from './metrics/node-metrics.ts'
 import { peerMetrics, trafficMetrics } from './metrics/peer-metrics.ts'
 import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
 import { storageMetrics } from './metrics/storage-metrics.ts'
+import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
 import { topologyMetrics } from './metrics/topology-metrics.ts'
 import { type Node, NodeLifecycle } from './node.ts'
@@ -24,6 +25,7 @@ const metricTables = [
   peerMetrics,
   trafficMetrics,
   clusterMetrics,
+  tlsMetrics,
   hintMetrics,
   sessionMetrics,
   ledgerMetrics,

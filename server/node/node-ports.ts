@@ -3,6 +3,7 @@ import type { AnnealError } from '../../core/errors.ts'
 import type { Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Database } from '../../storage/rows/database.ts'
+import type { NodeTls } from '../../tls/node-tls.ts'
 import type { DiskSpace } from '../process/full-disk.ts'
 import type { UsageProbe } from '../process/usage.ts'
 
@@ -10,6 +11,7 @@ import type { UsageProbe } from '../process/usage.ts'
 export interface NodePorts {
   /** `deriveKeys` of the cluster's name and secret. */
   readonly keys: ClusterKeys
+  readonly tls: NodeTls
   readonly clock: Clock
   readonly timers: Timers
   readonly random: RandomSource

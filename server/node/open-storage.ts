@@ -19,7 +19,10 @@ import type { NodePorts } from './node-ports.ts'
 
 export type NodeStorage = Awaited<ReturnType<typeof openNodeStorage>>
 
-type StoragePorts = Omit<NodePorts, 'transport' | 'directoryMark' | 'release' | 'eventLoopDelayMs'>
+type StoragePorts = Omit<
+  NodePorts,
+  'transport' | 'tls' | 'directoryMark' | 'release' | 'eventLoopDelayMs'
+>
 type DamageListener = (row: Buffer, reason: string) => void
 
 interface Observers {

@@ -3,6 +3,7 @@ import type { LoadRecorder, Meters } from '../../overview/collect/load-recorder.
 import { OwnRepairs } from '../../overview/collect/own-repairs.ts'
 import type { Vitals } from '../../overview/history/alarm-watch.ts'
 import { hintsReport } from '../../repair/hints/hints-report.ts'
+import { endpointsOf, hasFailedReload } from '../../tls/node-tls.ts'
 import type { Node } from './node.ts'
 import { backgroundReport } from './repair-report.ts'
 
@@ -74,6 +75,7 @@ export class OwnStatus {
       down,
       full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
       isDiskFull: node.diskRefusal !== null,
+      hasUnusableTlsFiles: hasFailedReload(node.tls),
       isBehind: replica.watermarks.isBehindAnywhere,
       isDamaged: this.#isDamaged,
       hasQuarantine: replica.quarantine.count > 0
@@ -109,7 +111,14 @@ export class OwnStatus {
       repairReason: background.reason ?? '',
       isPausedByOperator: repair.service.isPaused,
       repairIntervalMs: repair.service.intervalMs,
-      unreported: watermarks.withoutReport(cluster.ring.memberIds)
+      unreported: watermarks.withoutReport(cluster.ring.memberIds),
+      tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({
+        expiresMs: files.current.expiresMs,
+        caExpiresMs: files.current.caExpiresMs ?? 0,
+        allowPlain,
+        reloadFailure: files.failure ?? ''
+      })),
+      isChangingSecret: node.keys.previous !== null
     }
   }
 

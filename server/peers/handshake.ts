@@ -66,6 +66,7 @@ const refusalCodes = [
   'replicas',
   'cluster_id',
   'secret',
+  'tls',
   'same_id',
   'itself',
   'malformed'

@@ -176,6 +176,7 @@ export class PeerLink {
         if (this.isReady) this.#receiveFrames(message)
         else this.#shakeHands(handshake, message)
       },
+      onRefused: (detail) => this.#refuse('tls', detail),
       onDrain: () => {
         if (this.#state.kind === 'ready') this.#state.sender.drained()
       },
@@ -202,13 +203,17 @@ export class PeerLink {
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
     } else if (outcome.kind === 'refused') {
-      const { code, detail } = outcome
-      this.#state = { ...this.#state, kind: 'refused' }
-      this.refusal = code === 'itself' || code === 'cluster_id' ? null : detail
-      events.onRefused(code, detail)
+      this.#refuse(outcome.code, outcome.detail)
       // A close can overtake the refusal, so the side that receives the refusal closes.
-      if (outcome.send === null) this.reconnect(detail)
+      if (outcome.send === null) this.reconnect(outcome.detail)
     }
+  }
+
+  #refuse(code: RefusalCode, detail: string): void {
+    if (this.#state.kind !== 'handshaking') return
+    this.#state = { ...this.#state, kind: 'refused' }
+    this.refusal = code === 'itself' || code === 'cluster_id' ? null : detail
+    this.#options.events.onRefused(code, detail)
   }
 
   #receiveFrames(message: Uint8Array): void {

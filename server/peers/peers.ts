@@ -16,8 +16,8 @@ import type { Outcome, SendOptions } from './peer-link.ts'
 import { versionOfRelease02 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
-import { Traffic } from './traffic.ts'
 import { hasOtherSecret, namesSecrets } from './shared-secret.ts'
+import { Traffic } from './traffic.ts'
 
 interface PeersOptions {
   readonly self: SelfDescription

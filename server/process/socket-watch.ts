@@ -1,4 +1,4 @@
-import type { Socket } from 'node:net'
+import { Socket } from 'node:net'
 
 /** Detects that the remote end is alive, even during the transfer of one large message. */
 export class SocketWatch {
@@ -8,7 +8,9 @@ export class SocketWatch {
   #wasFull = false
 
   constructor(socket: Socket) {
-    this.#socket = socket
+    // A TLS socket shows no progress within a large write, but the TCP socket below it does.
+    const below: unknown = Reflect.get(socket, '_parent')
+    this.#socket = below instanceof Socket ? below : socket
   }
 
   /**

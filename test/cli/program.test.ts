@@ -29,6 +29,7 @@ const commands = [
   'hints',
   'quarantine',
   'token',
+  'cert',
   'doctor',
   'completion'
 ]

@@ -45,8 +45,8 @@ test('a misspelt group is reported as a group, without its contents', () => {
   assert.match(only(inFile('repair: {x: {}}')).message, /no such setting/)
 })
 
-test('settings that do not exist yet are unknown', () => {
-  assert.match(only(inFile('peer: {tls: {cert: x}}')).message, /no such setting/)
+test('an unknown setting in a nested group is refused', () => {
+  assert.match(only(inFile('peer: {tls: {crl: x}}')).message, /no such setting/)
 })
 
 test('an unknown variable is refused; the one for clients is not', () => {

@@ -5,6 +5,7 @@ import { loadConfig } from '../../config/load-config.ts'
 import type { Config } from '../../config/schema.ts'
 import { settings } from '../../config/settings.ts'
 import type { ConfigFlags } from '../../config/sources.ts'
+import { tlsSettingsOf } from '../../config/tls-settings.ts'
 
 interface Given {
   readonly flags?: ConfigFlags
@@ -77,7 +78,8 @@ test('every setting can be given by every one of its variables', () => {
       : (texts.get(setting.path) ?? { ...byKind, ...numbers }[setting.kind])
     // Raise the related limits, so that no combination is contradictory.
     const others = ['http.requestTimeoutMs=9999', 'limits.maxInFlightBytes=1 GiB']
-    const set = others.filter((other) => !other.startsWith(setting.path))
+    others.push('cluster.secret=s', 'tls.cert=c', 'tls.key=k', 'tls.ca=a')
+    const set = others.filter((other) => !other.startsWith(`${setting.path}=`))
     const text = setting.path === 'limits.maxKeyBytes' ? '99' : written
     for (const variable of setting.variables) {
       const extra = setting.path === 'http.requestTimeoutMs' ? ['http.defaultTimeoutMs=1'] : []
@@ -89,6 +91,28 @@ test('every setting can be given by every one of its variables', () => {
       assert.ok(changed || leaf === true, `${variable}=${text} changes ${setting.path}`)
     }
   }
+})
+
+test('each listener may override the TLS settings, and an incomplete set is refused', () => {
+  const of = (f: string) => load({ flags: { config: 'f' }, files: { f } })
+  const config = of('{tls: {cert: c, key: k, ca: a}, http: {tls: {cert: own, allowPlain: true}}}')
+  assert.deepEqual(tlsSettingsOf(config, 'http'), {
+    cert: 'own',
+    key: 'k',
+    ca: 'a',
+    allowPlain: true
+  })
+  assert.deepEqual(tlsSettingsOf(config, 'peer'), {
+    cert: 'c',
+    key: 'k',
+    ca: 'a',
+    allowPlain: false
+  })
+  assert.equal(tlsSettingsOf(of('http: {tls: {cert: c, key: k}}'), 'peer').cert, null)
+  assert.throws(() => of('tls: {cert: c, key: k}'), /peer\.tls\.ca .* is missing/)
+  assert.throws(() => of('tls: {ca: a}'), /tls\.cert .* is missing/)
+  assert.throws(() => of('peer: {tls: {cert: c, ca: a}}'), /peer\.tls\.key .* is missing/)
+  assert.throws(() => of('http: {tls: {cert: c, key: k, clientAuth: true}}'), /http\.tls\.ca /)
 })
 
 test('values are normalised', () => {

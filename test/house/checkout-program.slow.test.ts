@@ -28,6 +28,7 @@ before(() => {
     'config',
     'api',
     'overview',
+    'tls',
     'storage',
     'proto',
     'repair',

@@ -22,7 +22,7 @@ const layers = [
   ['server/cluster'],
   ['server/process'],
   ['overview'],
-  ['api'],
+  ['api', 'tls'],
   ['config'],
   ['wire'],
   ['repair'],

@@ -20,17 +20,20 @@ export class Drain {
   constructor(app: FastifyInstance, admission: Admission) {
     this.#app = app
     this.#admission = admission
-    app.server.on('connection', (socket) => {
+    const track = (socket: Socket) => {
       this.#accepted++
       this.#sockets.add(socket)
       socket.once('close', () => this.#sockets.delete(socket))
-    })
+    }
+    app.server.on('connection', track).on('secureConnection', track)
   }
 
   async close(drainMs: number): Promise<void> {
     const { server } = this.#app
     const deadlineMs = performance.now() + drainMs
-    const timer = setTimeout(() => server.closeAllConnections(), drainMs)
+    const timer = setTimeout(() => {
+      for (const socket of this.#sockets) socket.destroy()
+    }, drainMs)
     try {
       await this.#acceptBacklog(performance.now() + drainMs * acceptingShare)
       // Close only the listener. `http.Server.close` also closes idle connections, and a client whose request is

@@ -25,17 +25,21 @@ export function refuseMalformedRequest(thrown: Error & { code?: string }, socket
     })
     return
   }
-  const error = describe(thrown)
-  // An ES import of node:http also loads its lazy exports, which adds a tenth to the start time.
-  const { STATUS_CODES } = process.getBuiltinModule('node:http')
-  const body = JSON.stringify(problemOf(error))
-  socket.end(
-    `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status]}\r\nContent-Type: ${problemType}\r\n` +
-      `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
-  )
+  socket.end(closingResponse(describe(thrown)))
   // Closing at once could lose the response, but a client that keeps sending must not stay connected.
   const timer = setTimeout(() => socket.destroy(), lingerMs)
   socket.once('close', () => clearTimeout(timer))
+}
+
+/** The whole text of an error response, for a connection that no HTTP parser serves. */
+export function closingResponse(error: AnnealError): string {
+  // An ES import of node:http also loads its lazy exports, which adds a tenth to the start time.
+  const { STATUS_CODES } = process.getBuiltinModule('node:http')
+  const body = JSON.stringify(problemOf(error))
+  return (
+    `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status]}\r\nContent-Type: ${problemType}\r\n` +
+    `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
+  )
 }
 
 function describe({ code, message }: Error & { code?: string }): AnnealError {

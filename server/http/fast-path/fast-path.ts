@@ -1,6 +1,7 @@
 import type { IncomingMessage, RequestListener } from 'node:http'
 import { noBytes } from '../../../core/bytes.ts'
 import { uncountedBodyBytes } from '../admission.ts'
+import { certificateRefusal } from '../connections/https.ts'
 import { readResponse, writeResponse } from '../kv/key-response.ts'
 import { putRequestOf } from '../kv/put-request.ts'
 import { optionsOf } from '../kv/request-options.ts'
@@ -48,6 +49,7 @@ export function fastPath(
   }
 
   return (request, response) => {
+    if (certificateRefusal(node, request) !== null) return route(request, response)
     const isPipelined = response.socket === null
     const path = !isPipelined && isSmallGetOrPut(request) && plainPath.exec(request.url ?? '')
     if (!path || !node.servesData) return route(request, response)

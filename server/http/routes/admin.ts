@@ -5,6 +5,7 @@ import { keyParams } from '../../../api/data.ts'
 import { loadSchema } from '../../../api/overview.ts'
 import { loadKeptSeconds } from '../../../overview/collect/load-recorder.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
+import { describeTls } from '../../../tls/node-tls.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
@@ -91,7 +92,8 @@ function describeStatus(node: Node) {
       reason: node.unreadiness === '' ? null : node.unreadiness,
       uptimeSeconds: Math.floor(node.uptimeMs / 1000),
       behind: node.replica.watermarks.partitionsBehind,
-      diskFull: node.diskRefusal
+      diskFull: node.diskRefusal,
+      tls: describeTls(node.tls)
     },
     cluster: {
       name: config.cluster.name,

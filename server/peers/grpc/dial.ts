@@ -2,6 +2,7 @@ import { Client, Metadata } from '@grpc/grpc-js'
 import { formatAddress, parseAddress } from '../../../config/address.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
+import { TlsRefusal } from '../../../tls/endpoint.ts'
 import { GrpcConnection } from './connection.ts'
 import { DialCredentials } from './internals.ts'
 import {
@@ -21,7 +22,16 @@ export function dialGrpc(
   options: GrpcTransportOptions
 ): Connection {
   let release = (): void => {}
-  const credentials = new DialCredentials()
+  const credentials = new DialCredentials(async (socket, capture) => {
+    if (!options.tls) {
+      capture(socket)
+      return socket
+    }
+    return options.tls.dial(socket, parseAddress(address).host, capture).catch((thrown) => {
+      if (thrown instanceof TlsRefusal && !connection.isClosed) events.onRefused?.(thrown.message)
+      throw thrown
+    })
+  })
   const connection = new GrpcConnection({
     ...options,
     channel,

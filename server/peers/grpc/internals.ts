@@ -32,13 +32,22 @@ export function limitMessages(stream: object, bytesMax: number): void {
   call.decoder.maxReadMessageLength = bytesMax
 }
 
+/** Resolves with the socket for HTTP/2. Passes each socket to `capture` as soon as it exists. */
+type Secure = (socket: Socket, capture: (opened: Socket) => void) => Promise<Socket>
+
 /**
- * Plaintext credentials that capture the sockets of one channel. Closing a channel leaks a socket
- * on which HTTP/2 has not started, so a silent peer would cost one socket per attempt.
+ * Credentials that capture the sockets of one channel, and leave TLS to `secure`. Closing a channel
+ * leaks a socket on which HTTP/2 has not started, so a silent peer would cost one socket per attempt.
  */
 export class DialCredentials extends ChannelCredentials {
   readonly #sockets = new Map<Socket, SocketWatch>()
+  readonly #secure: Secure
   #isHungUp = false
+
+  constructor(secure: Secure) {
+    super()
+    this.#secure = secure
+  }
 
   isHeard(): boolean {
     return [...this.#sockets.values()].some((watch) => watch.hasMoved())
@@ -59,15 +68,19 @@ export class DialCredentials extends ChannelCredentials {
 
   override _createSecureConnector() {
     return {
-      connect: async (socket: Socket) => {
-        this.#sockets.set(socket, new SocketWatch(socket))
-        socket.once('close', () => this.#sockets.delete(socket))
-        if (this.#isHungUp) socket.destroy()
+      connect: async (tcp: Socket) => {
+        const socket = await this.#secure(tcp, (opened) => this.#capture(opened))
         return { socket, secure: false }
       },
       waitForReady: async () => {},
       getCallCredentials: () => CallCredentials.createEmpty(),
       destroy: () => {}
     }
+  }
+
+  #capture(socket: Socket): void {
+    this.#sockets.set(socket, new SocketWatch(socket))
+    socket.once('close', () => this.#sockets.delete(socket))
+    if (this.#isHungUp) socket.destroy()
   }
 }

@@ -19,7 +19,8 @@ import {
 type AcceptedStream = ServerDuplexStream<Uint8Array, Uint8Array>
 
 interface AcceptedSocket {
-  readonly socket: Socket
+  /** The TCP socket, and after a TLS handshake the socket above it. */
+  socket: Socket
   /** Drops the socket unless a stream is opened on it in time. */
   readonly idleTimer: NodeJS.Timeout
   connection: GrpcConnection | null
@@ -54,8 +55,13 @@ export class GrpcListener implements Listener {
     this.#server.register(exchangePath, accept, passThrough, passThrough, 'bidi')
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
     this.#netServer = createServer({ noDelay: true }, (socket) => {
-      this.#track(socket)
-      injector.injectConnection(socket)
+      const accepted = this.#track(socket)
+      const serve = (ready: Socket) => {
+        accepted.socket = ready
+        injector.injectConnection(ready)
+      }
+      if (options.tls) options.tls.accept(socket, serve)
+      else serve(socket)
     })
     this.#netServer.maxConnections = connectionsWithin(openFilesShare, connectionsMax)
   }
@@ -86,15 +92,17 @@ export class GrpcListener implements Listener {
     this.#server.forceShutdown()
   }
 
-  #track(socket: Socket): void {
+  #track(socket: Socket): AcceptedSocket {
     const key = `${socket.remoteAddress}:${socket.remotePort}`
     const timeoutMs = this.#options.connectTimeoutMs ?? connectTimeoutMsDefault
-    const idleTimer = setTimeout(() => socket.destroy(), timeoutMs).unref()
-    this.#sockets.set(key, { socket, idleTimer, connection: null })
+    const idleTimer = setTimeout(() => accepted.socket.destroy(), timeoutMs).unref()
+    const accepted: AcceptedSocket = { socket, idleTimer, connection: null }
+    this.#sockets.set(key, accepted)
     socket.once('close', () => {
       clearTimeout(idleTimer)
       this.#sockets.delete(key)
     })
+    return accepted
   }
 
   #accept(stream: AcceptedStream): void {

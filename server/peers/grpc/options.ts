@@ -1,5 +1,6 @@
 import type { ChannelOptions } from '@grpc/grpc-js'
 import { asBuffer } from '../../../core/bytes.ts'
+import type { TlsEndpoint } from '../../../tls/endpoint.ts'
 
 export interface GrpcTransportOptions {
   /** A larger message, in either direction, ends its connection. */
@@ -7,6 +8,7 @@ export interface GrpcTransportOptions {
   /** The keepalive interval. A connection closes after four silent intervals. */
   readonly keepaliveMs: number
   readonly connectTimeoutMs?: number
+  readonly tls?: TlsEndpoint | null
 }
 
 export const connectTimeoutMsDefault = 5000

@@ -5,7 +5,8 @@ import { GrpcListener } from './listener.ts'
 import type { GrpcTransportOptions } from './options.ts'
 
 /**
- * Carries each connection as one gRPC stream on its own TCP connection. It does not authenticate; the handshake does.
+ * Carries each connection as one gRPC stream on its own TCP connection. With TLS, both ends need a
+ * certificate. The handshake then checks the cluster secret.
  */
 export function createGrpcTransport(options: GrpcTransportOptions): Transport {
   // Otherwise grpc-js copies unauthenticated input to stderr without limit.

@@ -32,6 +32,7 @@ const copied = [
   'overview',
   'config',
   'api',
+  'tls',
   'storage',
   'proto',
   'repair',

@@ -4,6 +4,7 @@ import type { Log } from '../../../core/ports.ts'
 import { deriveKeys } from '../../../core/secrets.ts'
 import { createNode } from '../../../server/node/create-node.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { noTls } from '../../../tls/node-tls.ts'
 import { NodeTime } from './node-time.ts'
 import { asPreviousRelease, withoutClusterIds } from './previous-peer.ts'
 import type { SeededRandom } from './seeded-random.ts'
@@ -102,6 +103,7 @@ export class SimNode {
     try {
       const node = await createNode({
         keys: simulatedKeys,
+        tls: noTls,
         clock: nodeTime.clock,
         timers: nodeTime.timers,
         random: lifeRandom,

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/overview.proto.
  */
 export const file_anneal_peer_v1_overview: GenFile = /*@__PURE__*/
-  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIpECCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyEhYKDmhpc3RvcnlfZGlnZXN0GAcgASgJIvMCCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkinAEKCk5vZGVMZWRnZXISLgoFcGVlcnMYASADKAsyHy5hbm5lYWwucGVlci52MS5Ob2RlTGVkZ2VyLlBlZXIaXgoEUGVlchIMCgRwZWVyGAEgASgJEhIKCnBhcnRpdGlvbnMYAiADKA0SEAoIZXF1YWxfbXMYAyADKAESEgoKZGlmZmVyc19tcxgEIAMoARIOCgZyZWFzb24YBSABKAkiGgoITm9kZUtleXMSDgoGY291bnRzGAEgAygNIssCCgtOb2RlRmlndXJlcxIOCgZub3dfbXMYASABKAESEgoKZGF0YV9ieXRlcxgCIAEoARIXCg9kaXNrX2ZyZWVfYnl0ZXMYAyABKAESEgoKZGlza19ieXRlcxgEIAEoARIUCgxtZW1vcnlfYnl0ZXMYBSABKAESEgoKb3Blbl9maWxlcxgGIAEoARIWCg5vcGVuX2ZpbGVzX21heBgHIAEoARILCgNjcHUYCCABKAESGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgJIAEoARIwCgVoaW50cxgKIAMoCzIhLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhpbnRzGk0KBUhpbnRzEg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoARINCgVieXRlcxgDIAEoARIWCg5vbGRlc3Rfc2Vjb25kcxgEIAEoASLdAgoNUnVubmluZ1JlcGFpchIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBlZXJzGAMgAygJEhIKCnN0YXJ0ZWRfbXMYBCABKAESFwoPcGFydGl0aW9uc19kb25lGAUgASgBEhgKEHBhcnRpdGlvbnNfdG90YWwYBiABKAESEAoIcHJvZ3Jlc3MYByABKAESEwoLZXRhX3NlY29uZHMYCCABKAESEwoLZGlmZmVyZW5jZXMYCSABKAESDAoEcm93cxgKIAEoARINCgVieXRlcxgLIAEoARIOCgZyZWFzb24YDCABKAkSNwoIc2Vzc2lvbnMYDSADKAsyJS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyLlNlc3Npb24aOgoHU2Vzc2lvbhIMCgRwZWVyGAEgASgJEhEKCWRpZmZlcmluZxgCIAMoDRIOCgZjb3BpZWQYAyADKA0iTQoMU2hhcmVIaXN0b3J5Eg4KBmRpZ2VzdBgBIAEoCRItCgdlbnRyaWVzGAIgAygLMhwuYW5uZWFsLnBlZXIudjEuSGlzdG9yeUVudHJ5Ik4KDUhpc3RvcnlTaGFyZWQSDgoGZGlnZXN0GAEgASgJEi0KB2VudHJpZXMYAiADKAsyHC5hbm5lYWwucGVlci52MS5IaXN0b3J5RW50cnkikQEKDEhpc3RvcnlFbnRyeRIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHc3ViamVjdBgEIAEoCRIPCgdvdXRjb21lGAUgASgJEg4KBmRldGFpbBgGIAEoCRISCgpzdGFydGVkX21zGAcgASgBEhMKC2ZpbmlzaGVkX21zGAggASgBIjAKB0Fza0xvYWQSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSKNAQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDWIGcHJvdG8z");
+  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIpECCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyEhYKDmhpc3RvcnlfZGlnZXN0GAcgASgJIrkDCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIImUKC0xpc3RlbmVyVGxzEhIKCmV4cGlyZXNfbXMYASABKAESFQoNY2FfZXhwaXJlc19tcxgCIAEoARITCgthbGxvd19wbGFpbhgDIAEoCBIWCg5yZWxvYWRfZmFpbHVyZRgEIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0iywIKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMaTQoFSGludHMSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgBEg0KBWJ5dGVzGAMgASgBEhYKDm9sZGVzdF9zZWNvbmRzGAQgASgBIt0CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbho6CgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDSJNCgxTaGFyZUhpc3RvcnkSDgoGZGlnZXN0GAEgASgJEi0KB2VudHJpZXMYAiADKAsyHC5hbm5lYWwucGVlci52MS5IaXN0b3J5RW50cnkiTgoNSGlzdG9yeVNoYXJlZBIOCgZkaWdlc3QYASABKAkSLQoHZW50cmllcxgCIAMoCzIcLmFubmVhbC5wZWVyLnYxLkhpc3RvcnlFbnRyeSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiMAoHQXNrTG9hZBIPCgdmcm9tX21zGAEgASgBEhQKDHN0ZXBfc2Vjb25kcxgCIAEoDSIzCgRMb2FkEisKB3NhbXBsZXMYASADKAsyGi5hbm5lYWwucGVlci52MS5Mb2FkU2FtcGxlIo0BCgpMb2FkU2FtcGxlEhAKCHN0YXJ0X21zGAEgASgBEg0KBXJlYWRzGAIgASgBEg4KBndyaXRlcxgDIAEoARIOCgZlcnJvcnMYBCABKAESFQoNcm93c19yZXBhaXJlZBgFIAEoARIUCgxoaW50X3NlY29uZHMYBiABKAESEQoJbGF0ZW5jaWVzGAcgAygNYgZwcm90bzM");
 
 /**
  * @generated from message anneal.peer.v1.AskStatus
@@ -195,6 +195,20 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
    * @generated from field: repeated string unreported = 18;
    */
   unreported: string[];
+
+  /**
+   * One entry for each listener with TLS.
+   *
+   * @generated from field: repeated anneal.peer.v1.ListenerTls tls = 60;
+   */
+  tls: ListenerTls[];
+
+  /**
+   * It accepts a second secret, or none.
+   *
+   * @generated from field: bool is_changing_secret = 61;
+   */
+  isChangingSecret: boolean;
 };
 
 /**
@@ -203,6 +217,42 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
  */
 export const NodeFactsSchema: GenMessage<NodeFacts> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_overview, 2);
+
+/**
+ * @generated from message anneal.peer.v1.ListenerTls
+ */
+export type ListenerTls = Message<"anneal.peer.v1.ListenerTls"> & {
+  /**
+   * @generated from field: double expires_ms = 1;
+   */
+  expiresMs: number;
+
+  /**
+   * 0 without a CA file.
+   *
+   * @generated from field: double ca_expires_ms = 2;
+   */
+  caExpiresMs: number;
+
+  /**
+   * @generated from field: bool allow_plain = 3;
+   */
+  allowPlain: boolean;
+
+  /**
+   * Why the files on disk are not in force, or empty.
+   *
+   * @generated from field: string reload_failure = 4;
+   */
+  reloadFailure: string;
+};
+
+/**
+ * Describes the message anneal.peer.v1.ListenerTls.
+ * Use `create(ListenerTlsSchema)` to create a new message.
+ */
+export const ListenerTlsSchema: GenMessage<ListenerTls> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_overview, 3);
 
 /**
  * @generated from message anneal.peer.v1.NodeLedger
@@ -219,7 +269,7 @@ export type NodeLedger = Message<"anneal.peer.v1.NodeLedger"> & {
  * Use `create(NodeLedgerSchema)` to create a new message.
  */
 export const NodeLedgerSchema: GenMessage<NodeLedger> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 3);
+  messageDesc(file_anneal_peer_v1_overview, 4);
 
 /**
  * @generated from message anneal.peer.v1.NodeLedger.Peer
@@ -264,7 +314,7 @@ export type NodeLedger_Peer = Message<"anneal.peer.v1.NodeLedger.Peer"> & {
  * Use `create(NodeLedger_PeerSchema)` to create a new message.
  */
 export const NodeLedger_PeerSchema: GenMessage<NodeLedger_Peer> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 3, 0);
+  messageDesc(file_anneal_peer_v1_overview, 4, 0);
 
 /**
  * @generated from message anneal.peer.v1.NodeKeys
@@ -283,7 +333,7 @@ export type NodeKeys = Message<"anneal.peer.v1.NodeKeys"> & {
  * Use `create(NodeKeysSchema)` to create a new message.
  */
 export const NodeKeysSchema: GenMessage<NodeKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 4);
+  messageDesc(file_anneal_peer_v1_overview, 5);
 
 /**
  * Sizes are 0 if they are unknown.
@@ -349,7 +399,7 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
  * Use `create(NodeFiguresSchema)` to create a new message.
  */
 export const NodeFiguresSchema: GenMessage<NodeFigures> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 5);
+  messageDesc(file_anneal_peer_v1_overview, 6);
 
 /**
  * @generated from message anneal.peer.v1.NodeFigures.Hints
@@ -381,7 +431,7 @@ export type NodeFigures_Hints = Message<"anneal.peer.v1.NodeFigures.Hints"> & {
  * Use `create(NodeFigures_HintsSchema)` to create a new message.
  */
 export const NodeFigures_HintsSchema: GenMessage<NodeFigures_Hints> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 5, 0);
+  messageDesc(file_anneal_peer_v1_overview, 6, 0);
 
 /**
  * A requested repair with all its sessions, or one other session that the node has initiated.
@@ -470,7 +520,7 @@ export type RunningRepair = Message<"anneal.peer.v1.RunningRepair"> & {
  * Use `create(RunningRepairSchema)` to create a new message.
  */
 export const RunningRepairSchema: GenMessage<RunningRepair> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 6);
+  messageDesc(file_anneal_peer_v1_overview, 7);
 
 /**
  * @generated from message anneal.peer.v1.RunningRepair.Session
@@ -501,7 +551,7 @@ export type RunningRepair_Session = Message<"anneal.peer.v1.RunningRepair.Sessio
  * Use `create(RunningRepair_SessionSchema)` to create a new message.
  */
 export const RunningRepair_SessionSchema: GenMessage<RunningRepair_Session> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 6, 0);
+  messageDesc(file_anneal_peer_v1_overview, 7, 0);
 
 /**
  * The receiver merges the entries into its history.
@@ -527,7 +577,7 @@ export type ShareHistory = Message<"anneal.peer.v1.ShareHistory"> & {
  * Use `create(ShareHistorySchema)` to create a new message.
  */
 export const ShareHistorySchema: GenMessage<ShareHistory> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 7);
+  messageDesc(file_anneal_peer_v1_overview, 8);
 
 /**
  * @generated from message anneal.peer.v1.HistoryShared
@@ -551,7 +601,7 @@ export type HistoryShared = Message<"anneal.peer.v1.HistoryShared"> & {
  * Use `create(HistorySharedSchema)` to create a new message.
  */
 export const HistorySharedSchema: GenMessage<HistoryShared> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 8);
+  messageDesc(file_anneal_peer_v1_overview, 9);
 
 /**
  * @generated from message anneal.peer.v1.HistoryEntry
@@ -609,7 +659,7 @@ export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
  * Use `create(HistoryEntrySchema)` to create a new message.
  */
 export const HistoryEntrySchema: GenMessage<HistoryEntry> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 9);
+  messageDesc(file_anneal_peer_v1_overview, 10);
 
 /**
  * Asks for the load of a node since some time, for the charts.
@@ -633,7 +683,7 @@ export type AskLoad = Message<"anneal.peer.v1.AskLoad"> & {
  * Use `create(AskLoadSchema)` to create a new message.
  */
 export const AskLoadSchema: GenMessage<AskLoad> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 10);
+  messageDesc(file_anneal_peer_v1_overview, 11);
 
 /**
  * @generated from message anneal.peer.v1.Load
@@ -652,7 +702,7 @@ export type Load = Message<"anneal.peer.v1.Load"> & {
  * Use `create(LoadSchema)` to create a new message.
  */
 export const LoadSchema: GenMessage<Load> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 11);
+  messageDesc(file_anneal_peer_v1_overview, 12);
 
 /**
  * Sums over one step.
@@ -709,5 +759,5 @@ export type LoadSample = Message<"anneal.peer.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 12);
+  messageDesc(file_anneal_peer_v1_overview, 13);
 

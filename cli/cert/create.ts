@@ -1,0 +1,127 @@
+import { X509Certificate } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { isIP } from 'node:net'
+import { join } from 'node:path'
+import {
+  certificateOf,
+  createAuthority,
+  issue,
+  type KeyPair
+} from '../../tls/authority/authority.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+
+export interface CreateOptions {
+  readonly dir: string
+  readonly host: readonly string[]
+  readonly days: number
+  readonly client?: boolean
+  readonly renew?: boolean
+}
+
+export type Created = Awaited<ReturnType<typeof create>>
+
+const dayMs = 86_400_000
+const authorityDays = 3653
+/** Certificates start in the past, so that a node whose clock is behind accepts them. */
+const backdateMs = 3_600_000
+const hostsMax = 100
+const loopback = ['localhost', '127.0.0.1', '::1']
+const namePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
+const hostPattern = /^(?=.{1,253}$)(\*\.)?[\w-]+(\.[\w-]+)*$/
+
+/** Writes the certificates and keys, and a CA if the directory has none. Errors: CliExit. */
+export function createCertificates(names: readonly string[], options: CreateOptions) {
+  return create(names, options).catch((thrown: unknown) => {
+    if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown
+    throw new CliExit(exitCodes.failed, `cannot use ${options.dir}: ${thrown.message}`)
+  })
+}
+
+async function create(names: readonly string[], options: CreateOptions) {
+  const { dir, days } = options
+  const subjects = await Promise.all(names.map((name) => subjectOf(name, options)))
+  const twice = subjects.find(({ name }, at) => subjects.findIndex((s) => s.name === name) < at)
+  if (twice !== undefined) throw wrongUsage(`${twice.name} is named twice`)
+  await mkdir(dir, { recursive: true })
+  const nowMs = Date.now()
+  const { pair, endMs, ...ca } = await openAuthority(dir, nowMs)
+  const untilMs = Math.min(nowMs + days * dayMs, endMs)
+  const certificates = []
+  for (const subject of subjects) {
+    const paths = pathsOf(dir, subject.name)
+    await writePair(paths, issue(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs }))
+    certificates.push({ ...subject, ...paths, expires: new Date(untilMs).toISOString() })
+  }
+  return { ca, certificates }
+}
+
+async function subjectOf(written: string, { dir, host, client, renew }: CreateOptions) {
+  const [name = '', ...lists] = written.split('=')
+  if (!namePattern.test(name) || name.toLowerCase() === 'ca') {
+    const allowed = 'up to 64 letters, digits, dots, dashes and underscores, other than "ca"'
+    throw wrongUsage(`${JSON.stringify(name)} is not a name; it takes ${allowed}`)
+  }
+  const given = [...lists.flatMap((list) => list.split(',')), ...host]
+  const wrong = given.find(
+    (one) => !hostPattern.test(one) && (isIP(one) === 0 || one.includes('%'))
+  )
+  if (wrong !== undefined) {
+    throw wrongUsage(`${JSON.stringify(wrong)} is not a DNS name or an IP address; omit any port`)
+  }
+  if (client && given.length > 0) throw wrongUsage('a client certificate has no hosts')
+  if (given.length > hostsMax) throw wrongUsage(`a certificate takes up to ${hostsMax} hosts`)
+  const paths = pathsOf(dir, name)
+  const existing = Object.values(paths).find((path) => existsSync(path))
+  if (existing !== undefined && !renew) {
+    throw new CliExit(exitCodes.failed, `${existing} exists; add --renew to replace it`)
+  }
+  const before = given.length === 0 ? await hostsIn(paths.cert) : null
+  return { name, hosts: client ? [] : (before ?? [...new Set([name, ...given, ...loopback])]) }
+}
+
+/** The hosts of an earlier certificate; null if there is none to read. */
+async function hostsIn(path: string): Promise<string[] | null> {
+  try {
+    const names = new X509Certificate(await readFile(path)).subjectAltName ?? ''
+    return [...names.matchAll(/(?:DNS|IP Address):([\w.:*-]+)/g)].map(([, host = '']) => host)
+  } catch {
+    return null
+  }
+}
+
+async function openAuthority(dir: string, nowMs: number) {
+  const paths = pathsOf(dir, 'ca')
+  const isNew = !existsSync(paths.cert) && !existsSync(paths.key)
+  const validity = { fromMs: nowMs - backdateMs, untilMs: nowMs + authorityDays * dayMs }
+  if (isNew) await writePair(paths, createAuthority(validity))
+  try {
+    const pair = {
+      cert: await readFile(paths.cert, 'utf8'),
+      key: await readFile(paths.key, 'utf8')
+    }
+    const endMs = certificateOf(pair).validToDate.getTime()
+    if (endMs <= nowMs) throw new Error('it has expired')
+    return { ...paths, isNew, pair, endMs }
+  } catch (thrown) {
+    const problem = `the CA in ${dir} cannot sign: ${thrown instanceof Error ? thrown.message : thrown}`
+    const advice = 'put its ca.crt and ca.key there, or create a new CA with another --dir'
+    throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
+  }
+}
+
+function pathsOf(dir: string, name: string): KeyPair {
+  return { cert: join(dir, `${name}.crt`), key: join(dir, `${name}.key`) }
+}
+
+/** Renames the files into place, so that a running node never reads half of one. */
+async function writePair(paths: KeyPair, { cert, key }: KeyPair): Promise<void> {
+  const suffix = `.${process.pid}.new`
+  await writeFile(paths.key + suffix, key, { mode: 0o600, flag: 'wx', flush: true })
+  await writeFile(paths.cert + suffix, cert, { flag: 'wx', flush: true })
+  for (const path of [paths.key, paths.cert]) await rename(path + suffix, path)
+}
+
+function wrongUsage(message: string): CliExit {
+  return new CliExit(exitCodes.usage, message)
+}
