@@ -64,8 +64,10 @@ export class AnnealClient extends DataClient {
     }
   }
 
-  async status(): Promise<ClusterStatus> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/status' })
+  /** Describes the answering node and the cluster. With `local`, the node asks no other and omits the overview. */
+  async status({ local = false } = {}): Promise<ClusterStatus> {
+    const path = local ? '/admin/status?local=true' : '/admin/status'
+    const answer = await this.caller.call({ method: 'GET', path })
     return answer.json<ClusterStatus>('node', 'cluster')
   }
 

@@ -28,3 +28,7 @@ export function roughDuration(seconds: number): string {
     ? `${Math.round(seconds / 3600)} h`
     : `${Math.round(seconds / 86_400)} days`
 }
+
+export function repairName(kind: string): string {
+  return kind === 'dry run' ? kind : `${kind} repair`
+}

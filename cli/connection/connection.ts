@@ -125,7 +125,7 @@ export class Connection {
     )
       return
     const status = await this.clientFor({ nodes: [url], timeoutMs: probeTimeoutMs })
-      .status()
+      .status({ local: true })
       .catch(() => null)
     if (status === null && isSame) return
     // If another cluster answers here now, the earlier one is forgotten even if the call has failed.

@@ -20,17 +20,6 @@ export function machineCheck(name: string, outcome: Outcome, finding: string, ad
   return { ...clusterCheck(name, outcome, finding, advice), isAboutCluster: false }
 }
 
-/** Builds a cluster check from its warnings and failures. `ok` is the finding if there are none. */
-export function checkFrom(
-  name: string,
-  found: { fail?: string[]; warn: string[]; ok: string; advice: string }
-): Check {
-  const { fail = [], warn, ok, advice } = found
-  const finding = [...fail, ...warn].join('; ')
-  if (finding === '') return clusterCheck(name, 'ok', ok)
-  return clusterCheck(name, fail.length > 0 ? 'fail' : 'warn', finding, advice)
-}
-
 /** Returns 1 for a failure on this machine, otherwise 3 for a failure in the cluster. Warnings do not count. */
 export function exitCodeFor(checks: readonly Check[]): ExitCode {
   const failed = checks.filter(({ outcome }) => outcome === 'fail')

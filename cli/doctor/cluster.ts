@@ -1,77 +1,80 @@
+import type { Finding } from '../../api/overview.ts'
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
-import {
-  changeNotes,
-  foreignNodes,
-  type Survey,
-  statusReport,
-  surveyCluster,
-  versionNotes,
-  waitingNotes
-} from '../status/report.ts'
-import { type Check, checkFrom, clusterCheck, machineCheck } from './check.ts'
-import { checkClocks } from './clocks.ts'
-import { checkNodes } from './nodes.ts'
-import { checkRepair } from './repair.ts'
+import { showSize } from '../../core/show-size.ts'
+import { showProgress, showSteps } from '../node/wording.ts'
+import { fetchReport, type StatusReport } from '../status/report.ts'
+import { showRepair, showReplicas } from '../status/wording.ts'
+import { type Check, clusterCheck, grade, machineCheck } from './check.ts'
 
-export async function checkCluster(client: AnnealClient): Promise<Check[]> {
-  let survey: Survey
+/** The name of each check, and what it says if nothing is wrong. */
+const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
+  availability: ['availability', ({ health }) => health.summary],
+  reachability: ['reachability', showAnswers],
+  members: [
+    'members',
+    ({ change }) =>
+      change === null
+        ? 'no change is running'
+        : `a change is running (${showSteps(change.changes)}), ${showProgress(change)}`
+  ],
+  identity: [
+    'identity',
+    ({ cluster, id }) =>
+      `${cluster}, ${id === null ? 'without an id until all members are upgraded' : `id ${id}`}`
+  ],
+  versions: ['versions', ({ members }) => `${members.find((m) => m.version)?.version} everywhere`],
+  clocks: ['clocks', () => 'equal to within two seconds'],
+  disks: ['disks', showFreeSpace],
+  files: ['open files of nodes', () => 'enough on every node'],
+  damage: ['damage', () => 'none was found since the nodes started'],
+  quarantine: ['quarantine', () => 'nothing is in quarantine'],
+  differences: ['replicas', ({ replicas }) => showReplicas(replicas)],
+  verification: [
+    'repair age',
+    ({ replicas }) =>
+      replicas.unverified === 0
+        ? 'no verification is overdue'
+        : 'nodes started or changed recently; verification is not complete yet'
+  ],
+  repair: [
+    'repair',
+    ({ repairs }) => repairs.map(showRepair).join('; ') || 'runs in the background everywhere'
+  ],
+  hints: ['hints', () => 'none are overdue']
+}
+
+/** Sorts the findings of the cluster's overview into checks. */
+export async function checkCluster(client: AnnealClient) {
+  let report: StatusReport
   try {
-    survey = await surveyCluster(client)
+    report = await fetchReport(client)
   } catch (thrown) {
     if (!(thrown instanceof AnnealClientError)) throw thrown
     // No node answered, so this is not a degraded cluster.
-    const advice = 'start a node, or name one with --node'
-    return [machineCheck('reachability', 'fail', thrown.message, advice)]
+    const advice =
+      thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
+    return { checks: [machineCheck('reachability', 'fail', thrown.message, advice)], report: null }
   }
-  const { cluster, id, members: known, problems } = statusReport(survey)
-  const members = known.filter(({ waiting }) => !waiting)
-  const nodes = members
-    .filter((member) => member.reachable)
-    .map(({ id, http }) => ({ id, url: /^https?:\/\//.test(http) ? http : `http://${http}` }))
-  // Full disks have their own check.
-  const fullDisks = survey.replies.map(({ answer }) => answer?.node.diskFull)
-  const failures = problems.filter((problem) => !fullDisks.includes(problem))
-  return [
-    clusterCheck(
-      'reachability',
-      failures.length > 0 ? 'fail' : 'ok',
-      [`${nodes.length} of ${members.length} members answer`, ...failures].join('; '),
-      'check the logs of these nodes and the network between them'
-    ),
-    checkMembers(survey),
-    checkFrom('identity', {
-      warn: foreignNodes(survey),
-      ok: `${cluster}, ${id === null ? 'without an id until all members are upgraded' : `id ${id}`}`,
-      advice:
-        'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
-    }),
-    checkFrom('versions', {
-      warn: versionNotes(known),
-      ok: `${survey.entry.node.version} everywhere`,
-      advice: 'finish the upgrade; run mixed versions only briefly'
-    }),
-    await checkClocks(nodes),
-    ...(await checkNodes(nodes)),
-    ...(await checkRepair(members, secondsSinceChange(survey)))
-  ]
+  // A node of an earlier release has not looked at the rest.
+  const isWhole = report.replicas.partitions > 0
+  const all = Object.entries(checks).flatMap(([kind, [name, ok]]): Check[] => {
+    const found = report.findings.filter((each) => each.kind === kind)
+    if (found.length === 0 && !isWhole) return []
+    const has = (severity: Finding['severity']) => found.some((each) => each.severity === severity)
+    const outcome = grade({ warn: has('warning'), fail: has('problem') })
+    const text = found.map((each) => each.text).join('; ') || ok(report)
+    const advice = new Set(found.flatMap((each) => each.advice || []))
+    return [clusterCheck(name, outcome, text, [...advice].join('; '))]
+  })
+  return { checks: all, report }
 }
 
-/** Waiting nodes and a running change are normal, unless the change waits for a node that does not answer. */
-function checkMembers(survey: Survey): Check {
-  const { topology, replies } = survey
-  const change = topology?.change ?? null
-  const answers = (id: string) => replies.some(({ member, answer }) => member.id === id && answer)
-  const isStalled = change?.waitingFor.some(({ node }) => !answers(node)) === true
-  return clusterCheck(
-    'members',
-    isStalled ? 'warn' : 'ok',
-    [...changeNotes(change), ...waitingNotes(survey)].join('; ') || 'no change is running',
-    'start the node that the change waits for; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
-  )
+function showAnswers({ members }: StatusReport): string {
+  const counted = members.filter(({ waiting }) => !waiting)
+  return `${counted.filter(({ reachable }) => reachable).length} of ${counted.length} members answer`
 }
 
-function secondsSinceChange({ topology }: Survey): number {
-  if (topology?.change) return 0
-  const finished = topology?.history.at(-1)?.finished
-  return finished ? (Date.now() - Date.parse(finished)) / 1000 : Number.POSITIVE_INFINITY
+function showFreeSpace({ members }: StatusReport): string {
+  const least = Math.min(...members.flatMap(({ diskFreeBytes }) => diskFreeBytes ?? []))
+  return Number.isFinite(least) ? `${showSize(least)} or more free on every node` : 'not reported'
 }

@@ -3,6 +3,7 @@ import { addCommand, clusterAction } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
+import { historyShown, historyTable } from '../status/wording.ts'
 import { type Check, exitCodeFor } from './check.ts'
 import { checkCluster } from './cluster.ts'
 import { checkMachine } from './machine.ts'
@@ -13,14 +14,20 @@ export function registerDoctor(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'doctor', {
     summary: 'diagnose problems and suggest fixes',
     details:
-      'The command checks this machine (Node.js, open files, disk, fsync) and the cluster (reachability, members, versions, clocks, disks, limits, repair, hints).\n\n' +
+      'The command checks this machine (Node.js, open files, disk, fsync) and the cluster (availability, reachability, members, versions, clocks, disks, limits, repair, hints).\n\n' +
       'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
     examples: ['doctor --data /var/lib/anneal']
   }).option('--data <dir>', 'a directory on the disk to check', '.')
   clusterAction<{ data: string }>(command, terminal, async ({ client, options, print }) => {
-    const checks = [...(await checkMachine(options.data)), ...(await checkCluster(client))]
+    const machine = await checkMachine(options.data)
+    const { report, ...cluster } = await checkCluster(client)
+    const checks = [...machine, ...cluster.checks]
     const exitCode = exitCodeFor(checks)
-    await print({ exitCode, checks }, (paint) => formatChecks(checks, paint))
+    const history = report?.history ?? []
+    await print({ exitCode, checks, history }, (paint) => {
+      const past = historyTable(history.slice(0, historyShown), paint)
+      return [formatChecks(checks, paint), past].filter(Boolean).join('\n')
+    })
     if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
   })
 }

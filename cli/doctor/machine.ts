@@ -3,14 +3,10 @@ import { type FileHandle, open, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
+import { freeSpace, openFilesAdvice, openFilesWanted } from '../../overview/machine-limits.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
 import { type Check, grade, machineCheck } from './check.ts'
 
-const mebi = 1024 * 1024
-/** Enough for about 9,600 clients, the peers and the database. */
-export const openFilesWanted = 16_000
-export const openFilesAdvice =
-  'a low limit restricts connections; raise it with `ulimit -n 65536`, or LimitNOFILE= in a systemd unit'
 const openFilesNeeded = 1024
 const fsyncRounds = 20
 const fsyncBlockBytes = 4096
@@ -65,17 +61,10 @@ function openFiles(): Check {
   return machineCheck('open files', outcome, finding, openFilesAdvice)
 }
 
-/** Grades the free space of a disk as a node with the default settings does. */
-export function freeSpace(free: number, size: number) {
-  const needed = Math.min(256 * mebi, size * 0.05)
-  const outcome = grade({ warn: free < 4 * needed, fail: free < needed })
-  const share = size === 0 ? 0 : Math.round((free / size) * 100)
-  return { outcome, needed, shown: `${showSize(free)} free (${share} %)` }
-}
-
 async function freeDisk(directory: string, { space }: MachineProbes): Promise<Check> {
   const { free, size } = await space(directory)
-  const { outcome, needed, shown } = freeSpace(free, size)
+  const { isLow, needed, shown } = freeSpace(free, size)
+  const outcome = grade({ warn: isLow, fail: free < needed })
   const advice = `a node refuses values below ${showSize(needed)}; free space or move the data`
   return machineCheck('free disk', outcome, `${shown} in ${directory}`, advice)
 }

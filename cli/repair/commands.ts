@@ -1,9 +1,17 @@
 import type { Command } from 'commander'
-import type { BackgroundRepair, RepairStatus } from '../../client/index.ts'
+import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
-import { printable, showDuration, table } from '../common/format.ts'
+import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
+import { statusReport } from '../status/report.ts'
+import {
+  activityLines,
+  historyShown,
+  historyTable,
+  sentence,
+  showReplicas
+} from '../status/wording.ts'
 import { runSummary } from './progress.ts'
 
 /** Adds `anneal repair pause`, `resume`, `status` and `cancel`. */
@@ -23,13 +31,13 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
       { isForOneNode: true }
     )
   }
-  const status = addCommand(repair, 'status', {
-    summary: "show a node's repair activity and when it was last verified",
+  const show = addCommand(repair, 'status', {
+    summary: 'show the differences and repairs of the cluster, and the schedule of one node',
     examples: ['repair status']
   })
-  clusterAction(status, terminal, async ({ client, print }) => {
-    const found = await client.repair()
-    await print(found, (paint) => formatStatus(found, paint))
+  clusterAction(show, terminal, async ({ client, print }) => {
+    const [found, status] = await Promise.all([client.repair(), client.status()])
+    await print(found, (paint) => formatCluster(status, paint) + formatStatus(found, paint))
   })
   const cancel = addCommand(repair, 'cancel', {
     summary: 'cancel a running repair',
@@ -51,25 +59,29 @@ function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): st
   return `background repair is ${paint(state === 'running' ? 'good' : 'warning', state)}${why}`
 }
 
+function formatCluster(status: ClusterStatus, paint: Paint): string {
+  const report = statusReport(status)
+  const past = report.history.filter(({ kind }) => kind === 'repair').slice(0, historyShown)
+  const lines = [sentence(showReplicas(report.replicas)), ...activityLines(report)]
+  const sections = [
+    `${lines.join('\n')}\n`,
+    historyTable(past, paint),
+    `${printable(status.node.id)}: `
+  ]
+  return sections.filter(Boolean).join('\n')
+}
+
 function formatStatus(status: RepairStatus, paint: Paint): string {
-  const { background, summary, peers, sessions } = status
-  const age =
-    summary.oldestEqualSeconds === null
-      ? `${summary.neverEqual} partitions were never verified`
-      : `every partition was verified within the last ${showDuration(summary.oldestEqualSeconds)}`
+  const { background, peers, sessions } = status
   const rate = `up to ${showSize(background.bytesPerSecond)}/s of ${showSize(background.bytesPerSecondMax)}/s`
   const rows = peers.map(({ peer, up, partitions, priority, reason }) => {
     const session = sessions.find((one) => one.peer === peer)
-    const activity = session
-      ? `comparing ${session.partitions} partitions, ${session.differences} differences so far`
-      : (reason ?? '-')
+    const activity = session ? 'comparing' : (reason ?? '-')
     const state = up ? paint('good', 'up') : paint('bad', 'down')
     return [printable(peer), state, String(partitions), String(priority), printable(activity)]
   })
-  const states = Object.entries(summary.partitions).map(([state, number]) => `${number} ${state}`)
   return [
     `${formatBackground(background, paint)}, ${rate}\n`,
-    `${age}; ${printable(states.join(', '))}\n\n`,
     table(['peer', 'seen', 'partitions', 'priority', 'now'], rows)
   ].join('')
 }

@@ -1,87 +1,134 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { addCommand, clusterAction } from '../common/command.ts'
+import { AnnealClientError } from '../../client/index.ts'
+import { showSize } from '../../core/show-size.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count, printable, showDuration, table } from '../common/format.ts'
-import type { Paint, Terminal } from '../common/terminal.ts'
-import {
-  type MemberReport,
-  type StatusReport,
-  seenDownBy,
-  statusReport,
-  surveyCluster
-} from './report.ts'
+import { isStyled, onStopSignal, type Paint, painter, type Terminal } from '../common/terminal.ts'
+import { fetchReport, type NodeOverview, type StatusReport } from './report.ts'
+import { activityLines, historyShown, historyTable, sentence, showReplicas } from './wording.ts'
+
+interface StatusOptions {
+  readonly watch?: boolean
+  readonly history?: boolean
+}
+
+const tones = {
+  healthy: 'good',
+  recovering: 'warning',
+  degraded: 'bad',
+  unavailable: 'bad'
+} as const
+const watchMs = { min: 1000, perNode: 50 }
 
 export function registerStatus(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'status', {
-    summary: 'show the members and the health of the cluster',
+    summary: 'show the health of the cluster, its members and its history',
     details:
-      'The command asks every member. The exit code is 3 if it finds a problem, such as a member that is down or a ring epoch mismatch.',
-    examples: ['status', 'status --node http://127.0.0.1:8802 --json']
+      'One node asks all the others, so every node gives the same answer. The exit code is 3 if the cluster is degraded or some keys are unavailable.',
+    examples: ['status', 'status --watch', 'status --node http://127.0.0.1:8802 --json']
   })
-  clusterAction(command, terminal, async ({ client, print }) => {
-    const report = statusReport(await surveyCluster(client))
-    await print(report, (paint) => formatStatus(report, paint))
+    .option('--watch', 'keep showing the status until Ctrl-C')
+    .option('--history', `show the whole history, not only the last ${historyShown} entries`)
+  clusterAction<StatusOptions>(command, terminal, async (invocation) => {
+    const { client, options, print } = invocation
+    if (options.watch) return watch(invocation)
+    const report = await fetchReport(client)
+    await print(report, (paint) => formatStatus(report, paint, options))
     if (report.degraded) throw new CliExit(exitCodes.degraded)
   })
 }
 
-function formatStatus(report: StatusReport, paint: Paint): string {
-  const health = report.degraded ? paint('bad', 'degraded') : paint('good', 'healthy')
-  const versions = new Set(report.members.flatMap(({ version }) => version ?? []))
-  const isMixed = versions.size > 1
-  const oneVersion = versions.size === 1 ? `, ${[...versions].map(printable).join('')}` : ''
-  const members = count(report.members.filter(({ waiting }) => !waiting).length, 'member')
+/** Redraws a terminal. Anything else gets a new status only when more than the times has changed. */
+async function watch({ client, options, terminal }: Invocation<StatusOptions>): Promise<void> {
+  if (options.json) throw new CliExit(exitCodes.usage, '--watch and --json exclude each other')
+  let report: StatusReport | string = await fetchReport(client)
+  const stopping = new AbortController()
+  const release = onStopSignal(() => stopping.abort())
+  // The reader of a pipe has gone away.
+  process.stdout.once('error', () => stopping.abort())
+  for (let shown = ''; !stopping.signal.aborted; ) {
+    const text =
+      typeof report === 'string' ? report : formatStatus(report, painter(terminal), options)
+    const gist = text.replaceAll(/\d+[dhms]\b|\s/g, '')
+    if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
+    else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
+    shown = gist
+    const nodes = typeof report === 'string' ? 0 : report.members.length
+    const pauseMs = Math.max(watchMs.min, nodes * watchMs.perNode)
+    if (await sleep(pauseMs, false, { signal: stopping.signal }).catch(() => true)) break
+    report = await fetchReport(client).catch((thrown: unknown) => {
+      if (!(thrown instanceof AnnealClientError) || thrown.status === 401) throw thrown
+      return `${printable(thrown.message)}; trying again\n`
+    })
+  }
+  release()
+}
+
+function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions): string {
+  const { health, members, history } = report
+  const versions = new Set(members.flatMap(({ version }) => version ?? []))
+  const facts = [
+    paint(tones[health.state], printable(health.state)),
+    count(members.filter(({ waiting }) => !waiting).length, 'member'),
+    ...(versions.size === 1 ? [...versions].map(printable) : []),
+    `ring ${printable(report.epoch)}`
+  ]
   const id = report.id === null ? '' : ` (id ${printable(report.id)})`
-  const heading = `cluster ${printable(report.cluster)}${id}: ${health}, ${members}${oneVersion}, ring ${report.epoch}\n\n`
-  const places = ['node', 'state', 'zone', 'seen by', ...(isMixed ? ['version'] : [])]
-  const head = [...places, 'uptime', 'owns', 'hints', 'verified', 'http']
-  const rows = report.members.map((member) => [
+  const heading = [
+    `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
+    sentence(health.summary),
+    sentence(showReplicas(report.replicas))
+  ]
+  const findings = report.findings.flatMap(({ severity, text, advice }) => [
+    severity === 'problem'
+      ? paint('bad', `problem: ${printable(text)}`)
+      : paint('warning', `note: ${printable(text)}`),
+    ...(advice === '' ? [] : [`  ${printable(advice)}`])
+  ])
+  const sections = [
+    lines(heading),
+    memberTable(members, versions.size > 1, paint),
+    lines([...activityLines(report), ...findings]),
+    historyTable(options.history ? history : history.slice(0, historyShown), paint)
+  ]
+  return sections.filter(Boolean).join('\n')
+}
+
+function lines(texts: readonly string[]): string {
+  return texts.map((text) => `${text}\n`).join('')
+}
+
+function memberTable(members: readonly NodeOverview[], isMixed: boolean, paint: Paint): string {
+  const hasZones = members.some(({ zone, region }) => zone + region !== '')
+  const head = [
+    ...['node', 'state', ...(hasZones ? ['zone'] : []), ...(isMixed ? ['version'] : [])],
+    ...['uptime', 'keys', 'data', 'hints', 'verified', 'http']
+  ]
+  const rows = members.map((member) => [
     printable(member.id),
-    paint(member.reachable ? 'good' : 'bad', state(member)),
-    printable([member.region, member.zone].filter((part) => part !== '').join('/') || '-'),
-    seenBy(member),
+    paint(['down', 'silent'].includes(member.state) ? 'bad' : 'good', printable(stateOf(member))),
+    ...(hasZones ? [printable([member.region, member.zone].filter(Boolean).join('/') || '-')] : []),
     ...(isMixed ? [printable(member.version ?? '-')] : []),
     member.uptimeSeconds === null ? '-' : showDuration(member.uptimeSeconds),
-    String(member.partitionsOwned ?? '-'),
-    printable(String(member.hints?.['count'] ?? '-')),
+    String(member.keys ?? '-'),
+    member.dataBytes === null ? '-' : showSize(member.dataBytes),
+    String(member.hints?.count ?? '-'),
     lastVerified(member),
     printable(member.http)
   ])
-  const problems = report.problems.map((text) => paint('bad', `problem: ${printable(text)}`))
-  const notes = report.notes.map((text) => paint('warning', `note: ${printable(text)}`))
-  const lines = [...report.members.flatMap(repairNotes), ...notes, ...problems]
-  const below = lines.length === 0 ? '' : `\n${lines.join('\n')}\n`
-  return `${heading}${table(head, rows)}${below}`
+  return table(head, rows)
 }
 
-function state(member: MemberReport): string {
-  const current = member.state ?? 'unreachable'
-  if (member.waiting) return member.reachable ? 'waiting to join' : current
-  return printable(member.membership === 'normal' ? current : `${current}, ${member.membership}`)
-}
-
-function seenBy(member: MemberReport): string {
-  const down = seenDownBy(member)
-  if (down.length > 0) return printable(`down: ${down.join(' ')}`)
-  const views = Object.keys(member.upAsSeenBy).length
-  return views === 0 ? '-' : `all ${views}`
+function stateOf({ state, waiting, membership }: NodeOverview): string {
+  if (waiting) return state === 'down' ? state : 'waiting to join'
+  return membership === 'normal' ? state : `${state}, ${membership}`
 }
 
 /** Returns the age of the member's least recently verified partition. */
-function lastVerified({ repair, waiting }: MemberReport): string {
-  if (waiting) return '-'
-  const never = repair?.['neverEqual']
-  if (typeof never === 'number' && never > 0) return 'not yet'
-  const seconds = repair?.['oldestEqualSeconds']
-  return typeof seconds === 'number' ? `${showDuration(seconds)} ago` : '-'
-}
-
-/** Explains why the member's background repair is slowed or paused. */
-function repairNotes({ id, repair }: MemberReport): readonly string[] {
-  const current = repair?.['state']
-  const reason = repair?.['reason']
-  if (typeof current !== 'string' || current === 'running' || typeof reason !== 'string') return []
-  // Some reasons already start with the state.
-  const why = reason.startsWith(`${current}: `) ? reason.slice(current.length + 2) : reason
-  return [printable(`repair of ${id} is ${current}: ${why}`)]
+function lastVerified({ repair }: NodeOverview): string {
+  if (repair === null) return '-'
+  if (repair.neverEqual > 0) return 'not yet'
+  return repair.oldestEqualSeconds === null ? '-' : `${showDuration(repair.oldestEqualSeconds)} ago`
 }

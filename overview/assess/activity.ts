@@ -2,7 +2,7 @@ import type { Overview } from '../../api/overview.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { Step } from '../../ring/layout.ts'
 import type { ClusterView } from '../cluster-view.ts'
-import { amount, names } from '../wording.ts'
+import { amount, names, repairName } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
 
@@ -53,10 +53,6 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
     waits.push({ what: 'the collection of new tombstones', waitsFor })
   }
   return waits
-}
-
-export function repairName(kind: string): string {
-  return kind === 'dry run' ? kind : `${kind} repair`
 }
 
 /** The changes of the members come from the cluster metadata, and the rest from the shared history. */

@@ -5,8 +5,8 @@ import type { PartitionState } from './copies.ts'
 import type { Liveness } from './liveness.ts'
 import { finding } from './node-findings.ts'
 
-/** Verification and hints are overdue after this many repair intervals. */
-const overdueIntervals = 10
+/** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
+const overdueIntervals = 20
 const lacking: readonly CopyState[] = ['differs', 'repairing', 'copied']
 
 /** Says whether the replicas are equal, and what keeps them from it. */

@@ -2,9 +2,8 @@ import { showSize } from '../../core/show-size.ts'
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import type { EndedSession } from '../../repair/schedule/outgoing-sessions.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
-import { repairName } from '../assess/activity.ts'
 import { kindOfRun, trafficOf } from '../collect/own-repairs.ts'
-import { amount, names } from '../wording.ts'
+import { amount, names, repairName } from '../wording.ts'
 import type { History } from './history.ts'
 
 /** Listeners that record the requested repairs, and the background sessions that have shipped rows. */

@@ -42,6 +42,26 @@ groups:
           description: 'At least one node has no connection to {{ $labels.peer }}. If that peer is up, the network between them is cut.'
           runbook: docs/how-to/alerts.md#annealpeerdown
 
+      - alert: AnnealDataUnavailable
+        expr: max by (job, operation) (anneal_cluster_unavailable_ratio) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the keys cannot reach their {{ $labels.operation }} quorum'
+          description: 'Too many of their replicas are down, full or behind. "anneal status" names the nodes.'
+          runbook: docs/how-to/alerts.md#annealdataunavailable
+
+      - alert: AnnealReplicasDiffer
+        expr: max by (job, instance) (anneal_cluster_problems{kind="differences"}) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} knows of a difference that does not go away'
+          description: 'A replica lacks writes. "anneal status" names it, and says why.'
+          runbook: docs/how-to/alerts.md#annealreplicasdiffer
+
       - alert: AnnealQuorumFailures
         expr: anneal:quorum_failures:rate5m > 0.02
         for: 2m

@@ -5,6 +5,36 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'anneal_cluster_unavailable_ratio{job="anneal", instance="a", operation="write"}'
+        values: '0x4 0.31x40'
+      - series: 'anneal_cluster_problems{job="anneal", instance="a", kind="differences"}'
+        values: '0x4 1x40'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: AnnealDataUnavailable
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: AnnealDataUnavailable
+        exp_alerts:
+          - exp_labels: { severity: critical, job: anneal, operation: write }
+            exp_annotations:
+              summary: '31% of the keys cannot reach their write quorum'
+              description: 'Too many of their replicas are down, full or behind. "anneal status" names the nodes.'
+              runbook: docs/how-to/alerts.md#annealdataunavailable
+      - eval_time: 20m
+        alertname: AnnealReplicasDiffer
+        exp_alerts: []
+      - eval_time: 40m
+        alertname: AnnealReplicasDiffer
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'a knows of a difference that does not go away'
+              description: 'A replica lacks writes. "anneal status" names it, and says why.'
+              runbook: docs/how-to/alerts.md#annealreplicasdiffer
+
+  - interval: 1m
+    input_series:
       - series: 'up{job="anneal", instance="n1:8801"}'
         values: '1x5 0x10 1x5'
       - series: 'anneal_peer_up{job="anneal", instance="n2:8801", peer="n1"}'

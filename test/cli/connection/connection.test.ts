@@ -25,7 +25,7 @@ async function startNodes(t: TestContext, advertise = (url: string) => new URL(u
       if (url === '/admin/hints') return sendJson(response, 200, [])
       if (url === '/admin/repair/pause')
         return sendJson(response, 200, { state: 'paused', reason: null })
-      if (url !== '/admin/status') return sendValue(response, id, 'c')
+      if (!url.startsWith('/admin/status')) return sendValue(response, id, 'c')
       const members = urls.map((own, i) => ({
         id: `n${i + 1}`,
         http: advertise(own),

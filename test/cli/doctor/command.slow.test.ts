@@ -30,19 +30,17 @@ test('doctor finds full disks, disabled repair and a killed node in a real clust
   assert.equal(sound.of('reachability').outcome, 'ok')
   assert.equal(sound.of('versions').outcome, 'ok')
   assert.equal(sound.of('disks').outcome, 'fail')
-  assert.match(
-    sound.of('disks').finding,
-    /n1 refuses values: .* free.*, limit 1.0 TiB.*n2 refuses values.*n3 refuses/
-  )
+  assert.match(sound.of('disks').finding, /n1 .* free.*n2 .* free.*n3 .* free/)
+  assert.match(sound.of('availability').finding, /no key can be written: .* have full disks/)
   assert.equal(sound.of('repair').outcome, 'warn')
   assert.match(sound.of('repair').finding, /n1.*disabled/)
   assert.equal(sound.of('repair age').outcome, 'warn')
-  assert.match(sound.of('repair age').finding, /n1 never verified \d+ partitions/)
+  assert.match(sound.of('repair age').finding, /16 partitions were never verified/)
   assert.equal(sound.exitCode, 3)
 
   await cluster.node(3).end('SIGKILL')
   const without = await examine()
   assert.equal(without.of('reachability').outcome, 'fail')
-  assert.match(without.of('reachability').finding, /n3 does not answer/)
+  assert.match(without.of('reachability').finding, /n3 is down/)
   assert.equal(without.exitCode, 3)
 })

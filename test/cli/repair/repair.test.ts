@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { progressLine, RepairProgress } from '../../../cli/repair/progress.ts'
 import type { RepairRunStatus } from '../../../client/admin-types.ts'
+import { describeCluster } from '../../../overview/describe-cluster.ts'
+import { fakeView } from '../../overview/fake-view.ts'
 import { sendJson, sendProblem, startFakeNode } from '../fake-node.ts'
 import { run } from '../fake-terminal.ts'
 
@@ -57,6 +59,10 @@ function startNode(t: TestContext, states: readonly Partial<RepairRunStatus>[]) 
     if (key === 'POST /admin/repair/pause') {
       const reason = 'paused by an operator'
       return sendJson(response, 200, { ...background, state: 'paused', reason })
+    }
+    if (key === 'GET /admin/status') {
+      const { overview } = describeCluster(fakeView([{}, {}]))
+      return sendJson(response, 200, { node: { id: 'n1' }, cluster: { members: [] }, overview })
     }
     if (key === 'GET /admin/repair') {
       return sendJson(response, 200, {
@@ -157,7 +163,7 @@ test('repair pause, status and cancel', async (t) => {
   const status = await run(['repair', 'status', '--node', node.url])
   assert.match(
     status.stdout,
-    /every partition was verified within the last 41s; 30 equal, 2 waiting/
+    /^No difference is known; last verified 4\ds ago\.\n\nn1: background repair is running/
   )
   assert.match(status.stdout, /n2 +up +16 +1 +next round in 12 s/)
   assert.match(status.stdout, /n3 is down\\u\{1b\}\[2J/)

@@ -1,0 +1,66 @@
+import type { Overview } from '../../api/overview.ts'
+import { amount, names, repairName } from '../../overview/wording.ts'
+import { printable, showDuration, table } from '../common/format.ts'
+import type { Paint } from '../common/terminal.ts'
+import { showProgress, showSteps } from '../node/wording.ts'
+
+export const historyShown = 5
+
+const outcomeTones = new Map<string, Parameters<Paint>[0]>([
+  ['done', 'good'],
+  ['resolved', 'good'],
+  ['failed', 'bad'],
+  ['raised', 'bad']
+])
+
+export function sentence(text: string): string {
+  return printable(`${text}.`).replace(
+    /^(all|no|one|two|three|four|five) /,
+    (word) => word.charAt(0).toUpperCase() + word.slice(1)
+  )
+}
+
+export function ago(time: string): string {
+  return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
+}
+
+export function showReplicas({ summary, verifiedAt, differing }: Overview['replicas']): string {
+  return verifiedAt === null || differing > 0
+    ? summary
+    : `${summary}; last verified ${ago(verifiedAt)}`
+}
+
+export function showRepair(repair: Overview['repairs'][number]): string {
+  const { kind, node, peers, progress, etaSeconds, partitions, differences, rows } = repair
+  const parts = [
+    `${Math.floor(progress * 100)} %`,
+    ...(etaSeconds === null ? [] : [`${showDuration(Math.ceil(etaSeconds))} left`]),
+    `${partitions.done}/${partitions.total} partitions`,
+    amount(differences, 'difference'),
+    ...(kind === 'dry run' ? [] : [`${amount(rows, 'row')} shipped`])
+  ]
+  return `${repairName(kind)} on ${node} with ${names(peers)}: ${parts.join(', ')}`
+}
+
+/** One line for everything that runs or waits. */
+export function activityLines({
+  repairs,
+  change,
+  waits
+}: Pick<Overview, 'repairs' | 'change' | 'waits'>) {
+  return [
+    ...(change ? [`running: ${showSteps(change.changes)}, ${showProgress(change)}`] : []),
+    ...repairs.map((repair) => `running: ${showRepair(repair)}`),
+    ...waits.map(({ what, waitsFor }) => `waiting: ${what}, for ${waitsFor}`)
+  ].map(printable)
+}
+
+export function historyTable(history: Overview['history'], paint: Paint): string {
+  const rows = history.map(({ kind, node, subject, outcome, detail, startedAt }) => [
+    ago(startedAt),
+    kind,
+    paint(outcomeTones.get(outcome) ?? 'warning', printable(outcome)),
+    printable(subject + (node && kind !== 'alarm' ? ` on ${node}` : '') + (detail && `: ${detail}`))
+  ])
+  return rows.length === 0 ? '' : table(['history', '', '', ''], rows)
+}

@@ -1,0 +1,20 @@
+import type { TestContext } from 'node:test'
+import type { ClusterView } from '../../overview/cluster-view.ts'
+import { describeCluster } from '../../overview/describe-cluster.ts'
+import { type FakeNode, fakeView } from '../overview/fake-view.ts'
+import { sendJson, startFakeNode } from './fake-node.ts'
+
+/** Starts the only node of a cluster that can be reached from outside. */
+export function startDescribedCluster(
+  t: TestContext,
+  nodes: readonly FakeNode[],
+  more: Partial<ClusterView> = {}
+) {
+  return startFakeNode(t, (_, response) =>
+    sendJson(response, 200, {
+      node: { id: 'n1', version: '1.0.0', state: 'ready', uptimeSeconds: 61 },
+      cluster: { name: 'c', epoch: 'e1', members: [] },
+      overview: describeCluster(fakeView(nodes, more)).overview
+    })
+  )
+}

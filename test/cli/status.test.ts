@@ -1,0 +1,122 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { startDescribedCluster } from './described-cluster.ts'
+import { startCluster } from './fake-cluster.ts'
+import { run } from './fake-terminal.ts'
+import { filling } from './node/fake-topology.ts'
+
+const down = { isDown: true }
+const entry = { id: '1', node: 'n2', detail: '', startedMs: Date.now() - 3_600_000, finishedMs: 1 }
+const backup = { ...entry, kind: 'backup', subject: 'backup to /b\u001b[2J', outcome: 'done' }
+const repair = {
+  ...{
+    id: 'r1',
+    kind: 'incremental',
+    peers: ['n1', 'n2'],
+    startedMs: 1,
+    progress: 0.25,
+    reason: ''
+  },
+  ...{
+    partitionsDone: 2,
+    partitionsTotal: 8,
+    etaSeconds: 90,
+    differences: 1000,
+    rows: 900,
+    bytes: 1
+  },
+  sessions: [{ peer: 'n1', differing: [2, 3], copied: [] }]
+}
+
+test('status says what the health means, and lists the members and the history', async (t) => {
+  const node = await startDescribedCluster(t, [{}, {}], { history: [backup] })
+  const { exitCode, stdout, stderr } = await run(['status', '--node', node.url])
+  assert.deepEqual([exitCode, stderr], [0, ''])
+  assert.match(
+    stdout,
+    /^cluster c: healthy, 2 members, 1\.0\.0, ring e1\nAll data can be read and written\.\n/
+  )
+  assert.match(stdout, /\nNo difference is known; last verified 4\ds ago\.\n/)
+  assert.match(stdout, /\nn1 +ready +1m 1s +20 +2\.0 KiB +0 +4\ds ago +127\.0\.0\.1:/)
+  assert.match(stdout, /\n1h 0m ago +backup +done +backup to \/b\\u\{1b\}\[2J on n2\n/)
+})
+
+test('status and doctor say the same about two dead nodes, within one screen', async (t) => {
+  const old = { facts: { startedMs: 1e12 } }
+  const node = await startDescribedCluster(t, [old, down, down])
+  const summary = 'o key can be read or written: n2 and n3 are down'
+  const status = await run(['status', '--node', node.url])
+  assert.equal(status.exitCode, 3)
+  assert.match(status.stdout, new RegExp(`^cluster c: unavailable, .*\nN${summary}`))
+  const lines = status.stdout.split('\n')
+  assert.ok(lines.length <= 24, status.stdout)
+  for (const row of lines.filter((line) => /^(node|n\d) /.test(line)))
+    assert.ok(row.length <= 80, row)
+  const doctor = await run(['doctor', '--node', node.url])
+  assert.equal(doctor.exitCode, 3)
+  assert.match(doctor.stdout, new RegExp(`\nfail +availability +n${summary}\n`))
+})
+
+test('status --json is one document with the same facts', async (t) => {
+  const node = await startDescribedCluster(t, [{}, { facts: { down: ['n1'] } }])
+  const { exitCode, stdout } = await run(['status', '--json', '--node', node.url])
+  const { degraded, problems, members, health } = JSON.parse(stdout)
+  assert.deepEqual([exitCode, degraded, health.state], [3, true, 'degraded'])
+  assert.deepEqual(problems, ['n2 cannot reach n1'])
+  assert.deepEqual(members[0].upAsSeenBy, { n1: true, n2: false })
+})
+
+test('status shows a repair of another node, a change, and what waits', async (t) => {
+  const change = {
+    ...filling,
+    changes: [...filling.changes],
+    waitingFor: [{ node: 'n3', partitions: 2, reason: 'is busy' }]
+  }
+  const partitions = { ...filling.partitions, waiting: [] }
+  const repairing = { answer: { repairs: [repair], keys: { counts: [5, 5, 0, 0] } } }
+  const node = await startDescribedCluster(t, [{}, {}, repairing], {
+    change: { ...change, partitions }
+  })
+  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  assert.equal(exitCode, 0)
+  assert.match(
+    stdout,
+    /: recovering, .*\n.*n3 is catching up\.\nn3 differs .* in 2 of 4 partitions\./
+  )
+  assert.match(
+    stdout,
+    /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 2\/8 part/
+  )
+  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions/)
+  assert.match(stdout, /waiting: the change of the members, for n3, which is busy/)
+})
+
+test('status shows a waiting node and mixed versions, and neither is a fault', async (t) => {
+  const waiting = {
+    member: { state: 'joining', waiting: true },
+    facts: { release: '1.1.0' }
+  } as const
+  const node = await startDescribedCluster(t, [{}, waiting])
+  const { exitCode, stdout } = await run(['status', '--node', node.url])
+  assert.equal(exitCode, 0)
+  assert.match(stdout, /^cluster c: healthy, 1 member,/)
+  assert.match(stdout, /\nn2 +waiting to join +1\.1\.0 /)
+  assert.match(stdout, /note: n2 is waiting to join\n {2}run `anneal node join n2`/)
+})
+
+test('status of a node of an earlier release shows what that node sees', async (t) => {
+  const { urls } = await startCluster(t, [{ doubts: ['n2'] }, {}])
+  const { exitCode, stdout } = await run(['status', '--node', urls[0] ?? ''])
+  assert.equal(exitCode, 3)
+  assert.match(stdout, /problem: n2 is down\n.*\nnote: n1 runs 1\.0\.0, which does not describe/)
+})
+
+test('colours are for terminals without NO_COLOR', async (t) => {
+  const args = ['status', '--node', (await startDescribedCluster(t, [{}])).url]
+  const isColoured = async (isInteractive: boolean, env: Record<string, string>) =>
+    (await run(args, { isInteractive, env })).stdout.includes('\u001b[')
+  assert.equal(await isColoured(true, {}), true)
+  assert.equal(await isColoured(true, { NO_COLOR: '1' }), false)
+  assert.equal(await isColoured(false, { FORCE_COLOR: '1' }), false)
+  assert.equal((await run([...args, '--watch', '--json'])).exitCode, 2)
+})
