@@ -28,6 +28,8 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   files: ['open files of nodes', () => 'enough on every node'],
   damage: ['damage', () => 'none was found since the nodes started'],
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
+  certificates: ['certificates', () => 'none expires soon'],
+  transitions: ['transitions', () => 'no change of TLS or of the secret is unfinished'],
   differences: ['replicas', ({ replicas }) => showReplicas(replicas)],
   verification: [
     'repair age',

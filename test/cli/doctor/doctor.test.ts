@@ -44,7 +44,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
         'open files of nodes',
         'damage'
       ],
-      'quarantine',
+      ...['quarantine', 'certificates', 'transitions'],
       ...['replicas', 'repair age', 'repair', 'hints']
     ]
   )
