@@ -101,6 +101,7 @@ function createNodes(options: RegionalOptions, regions: readonly string[]): Regi
     ...process.env,
     // No other machine can reach these namespaces.
     ANNEAL_CLUSTER__INSECURE: 'true',
+    ANNEAL_HTTP__AUTH__OPEN: 'true',
     ANNEAL_CLUSTER__EXPECTED_NODES: String(regions.length * nodesPerRegion),
     ANNEAL_REPLICATION__REGIONS: regions.map((region) => `${region}=${copies}`).join(','),
     ANNEAL_DURABILITY: durability
