@@ -118,7 +118,13 @@ export const configSchema = {
     regions: optional(replicasByRegion, 'Replicas in each region, instead of `n`.'),
     r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
     w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
-    sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.')
+    sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),
+    regionBatchMs: setting(
+      durationMs(0, 1000),
+      200,
+      'How long a write may wait to share a message to another region, if its quorum does not need that region.'
+    ),
+    regionCompression: setting(flag, true, 'Compress messages to other regions.')
   },
   durability: setting(
     oneOf('fsync', 'os'),
@@ -140,7 +146,11 @@ export const configSchema = {
       'async',
       'Whether a read repairs stale replicas, and whether the response waits for that.'
     ),
-    probability: setting(fraction, 0.1, 'The probability that a read asks all replicas.'),
+    probability: setting(
+      fraction,
+      0.1,
+      'The probability that a read asks all replicas; with `local_quorum`, all in its region.'
+    ),
     waitMs: setting(durationMs(), 50, 'How long a read waits for its repair in `sync` mode.')
   },
   repair: {

@@ -5,8 +5,13 @@ import type { Versions } from '../storage/versions/version.ts'
 export const readRepairOutcomes = ['repaired', 'failed', 'skipped'] as const
 
 interface ReadRepairOptions {
-  /** Sends the merged object to a replica, and reports once whether the replica stored it. */
-  push(replica: string, key: ObjectKey, versions: Versions, done: (ok: boolean) => void): void
+  /** Sends the merged object to the replicas, and reports for each whether it stored the object. */
+  push(
+    replicas: readonly string[],
+    key: ObjectKey,
+    versions: Versions,
+    done: (ok: boolean) => void
+  ): void
   onOutcome(outcome: (typeof readRepairOutcomes)[number]): void
 }
 
@@ -39,13 +44,11 @@ export class ReadRepair {
     const waiting = done === null ? [] : [done]
     this.#inFlight.set(key.id, waiting)
     let outstanding = replicas.length
-    for (const replica of replicas) {
-      push(replica, key, merged, (ok) => {
-        onOutcome(ok ? 'repaired' : 'failed')
-        if (--outstanding > 0) return
-        this.#inFlight.delete(key.id)
-        for (const callback of waiting) callback()
-      })
-    }
+    push(replicas, key, merged, (ok) => {
+      onOutcome(ok ? 'repaired' : 'failed')
+      if (--outstanding > 0) return
+      this.#inFlight.delete(key.id)
+      for (const callback of waiting) callback()
+    })
   }
 }

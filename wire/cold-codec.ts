@@ -13,7 +13,15 @@ import {
 import type { FullDisk, Request, Response } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
 
-type HotKind = 'read' | 'readReply' | 'replicate' | 'acknowledged' | 'coordinate' | 'coordinated'
+type HotKind =
+  | 'read'
+  | 'readReply'
+  | 'replicate'
+  | 'relay'
+  | 'relayed'
+  | 'acknowledged'
+  | 'coordinate'
+  | 'coordinated'
 
 /** A body that is off the hot path of puts and gets. The generated code encodes it. */
 type ColdBody = Exclude<Request | Response, { kind: HotKind | 'antiEntropy' | 'antiEntropyReply' }>

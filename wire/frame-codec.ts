@@ -1,6 +1,7 @@
 import { ByteWriter, noBytes, varintRoom } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import { FrameSchema } from '../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { inflateMessage } from './compression.ts'
 import type { Frame, Request, Response } from './frames.ts'
 import { decodeBody, encodeBody } from './hot-codec.ts'
 import {
@@ -81,7 +82,7 @@ export function decodeLinkMessage(
   onUnknown: (id: number) => void = refuseUnknown,
   onFrame?: (id: number, bytes: number) => void
 ): Frame[] {
-  const fields = new FieldReader(message)
+  const fields = new FieldReader(inflateMessage(message))
   const frames: Frame[] = []
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field !== framesField) continue

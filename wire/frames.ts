@@ -19,6 +19,7 @@ export type Request =
   | Ping
   | ReadRequest
   | ReplicateRequest
+  | RelayRequest
   | RequestFrame
   | Body<'legacyAntiEntropy'>
   | StoreHintRequest
@@ -39,6 +40,7 @@ export type Response =
   | Pong
   | ReadReply
   | Acknowledged
+  | Relayed
   | Coordinated
   | Inspected
   | KeysListed
@@ -67,6 +69,8 @@ export type Pong = Body<'pong', { fullDisk: FullDisk | null }>
 export type ReadRequest = Body<'read'>
 export type ReadReply = Body<'readReply'>
 export type ReplicateRequest = Body<'replicate'>
+export type RelayRequest = Body<'relay', { receivers: readonly Receiver[] }>
+export type Relayed = Body<'relayed'>
 export type StoreHintRequest = Body<'storeHint'>
 export type Acknowledged = Body<'acknowledged'>
 export type CoordinateRequest = Body<
@@ -97,6 +101,7 @@ export type HistoryShared = Body<'historyShared'>
 export type Progress = Body<'progress'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 
+export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */

@@ -12,6 +12,7 @@ import type {
   Request,
   Response
 } from './frames.ts'
+import { decodeRelay, decodeRelayed, encodeRelay, encodeRelayed } from './relay-codec.ts'
 import {
   type FieldReader,
   lengthOfBool,
@@ -36,6 +37,10 @@ export function encodeBody(body: Request | Response): Uint8Array {
       return encodeReadReply(body)
     case 'replicate':
       return encodeReplicate(body)
+    case 'relay':
+      return encodeRelay(body)
+    case 'relayed':
+      return encodeRelayed(body)
     case 'acknowledged':
       return body.quarantined.length === 0 ? noBytes : encodeAcknowledged(body)
     case 'coordinate':
@@ -59,6 +64,10 @@ export function decodeBody(kind: BodyKind, frame: FieldReader): Request | Respon
       return decodeReadReply(frame.message())
     case 'replicate':
       return decodeReplicate(frame.message())
+    case 'relay':
+      return decodeRelay(frame.message())
+    case 'relayed':
+      return decodeRelayed(frame.message())
     case 'acknowledged':
       return decodeAcknowledged(frame.message())
     case 'coordinate':
@@ -142,13 +151,16 @@ function decodeReadReply(fields: FieldReader): ReadReply {
 }
 
 function encodeReplicate(body: ReplicateRequest): Buffer {
-  const { bucket, key, object, synced } = body
+  const { bucket, key, object, synced, sender } = body
   const bytes = lengthOfBytes(1, bucket) + lengthOfBytes(2, key) + lengthOfBytes(3, object)
-  const writer = new ByteWriter(bytes + lengthOfBool(4, synced))
+  const writer = new ByteWriter(
+    bytes + lengthOfBool(4, synced) + (sender === '' ? 0 : 16 + sender.length)
+  )
   writeBytes(writer, 1, bucket)
   writeBytes(writer, 2, key)
   writeBytes(writer, 3, object)
   writeBool(writer, 4, synced)
+  writeString(writer, 50, sender)
   return writer.finish()
 }
 
@@ -157,13 +169,15 @@ function decodeReplicate(fields: FieldReader): ReplicateRequest {
   let key: Buffer = noBytes
   let object: Buffer = noBytes
   let synced = false
+  let sender = ''
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) bucket = fields.bytes()
     else if (field === 2) key = fields.bytes()
     else if (field === 3) object = fields.bytes()
     else if (field === 4) synced = fields.bool()
+    else if (field === 50) sender = fields.string()
   }
-  return { kind: 'replicate', bucket, key, object, synced }
+  return { kind: 'replicate', bucket, key, object, synced, sender }
 }
 
 function encodeCoordinate(body: CoordinateRequest): Buffer {

@@ -1,12 +1,13 @@
 import type { Clock, Log, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import { hintRowKey } from '../../storage/hints/hint-row.ts'
-import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
+import type { Hint } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
+import { kindOfObject } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
 import { rateFractionMin } from '../pacing/rate-control.ts'
 import { hintAgeMs, routeHint } from './deliver-or-expire.ts'
+import { RegionHints, type RegionHintsOptions } from './region-hints.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 
 export interface DeliveryOutcome {
@@ -15,9 +16,8 @@ export interface DeliveryOutcome {
   readonly reason: string
 }
 
-export interface HintDeliveryOptions {
+export interface HintDeliveryOptions extends RegionHintsOptions {
   readonly selfId: string
-  readonly hints: HintStore
   readonly clock: Clock
   readonly timers: Timers
   readonly random: RandomSource
@@ -26,19 +26,16 @@ export interface HintDeliveryOptions {
   readonly log: Log
   readonly maxAgeMs: number
   readonly partitionOf: (key: ObjectKey) => number
-  readonly replicasOf: (key: ObjectKey) => readonly string[]
   /** See `HintFacts`. */
   readonly isMajority: (key: ObjectKey, ids: readonly string[]) => boolean
   readonly ringEpoch: () => string
-  /** Whether a node, including this one, accepts writes of this kind now. */
-  readonly canTake: (id: string, kind: WriteKind) => boolean
-  /** Sends an object to a node, possibly this one. An acknowledgement means it is synced there. */
+  /** Sends an object to nodes, possibly this one, and reports on each. An acknowledgement means it is synced there. */
   readonly send: (
-    to: string,
+    to: readonly string[],
     key: ObjectKey,
     versions: Versions,
     bytesInFlight: number,
-    done: (outcome: DeliveryOutcome) => void
+    done: (node: string, outcome: DeliveryOutcome) => void
   ) => void
   /** Whether this node's own row already covers the versions. */
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
@@ -49,7 +46,7 @@ export interface HintDeliveryOptions {
 
 /** The delivery state of one target. A pass is one scan over its hints. */
 class TargetQueue {
-  readonly window = new SendWindow()
+  readonly window: SendWindow
   pass: Promise<void> | null = null
   /** Where the next pass resumes, so that an undeliverable hint does not block the rest. */
   from: Buffer | null = null
@@ -60,9 +57,16 @@ class TargetQueue {
   overdue = 0
   /** Wakes the pass when it waits for a response. */
   wake = () => {}
+
+  constructor(isFar: boolean) {
+    this.window = new SendWindow(isFar)
+  }
 }
 
-/** The hints that a pass left. `stranded`: the target is no longer a replica, and too few have taken it. */
+/**
+ * The hints that a pass left. `stranded`: the target is no longer a replica and too few have taken it,
+ * or another pass had it.
+ */
 type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
 
 const expiryCheckEveryMs = 30_000
@@ -79,6 +83,7 @@ const restPerWorkMax = 2
  */
 export class HintDelivery {
   readonly #options: HintDeliveryOptions
+  readonly #regions: RegionHints
   readonly #queues = new Map<string, TargetQueue>()
   readonly #counters = { delivered: 0, expired: 0, failures: new Map<string, number>() }
   #timer: TimerHandle | null = null
@@ -86,6 +91,7 @@ export class HintDelivery {
 
   constructor(options: HintDeliveryOptions) {
     this.#options = options
+    this.#regions = new RegionHints(options)
   }
 
   get counters() {
@@ -105,6 +111,14 @@ export class HintDelivery {
       this.start()
     }
     this.#timer = timers.set(poll, pollMs * (0.75 + random.fraction() / 2))
+  }
+
+  /** Starts on a target that has just connected, before anti-entropy sends the same rows. */
+  cameUp(target: string): void {
+    if (this.#timer === null || !this.#options.hints.targets.includes(target)) return
+    const queue = this.#queueOf(target)
+    queue.window.resumeAtMs = 0
+    this.#startPass(target, queue)
   }
 
   close(): void {
@@ -131,7 +145,8 @@ export class HintDelivery {
   }
 
   #queueOf(target: string): TargetQueue {
-    const queue = this.#queues.get(target) ?? new TargetQueue()
+    const queue =
+      this.#queues.get(target) ?? new TargetQueue(this.#options.otherRegionOf(target) !== null)
     this.#queues.set(target, queue)
     return queue
   }
@@ -167,7 +182,8 @@ export class HintDelivery {
       const slice = await hints.scan(target, queue.from, sliceHints)
       for (const hint of slice.hints) {
         workingSinceMs = await this.#yieldToClients(queue, workingSinceMs)
-        await this.#deliver(hint, queue, left)
+        if (this.#regions.isTakenAlong(hint)) left.stranded++
+        else await this.#deliver(hint, queue, left)
         if (this.#isHalted(queue)) return this.#drain(queue)
       }
       queue.from = slice.next
@@ -215,44 +231,61 @@ export class HintDelivery {
     const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
     const acknowledged: string[] = []
     if (route.isEnough(acknowledged)) return this.#delete(hint, route.kind, reliesOnOwnRow)
-    for (const to of route.to) {
-      await this.#send(hint, to, queue, (verdict) => {
-        if (verdict === 'refused') left.refused++
-        if (verdict !== 'acknowledged' && to !== hint.target && route.kind === 'deliver')
-          left.stranded++
-        // In another ring epoch, the receivers may no longer be replicas.
-        if (verdict !== 'acknowledged' || this.#closed || epoch !== ringEpoch()) return
-        if (route.isEnough(acknowledged)) return
-        acknowledged.push(to)
-        if (route.isEnough(acknowledged)) this.#delete(hint, route.kind, reliesOnOwnRow)
-      })
+    const onVerdict = (to: string, verdict: DeliveryVerdict) => {
+      const isRouted = route.to.includes(to)
+      if (isRouted && verdict === 'refused') left.refused++
+      if (isRouted && verdict !== 'acknowledged' && to !== hint.target && route.kind === 'deliver')
+        left.stranded++
+      // In another ring epoch, the receivers may no longer be replicas.
+      if (verdict !== 'acknowledged' || this.#closed || epoch !== ringEpoch()) return
+      if (!isRouted) return this.#delete({ ...hint, target: to }, 'deliver', false)
+      if (route.isEnough(acknowledged)) return
+      acknowledged.push(to)
+      if (route.isEnough(acknowledged)) this.#delete(hint, route.kind, reliesOnOwnRow)
     }
+    for (const group of this.#regions.group(route.to))
+      await this.#send(hint, group, queue, onVerdict)
   }
 
-  /** Resolves once the hint is on its way. */
+  /** Resolves once the hint is on its way to one node, or to several in one other region. */
   async #send(
     hint: Hint,
-    to: string,
+    group: readonly string[],
     queue: TargetQueue,
-    done: (verdict: DeliveryVerdict) => void
+    done: (to: string, verdict: DeliveryVerdict) => void
   ) {
     const { budget, clock, random, send } = this.#options
     const { failures } = this.#counters
     const { window } = queue
+    const { companions, release } = this.#regions.claim(hint, group)
     await this.#until(queue, () => window.hasRoom)
-    await budget.take(hint.bytes, to)
-    if (this.#isHalted(queue)) return
+    await budget.take(hint.bytes, group[0] ?? hint.target)
+    if (this.#isHalted(queue)) return release()
     window.onSend(hint.bytes)
-    send(to, hint.key, hint.versions, window.bytesInFlight, ({ verdict, reason }) => {
-      // A hint that fails alone may be the cause, so the next pass resumes after it.
-      if (verdict === 'backpressure' && window.wasAlone) {
-        queue.from = rowAfter(hintRowKey(hint.target, hint.key))
+    let outstanding = group.length + companions.length
+    let worst: DeliveryVerdict = 'acknowledged'
+    send(
+      [...group, ...companions],
+      hint.key,
+      hint.versions,
+      window.bytesInFlight,
+      (to, { verdict, reason }) => {
+        // A companion's failure concerns the queue of that target.
+        if (verdict !== 'acknowledged' && group.includes(to)) {
+          failures.set(reason, (failures.get(reason) ?? 0) + 1)
+          if (worst !== 'backpressure') worst = verdict
+        }
+        done(to, verdict)
+        if (--outstanding > 0) return
+        release()
+        // A hint that fails alone may be the cause, so the next pass resumes after it.
+        if (worst === 'backpressure' && window.wasAlone) {
+          queue.from = rowAfter(hintRowKey(hint.target, hint.key))
+        }
+        window.onResponse(worst, hint.bytes, clock.monotonic(), random)
+        queue.wake()
       }
-      window.onResponse(verdict, hint.bytes, clock.monotonic(), random)
-      if (verdict !== 'acknowledged') failures.set(reason, (failures.get(reason) ?? 0) + 1)
-      done(verdict)
-      queue.wake()
-    })
+    )
   }
 
   #delete({ target, key, objectHash }: Hint, how: 'deliver' | 'handOver', reliesOnOwnRow: boolean) {

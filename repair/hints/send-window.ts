@@ -19,11 +19,16 @@ export class SendWindow {
   bytesInFlight = 0
   /** The monotonic time at which the backoff ends. */
   resumeAtMs = 0
-  #size = sizeAtStart
+  #size: number
   /** Hints sent since the window was last empty. */
   #burst = 0
   #backoffs = 0
   #refusalsInRow = 0
+
+  /** A window that grew by one per round trip would take a minute to fill a long line. */
+  constructor(isFar = false) {
+    this.#size = isFar ? sizeMax : sizeAtStart
+  }
 
   get size(): number {
     return Math.floor(this.#size)

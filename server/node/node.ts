@@ -65,6 +65,7 @@ export class NodeLifecycle {
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
   beginStop(): void {
     this.#isStopping = true
+    this.#parts.relays.stopBatching()
     void this.#parts.peers.announceCondition()
   }
 

@@ -9,6 +9,7 @@ import { DataDirectory } from '../cluster/copied-directory.ts'
 import { openTokens } from '../cluster/token-rows.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
+import { Relays } from '../peers/regions/relays.ts'
 import { checkFoundingReplicas } from './directory-identity.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'
@@ -24,6 +25,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config, log } = ports
   const { store } = storage
   const { partitions, heartbeatMs } = config.cluster
+  const batchMs = config.replication.regionBatchMs
   const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(config)
   const directory = new DataDirectory(store, {
@@ -52,6 +54,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     ...storage,
     cluster,
     peers,
+    relays: new Relays({ ...ports, selfId: self.id, cluster, peers, batchMs }),
     selfId: config.node.id,
     partitions,
     /** The data directory was restored or salvaged, so it may lack what this node once knew. */
@@ -87,7 +90,8 @@ function openPeers(
     }
   }
   const addresses = { listenAddress: config.node.peer, seeds: config.seeds }
-  return new Peers({ ...ports, ...addresses, self, directory, heartbeatMs }, cluster)
+  const compression = config.replication.regionCompression
+  return new Peers({ ...ports, ...addresses, self, directory, heartbeatMs, compression }, cluster)
 }
 
 function describeSelf({ node, replication }: Config): Omit<Member, 'version' | 'state'> {

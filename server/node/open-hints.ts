@@ -13,6 +13,7 @@ import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import { sameVersions, type Versions } from '../../storage/versions/version.ts'
 import type { Outcome } from '../peers/peer-link.ts'
+import { replicaReceiver } from '../peers/regions/relay-protocol.ts'
 import { LocalHints } from '../replica/local-hints.ts'
 import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
@@ -46,6 +47,8 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
     ringEpoch: () => cluster.ring.epoch,
     canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
+    isUp: (id) => peers.isUp(id),
+    otherRegionOf: (id) => (cluster.isFar(id) ? (cluster.member(id)?.region ?? null) : null),
     send: (...delivery) => send(core, replica, ...delivery),
     isHeldHere: (key, versions) => isHeldHere(core, key, versions)
   })
@@ -59,27 +62,38 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
 }
 
 function send(
-  { selfId, peers }: NodeCore,
+  { selfId, relays }: NodeCore,
   { local }: Replica,
-  to: string,
+  to: readonly string[],
   key: ObjectKey,
   versions: Versions,
   bytesInFlight: number,
-  done: (outcome: DeliveryOutcome) => void
+  done: (node: string, outcome: DeliveryOutcome) => void
 ): void {
-  if (to === selfId) {
+  if (to.includes(selfId)) {
     // No sync here: the deletion of the hint is a write barrier.
     void local.tryReceive(key, versions).then((ok) => {
-      done({ verdict: ok ? 'acknowledged' : 'refused', reason: ok ? 'acknowledged' : 'failed' })
+      done(selfId, {
+        verdict: ok ? 'acknowledged' : 'refused',
+        reason: ok ? 'acknowledged' : 'failed'
+      })
     })
-    return
   }
   const object = encodeObject(versions, 'whole')
-  const { bucket } = key
-  const body = { kind: 'replicate', bucket, key: key.key, object, synced: true } as const
-  const timeoutMs = deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin
-  peers.request(to, 'bulk', body, timeoutMs, (outcome) => done(classify(outcome)), {
-    cause: 'hint'
+  relays.send(to.filter((id) => id !== selfId).map(replicaReceiver), {
+    write: {
+      kind: 'replicate',
+      bucket: key.bucket,
+      key: key.key,
+      object,
+      synced: true,
+      sender: ''
+    },
+    cause: 'hint',
+    channel: 'bulk',
+    timeoutMs: deliveryTimeoutMsMin + bytesInFlight / peerBytesPerMsMin,
+    pace: 'prompt',
+    onOutcome: ({ node }, outcome) => done(node, classify(outcome))
   })
 }
 

@@ -15,6 +15,7 @@ import type {
 import { digestsFor, isRemoved, metadataFor } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
+import { passOn } from '../peers/regions/pass-on.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
@@ -41,6 +42,7 @@ export class PeerService implements PeerHandler {
   readonly onUp = (id: string): void => {
     const { reports, service } = this.#node.repair
     void reports.gossipWith(id)
+    this.#node.handoff.delivery.cameUp(id)
     service.cameUp(id)
     this.#node.overview.cameUp(id)
   }
@@ -137,7 +139,9 @@ export class PeerService implements PeerHandler {
         return this.#replica.read(request, origin)
       case 'replicate':
         foreground.served()
-        return this.#replica.replicate(request, origin.nodeId)
+        return this.#replica.replicate(request, request.sender || origin.nodeId)
+      case 'relay':
+        return passOn(this.#node, request, origin, this.handle)
       case 'storeHint':
         return this.#replica.storeHint(request)
       case 'peerCheck':

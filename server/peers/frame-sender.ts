@@ -1,7 +1,14 @@
-import { batchBytesMax } from '../../core/limits.ts'
-import type { Connection, Timers } from '../../core/ports.ts'
+import { batchBytesMax, smallMessageBytesMax } from '../../core/limits.ts'
+import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import { compressMessage } from '../../wire/compression.ts'
 import { type EncodedFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
 import type { PeerTraffic } from './traffic.ts'
+
+/** What a sender knows about the peer at the other end. */
+export interface Route {
+  readonly traffic: PeerTraffic
+  readonly compresses: () => boolean
+}
 
 const waitingBytesMax = 64 * 1024 * 1024
 
@@ -11,7 +18,7 @@ const waitingBytesMax = 64 * 1024 * 1024
  */
 export class FrameSender {
   /** Set once the peer is known. */
-  traffic: PeerTraffic | null = null
+  route: Route | null = null
   readonly #connection: Connection
   readonly #timers: Timers
   readonly #isAwaited: (id: number) => boolean
@@ -19,6 +26,10 @@ export class FrameSender {
   #bytes = 0
   #scheduled = false
   #full = false
+  /** Some frame must leave in this tick. It takes the lingering ones along. */
+  #isDue = false
+  /** Runs while frames linger. */
+  #linger: TimerHandle | null = null
 
   constructor(connection: Connection, timers: Timers, isAwaited = (_id: number) => true) {
     this.#isAwaited = isAwaited
@@ -50,10 +61,16 @@ export class FrameSender {
     }
   }
 
-  send(frame: EncodedFrame): void {
+  /** With `lingerMs`, the frame waits up to about that long for others to share its message. */
+  send(frame: EncodedFrame, lingerMs = 0): void {
     this.#frames.push(frame)
     this.#bytes += frame.bytes
     if (this.#full) return
+    if (lingerMs > 0 && this.#bytes < smallMessageBytesMax) {
+      this.#linger ??= this.#timers.set(() => this.#flush(), lingerMs)
+      return
+    }
+    this.#isDue = true
     if (this.#bytes >= batchBytesMax) this.#flush()
     else if (!this.#scheduled) {
       this.#scheduled = true
@@ -71,10 +88,13 @@ export class FrameSender {
 
   readonly #endBatch = (): void => {
     this.#scheduled = false
-    this.#flush()
+    if (this.#isDue) this.#flush()
   }
 
   #flush(): void {
+    this.#isDue = false
+    if (this.#linger !== null) this.#timers.clear(this.#linger)
+    this.#linger = null
     while (this.#frames.length > 0 && !this.#full) {
       let count = 0
       let bytes = 0
@@ -86,8 +106,9 @@ export class FrameSender {
       const batch = this.#frames
       this.#frames = batch.splice(count)
       this.#bytes -= bytes
-      const message = encodeLinkMessage(batch)
-      this.traffic?.countMessage(message.length)
+      const plain = encodeLinkMessage(batch)
+      const message = this.route?.compresses() ? compressMessage(plain) : plain
+      this.route?.traffic.countMessage(message.length)
       this.#full = !this.#connection.send(message)
     }
   }

@@ -4,7 +4,7 @@ import type * as ports from '../../core/ports.ts'
 import { decodeLinkMessage, encodeFrame } from '../../wire/frame-codec.ts'
 import type { Frame, Request, Response } from '../../wire/frames.ts'
 import type { Greeting } from '../../wire/handshake-codec.ts'
-import { FrameSender } from './frame-sender.ts'
+import { FrameSender, type Route } from './frame-sender.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
@@ -14,7 +14,6 @@ import {
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
 import { RecentIds } from './recent-ids.ts'
-import type { Traffic } from './traffic.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
@@ -38,7 +37,7 @@ export interface PeerAcceptorOptions {
   readonly timers: ports.Timers
   readonly epoch: () => string
   readonly handle: RequestHandler
-  readonly traffic?: Traffic
+  readonly routeTo?: (peer: AgreedPeer) => Route
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
   /** Called when an authenticated connection closes. */
@@ -46,6 +45,8 @@ export interface PeerAcceptorOptions {
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
+/** A relay finishes the objects of one message in several ticks. Their responses share a message again. */
+const relayedLingerMs = 30
 const unknownRequest = 'unknown request: this node runs another release'
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
@@ -99,7 +100,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
       this.#peer = outcome
-      this.#sender.traffic = this.#options.traffic?.with(outcome.peer.nodeId) ?? null
+      this.#sender.route = this.#options.routeTo?.(outcome) ?? null
       this.connection.trust?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
@@ -138,9 +139,10 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     const connection = this.connection
     const { channel } = connection
     const origin = { nodeId: peer.nodeId, version, epoch, channel, connection }
+    const lingerMs = request.kind === 'relay' && !request.awaited ? relayedLingerMs : 0
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
-      if (!this.#closed) this.#respond(id, response)
+      if (!this.#closed) this.#respond(id, response, lingerMs)
     })
   }
 
@@ -148,7 +150,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     this.#respond(id, { kind: 'failure', code, message, details: '' })
   }
 
-  #respond(id: number, body: Response): void {
-    this.#sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }))
+  #respond(id: number, body: Response, lingerMs = 0): void {
+    this.#sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }), lingerMs)
   }
 }

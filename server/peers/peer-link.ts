@@ -4,7 +4,7 @@ import type * as ports from '../../core/ports.ts'
 import { decodeLinkMessage, encodeFrame } from '../../wire/frame-codec.ts'
 import type { Frame, Request, Response } from '../../wire/frames.ts'
 import type { Greeting } from '../../wire/handshake-codec.ts'
-import { FrameSender } from './frame-sender.ts'
+import { FrameSender, type Route } from './frame-sender.ts'
 import {
   type AgreedPeer,
   DialerHandshake,
@@ -12,7 +12,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { type Cause, causeOf, type RequestCounts, type Traffic } from './traffic.ts'
+import { type Cause, causeOf, type RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =
@@ -22,6 +22,8 @@ export type Outcome =
 export interface SendOptions {
   /** Default: the usual cause of this kind of request. */
   readonly cause?: Cause
+  /** How long the request may wait to share a message with later ones. */
+  readonly lingerMs?: number
 }
 
 export interface PeerLinkOptions {
@@ -33,7 +35,7 @@ export interface PeerLinkOptions {
   readonly random: ports.RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
-  readonly traffic?: Traffic
+  readonly routeTo?: (peer: AgreedPeer) => Route
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -44,6 +46,7 @@ export interface PeerLinkOptions {
 
 interface Pending {
   readonly deadlineMs: number
+  readonly sentMs: number
   readonly counts: RequestCounts | undefined
   callback: ((outcome: Outcome) => void) | null
 }
@@ -144,14 +147,18 @@ export class PeerLink {
       return callback({ kind: 'noResponse', reason: 'overloaded' })
     }
     const id = this.#nextId++
-    const deadlineMs = this.#options.clock.monotonic() + timeoutMs
+    const sentMs = this.#options.clock.monotonic()
+    const deadlineMs = sentMs + timeoutMs
     const frame = encodeFrame({ id, epoch: this.#options.epoch(), body })
-    const counts = state.sender.traffic?.countRequest(options?.cause ?? causeOf(body), frame.bytes)
+    const counts = state.sender.route?.traffic.countRequest(
+      options?.cause ?? causeOf(body),
+      frame.bytes
+    )
     // A long-lived Map rehashes into the old generation, where only a full collection frees its tables.
     if (this.#pending.size === 0) this.#pending = new Map()
-    this.#pending.set(id, { deadlineMs, counts, callback })
+    this.#pending.set(id, { deadlineMs, sentMs, counts, callback })
     this.#sweepBy(deadlineMs)
-    state.sender.send(frame)
+    state.sender.send(frame, options?.lingerMs)
   }
 
   #enter(state: LinkState): void {
@@ -197,7 +204,7 @@ export class PeerLink {
     if (outcome.send !== null) connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
-      sender.traffic = this.#options.traffic?.with(outcome.peer.nodeId) ?? null
+      sender.route = this.#options.routeTo?.(outcome) ?? null
       this.#enter({ ...outcome, connection, sender })
       this.#backoffMs = backoffMsMin
       this.refusal = null
@@ -241,6 +248,10 @@ export class PeerLink {
     const { callback } = pending
     // A Map's discarded tables keep their entries alive until a full garbage collection.
     pending.callback = null
+    if (outcome.kind === 'pong' && this.#state.kind === 'ready') {
+      const elapsedMs = this.#options.clock.monotonic() - pending.sentMs
+      this.#state.sender.route?.traffic.roundTrip.observe(elapsedMs)
+    }
     callback?.(outcome)
   }
 
@@ -278,6 +289,7 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'ping',
   'read',
   'replicate',
+  'relay',
   'storeHint',
   'antiEntropy',
   'legacyAntiEntropy',

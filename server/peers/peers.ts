@@ -8,14 +8,16 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
 import { identityOf, isNowForeign } from './foreign-cluster.ts'
-import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
+import type { Route } from './frame-sender.ts'
+import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
 import type { Outcome, SendOptions } from './peer-link.ts'
-import { versionOfRelease02 } from './protocol-versions.ts'
+import { versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
+import type { RoundTrip } from './round-trip.ts'
 import { hasOtherSecret, namesSecrets } from './shared-secret.ts'
 import { Traffic } from './traffic.ts'
 
@@ -25,6 +27,8 @@ interface PeersOptions {
   readonly listenAddress: string
   readonly seeds: readonly string[]
   readonly heartbeatMs: number
+  /** Whether messages to other regions are compressed. */
+  readonly compression: boolean
   readonly transport: ports.Transport
   readonly clock: ports.Clock
   readonly timers: ports.Timers
@@ -44,6 +48,7 @@ export interface PeerHandler {
 const silentHeartbeats = 3.5
 /** How long a starting node waits for the other members. */
 const awaitedMsMax = 30_000
+const clientRequests: ReadonlySet<Request['kind']> = new Set(['read', 'coordinate', 'listKeys'])
 
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
 export class Peers {
@@ -77,7 +82,7 @@ export class Peers {
       ...shared,
       handshake: this.#handshake,
       refusals: this.#refusals,
-      traffic: this.traffic,
+      routeTo: (peer) => this.#routeTo(peer),
       epoch: () => cluster.ring.epoch,
       hasDialedIn: (id) => [...this.#accepted].some(({ peer }) => peer?.nodeId === id),
       onLinked: (id, remote) => this.#onLinked(id, remote)
@@ -99,7 +104,7 @@ export class Peers {
       handshake: this.#handshake,
       timers,
       handle: handler.handle,
-      traffic: this.traffic,
+      routeTo: (peer) => this.#routeTo(peer),
       epoch: () => this.#cluster.ring.epoch,
       onReady: (acceptor, peer) => {
         this.#accepted.add(acceptor)
@@ -128,6 +133,7 @@ export class Peers {
     await this.#listener?.close()
   }
 
+  /** A request to another region gets a round trip on top of `timeoutMs`, unless that is a client's deadline. */
   request(
     id: string,
     channel: ports.Channel,
@@ -137,8 +143,14 @@ export class Peers {
     options?: SendOptions
   ): void {
     const remote = this.#ifUp(id)
-    if (remote === undefined) callback({ kind: 'noResponse', reason: 'unreachable' })
-    else remote[channel].request(body, timeoutMs, callback, options)
+    if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
+    const extraMs =
+      clientRequests.has(body.kind) || !this.#cluster.isFar(id) ? 0 : this.roundTripTo(id).boundMs
+    remote[channel].request(body, timeoutMs + extraMs, callback, options)
+  }
+
+  roundTripTo(id: string): RoundTrip {
+    return this.traffic.with(id).roundTrip
   }
 
   /** Whether a small request to the peer would share its message with earlier ones. */
@@ -341,6 +353,14 @@ export class Peers {
   #isUpgradedAndInSync(id: string): boolean {
     const isInSync = this.#ifUp(id)?.pong?.metadataDigest === this.#cluster.digest
     return isInSync && this.versionOf(id) >= versionOfRelease02
+  }
+
+  #routeTo({ peer: { nodeId }, version }: AgreedPeer): Route {
+    const mayCompress = this.#options.compression && version >= versionOfRelease03
+    return {
+      traffic: this.traffic.with(nodeId),
+      compresses: () => mayCompress && this.#cluster.isFar(nodeId)
+    }
   }
 
   #handshakeOptions(): AcceptorHandshakeOptions {

@@ -1,4 +1,5 @@
 import type { Request } from '../../wire/frames.ts'
+import { RoundTrip } from './round-trip.ts'
 
 /** The usual cause of each kind of request. A caller may name another. */
 const causes = {
@@ -6,6 +7,7 @@ const causes = {
   read: 'read',
   listKeys: 'read',
   replicate: 'write',
+  relay: 'write',
   coordinate: 'write',
   storeHint: 'hint',
   antiEntropy: 'anti_entropy',
@@ -18,7 +20,7 @@ const causes = {
 } as const satisfies Partial<Record<Request['kind'], string>>
 
 /** Why a request is sent. A metric label. */
-export type Cause = (typeof causes)[keyof typeof causes] | 'read_repair' | 'admin'
+export type Cause = (typeof causes)[keyof typeof causes] | 'read_repair' | 'relay' | 'admin'
 
 export function causeOf({ kind }: Request): Cause {
   const known: Partial<Record<string, Cause>> = causes
@@ -32,12 +34,14 @@ export interface RequestCounts {
   responseBytes: number
 }
 
-/** Counts the traffic with one peer, over all connections since this process started. */
+/** Measures the traffic with one peer, over all connections since this process started. */
 export class PeerTraffic {
   /** This node's own requests, so that a sum over all nodes has each frame once. */
   readonly byCause = new Map<Cause, RequestCounts>()
   /** All messages to the peer, with requests or with responses, as the transport gets them. */
   readonly sent = { messages: 0, bytes: 0 }
+  /** Sampled by heartbeats. */
+  readonly roundTrip = new RoundTrip()
 
   /** Returns the counts to which the caller adds the response. */
   countRequest(cause: Cause, bytes: number): RequestCounts {

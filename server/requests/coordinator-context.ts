@@ -13,6 +13,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
+import type { Relays } from '../peers/regions/relays.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 
@@ -25,6 +26,7 @@ export interface RequestParts {
   readonly keys: ClusterKeys
   readonly cluster: ClusterState
   readonly peers: Peers
+  readonly relays: Relays
   readonly store: Store
   readonly local: LocalReplica
   readonly ingest: Ingest

@@ -235,6 +235,14 @@ export const regionsThatFail: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 20_000, hints: false, strictProbability: 1, readRepair: 'off' }
 })
 
+/** One region has three replicas and a fallback, so that most objects pass through a relay. */
+export const relayedWrites: Situation = () => ({
+  replicas: [3, 2],
+  nodes: 6,
+  regionCutsPerMinute: 2,
+  durationMs: 30_000
+})
+
 /** Simulates keys written by so many incarnations that every context is truncated. */
 export const oldKeys: Situation = () => ({ contextEntriesMax: 0 })
 
@@ -317,6 +325,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   mixedReleases,
   bucketsThatChange,
   regionsThatFail,
+  relayedWrites,
   crashLoops,
   manyChanges,
   comingAndGoing,

@@ -47,9 +47,30 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record(
-    { kind: kind('replicate'), bucket: bytes, key: bytes, object: bytes, synced: bool },
+    {
+      kind: kind('replicate'),
+      bucket: bytes,
+      key: bytes,
+      object: bytes,
+      synced: bool,
+      sender: text
+    },
     plain
   ),
+  fc.record(
+    {
+      kind: kind('relay'),
+      bucket: bytes,
+      key: bytes,
+      object: bytes,
+      synced: bool,
+      receivers: fc.array(fc.record({ node: text, hintFor: text }, plain), { maxLength: 4 }),
+      timeoutMs: uint32,
+      awaited: bool
+    },
+    plain
+  ),
+  fc.record({ kind: kind('relayed'), stored: uint32 }, plain),
   fc.record(
     { kind: kind('storeHint'), bucket: bytes, key: bytes, object: bytes, target: text },
     plain
@@ -246,6 +267,10 @@ function bodyToGenerated(
       return { case: 'readReply', value: body }
     case 'replicate':
       return { case: 'replicate', value: body }
+    case 'relay':
+      return { case: 'relay', value: { ...body, receivers: [...body.receivers] } }
+    case 'relayed':
+      return { case: 'relayed', value: body }
     case 'storeHint':
       return { case: 'storeHint', value: body }
     case 'acknowledged':

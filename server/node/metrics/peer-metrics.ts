@@ -14,8 +14,17 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
       () => members().map(({ id }) => [id, Number(peers.isUp(id))]),
       'peer'
     ],
+    anneal_peer_round_trip_seconds: [
+      'Smoothed round trip of heartbeats',
+      () =>
+        members().map(({ id }) => [
+          id,
+          peers.isUp(id) ? peers.roundTripTo(id).smoothedMs / 1000 : null
+        ]),
+      'peer'
+    ],
     anneal_peer_read_latency_seconds: [
-      'Latency of recent reads from other replicas',
+      'Latency of recent reads from other replicas in this region',
       () => [50, 95, 99].map((p) => [String(p), latency.percentileMs(p / 100) / 1000]),
       'percentile'
     ]

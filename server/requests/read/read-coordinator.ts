@@ -1,6 +1,7 @@
 import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
+import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import {
   type ReadContext,
@@ -49,25 +50,26 @@ export class ReadCoordinator {
   }
 }
 
-function createReadRepair({ selfId, local, peers, metrics }: CoordinatorContext): ReadRepair {
+function createReadRepair({ selfId, local, relays, metrics }: CoordinatorContext): ReadRepair {
   return new ReadRepair({
     onOutcome: (outcome) => metrics.readRepairs.inc({ outcome }),
-    push: (replica, objectKey, versions, done) => {
-      if (replica === selfId) return void local.tryReceive(objectKey, versions).then(done)
+    push: (replicas, objectKey, versions, done) => {
+      if (replicas.includes(selfId)) void local.tryReceive(objectKey, versions).then(done)
+      const others = replicas.filter((id) => id !== selfId)
+      if (others.length === 0) return
       const { bucket, key } = objectKey
       const object = encodeObject(versions, 'whole')
-      const request = { kind: 'replicate', bucket, key, object, synced: false } as const
-      peers.request(
-        replica,
-        'bulk',
-        request,
-        repairTimeoutMs,
-        (outcome) => {
+      relays.send(others.map(replicaReceiver), {
+        write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
+        cause: 'read_repair',
+        channel: 'bulk',
+        timeoutMs: repairTimeoutMs,
+        pace: 'prompt',
+        onOutcome: (_, outcome) => {
           if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
           done(outcome.kind === 'acknowledged')
-        },
-        { cause: 'read_repair' }
-      )
+        }
+      })
     }
   })
 }

@@ -75,7 +75,7 @@ export class ReadOperation {
   readonly #mode: ConflictMode
   readonly #plan: ReadPlan
   readonly #tally: ReadTally
-  /** Whether this read asks all replicas in order to find stale ones. */
+  /** Whether this read asks all replicas of its quorum's regions, in order to find stale ones. */
   readonly #asksAll: boolean
   /** Resolved or rejected exactly when the state is `answered` or `restarted`. */
   readonly #result = Promise.withResolvers<ReadResult>()
@@ -127,7 +127,7 @@ export class ReadOperation {
     for (const replica of replicas) if (replica !== selfId) this.#readWithHints(replica)
     if (this.#state !== 'collecting' || this.#speculation !== null) return
     const { timers, reader } = this.#context
-    this.#speculation = timers.set(() => this.#speculate(), reader.speculationDelayMs)
+    this.#speculation = timers.set(() => this.#speculate(), reader.speculationDelayMs(replicas))
   }
 
   #speculate(): void {

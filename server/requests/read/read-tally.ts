@@ -104,9 +104,9 @@ export class ReadTally {
     return shortfall(this.#quorum, (id) => this.#mayCount(id) && !this.#replaced.includes(id))
   }
 
-  /** Returns the replicas to ask first: just enough for the quorum, or all. */
+  /** Returns the replicas to ask first: just enough for the quorum, or all that can count for it. */
   start(all: boolean): readonly string[] {
-    return this.#ask(all ? this.#replicas : this.#missing())
+    return this.#ask(all ? this.spares() : this.#missing())
   }
 
   /** A fallback's answer counts for the quorum, but says nothing about the replica's row. */

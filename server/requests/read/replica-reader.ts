@@ -28,7 +28,7 @@ const latencyWindow = 2048
 const percentileEvery = 32
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
-/** Reads a key from one node, local or remote, and measures how long peers take. */
+/** Reads a key from one node, local or remote, and measures how long the peers in this region take. */
 export class ReplicaReader {
   readonly latency = new LatencyHistogram()
   readonly #context: CoordinatorContext
@@ -39,14 +39,18 @@ export class ReplicaReader {
     this.#context = context
   }
 
-  /** How long a read waits before it asks one more replica. */
-  get speculationDelayMs(): number {
-    return Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
+  /** How long a read waits for these replicas before it asks one more. */
+  speculationDelayMs(asked: readonly string[]): number {
+    const { peers, cluster } = this.#context
+    let farMs = 0
+    for (const id of asked)
+      if (cluster.isFar(id)) farMs = Math.max(farMs, peers.roundTripTo(id).boundMs)
+    return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
   /** Calls `done` once; synchronously for this node. */
   read(read: NodeRead, done: (answer: ReadAnswer) => void, channel: Channel = 'small'): void {
-    const { selfId, peers, clock } = this.#context
+    const { selfId, peers, cluster, clock } = this.#context
     const { node, fallback, own } = read
     if (node === selfId) return done(this.#readLocal(read))
     const { bucket, key } = read.key
@@ -55,7 +59,7 @@ export class ReplicaReader {
     const sentMs = clock.monotonic()
     peers.request(node, channel, request, read.deadlineMs - sentMs, (outcome) => {
       if (outcome.kind === 'readReply') {
-        this.#observe(clock.monotonic() - sentMs)
+        if (!cluster.isFar(node)) this.#observe(clock.monotonic() - sentMs)
         if (outcome.useBulk && channel === 'small') return this.read(read, done, 'bulk')
       }
       done(toAnswer(outcome, own))

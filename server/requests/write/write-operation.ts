@@ -9,13 +9,15 @@ import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../../wire/failure-details.ts'
-import type { ReplicateRequest, Request } from '../../../wire/frames.ts'
+import type { Receiver, ReplicateRequest } from '../../../wire/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
+import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { type FallbackPlan, Fallbacks } from '../fallbacks.ts'
 import { reasonOf } from '../peer-outcome.ts'
 import {
+  isMetBy,
   type Quorum,
   type ReplicaCounts,
   type ReplicaFilter,
@@ -117,7 +119,14 @@ export class WriteOperation {
     this.#ring = plan.ring
     this.#tally = new WriteTally(plan.replicas, plan.quorum)
     this.#deadlineMs = context.clock.monotonic() + plan.options.timeoutMs
-    this.#replicate = { kind: 'replicate', bucket, key, object: staged.object, synced: false }
+    this.#replicate = {
+      kind: 'replicate',
+      bucket,
+      key,
+      object: staged.object,
+      synced: false,
+      sender: ''
+    }
     this.#timer = context.timers.set(() => this.#advance('timeout'), plan.options.timeoutMs)
     this.#unused = plan.handoff?.unused ?? null
   }
@@ -130,13 +139,15 @@ export class WriteOperation {
       () => this.#onLocalWrite(tally, 'acknowledged'),
       () => this.#onLocalWrite(tally, 'failed')
     )
+    const receivers = this.#pendingReplicas()
     for (const replica of replicas) {
       const fallback = handoff?.fallbacks.get(replica)
-      if (fallback !== undefined) this.#sendHint(replica, fallback)
-      else if (!handoff?.down.includes(replica)) this.#send(replica)
+      if (fallback !== undefined) receivers.push({ node: fallback, hintFor: replica })
+      else if (!handoff?.down.includes(replica)) receivers.push(replicaReceiver(replica))
       else if (replica !== handoff.own) this.#advance(this.#tally.add(replica, 'failed'))
     }
-    if (this.#ring.filling !== null) this.#sendToPending()
+    if (handoff === null) this.#send(receivers)
+    else this.#sendWithHints(receivers)
     return this.#result.promise
   }
 
@@ -152,31 +163,53 @@ export class WriteOperation {
     } else if (own !== null) this.#advance(this.#tally.add(own, answer))
   }
 
-  #send(replica: string): void {
-    if (replica === this.#context.selfId) return
+  /** The write stays in flight until every receiver has an outcome, also behind a relay. */
+  #send(all: readonly Receiver[]): void {
+    const receivers = all.filter(({ node }) => node !== this.#context.selfId)
     const tally = this.#tally
-    this.#request(replica, this.#replicate, (outcome) => {
-      if (tally !== this.#tally) return
-      if (outcome.kind === 'acknowledged') {
-        this.#context.local.quarantine(this.#plan.key, outcome.quarantined)
-        return this.#advance(this.#tally.add(replica, 'acknowledged'))
+    this.#pending += receivers.length
+    this.#context.relays.send(receivers, {
+      write: this.#replicate,
+      cause: 'write',
+      channel: this.#staged.object.length > smallMessageBytesMax ? 'bulk' : 'small',
+      timeoutMs: this.#leftMs(),
+      pace: this.#waitsForOtherRegions() ? 'awaited' : 'batched',
+      onOutcome: ({ node, hintFor }, outcome) => {
+        if (hintFor !== '') this.#onFallback(tally, hintFor, node, outcome)
+        else if (tally === this.#tally && tally.replicas.includes(node))
+          this.#onReplica(node, outcome)
+        this.#finishStep()
       }
-      const retries = this.#retriesOf(replica)
-      retries.failure = outcome
-      if (this.#restartIfOutdated()) return
-      if (reasonOf(outcome) === 'epoch' && retries.epochs < epochRetriesMax) {
-        retries.epochs++
-        this.#resendAfterGossip(replica)
-      } else this.#handOff(replica, outcome)
     })
   }
 
-  /** Pending replicas get no hints: the sessions that complete their layout bring what they miss. */
-  #sendToPending(): void {
-    const { partitionOf, peers } = this.#context
-    for (const id of this.#ring.pending(partitionOf(this.#plan.key))) {
-      if (peers.accepts(id, this.#plan.kind)) this.#request(id, this.#replicate, () => {})
+  #waitsForOtherRegions(): boolean {
+    if (this.#state === 'answered') return false
+    const { cluster } = this.#context
+    const tally = this.#tally
+    return !isMetBy(tally.quorum, (id) => !cluster.isFar(id) && tally.mayCount(id))
+  }
+
+  #onReplica(replica: string, outcome: Outcome): void {
+    if (outcome.kind === 'acknowledged') {
+      this.#context.local.quarantine(this.#plan.key, outcome.quarantined)
+      return this.#advance(this.#tally.add(replica, 'acknowledged'))
     }
+    const retries = this.#retriesOf(replica)
+    retries.failure = outcome
+    if (this.#restartIfOutdated()) return
+    if (reasonOf(outcome) === 'epoch' && retries.epochs < epochRetriesMax) {
+      retries.epochs++
+      this.#resendAfterGossip(replica)
+    } else this.#handOff(replica, outcome)
+  }
+
+  /** Pending replicas get no hints: the sessions that complete their layout bring what they miss. */
+  #pendingReplicas(): Receiver[] {
+    if (this.#ring.filling === null) return []
+    const { partitionOf, peers } = this.#context
+    const pending = this.#ring.pending(partitionOf(this.#plan.key))
+    return pending.filter((id) => peers.accepts(id, this.#plan.kind)).map(replicaReceiver)
   }
 
   /** After a ring epoch mismatch, either the replica or this node learns of a newer ring. */
@@ -184,7 +217,8 @@ export class WriteOperation {
     const tally = this.#tally
     this.#pending++
     this.#context.peers.gossipMetadata(replica, this.#leftMs(), () => {
-      if (tally === this.#tally && !this.#restartIfOutdated()) this.#send(replica)
+      if (tally === this.#tally && !this.#restartIfOutdated())
+        this.#send([replicaReceiver(replica)])
       this.#finishStep()
     })
   }
@@ -220,8 +254,7 @@ export class WriteOperation {
       (decision) => tally === this.#tally && this.#advance(decision),
       () => this.#advance('failed')
     )
-    for (const replica of replicas) this.#send(replica)
-    this.#sendToPending()
+    this.#send([...replicas.map(replicaReceiver), ...this.#pendingReplicas()])
     return true
   }
 
@@ -231,7 +264,7 @@ export class WriteOperation {
     const reason = reasonOf(outcome)
     if (hints !== null && reason !== 'bad_request') {
       const fallback = this.#nextFallback(replica, reason)
-      if (fallback !== null) return this.#sendHint(replica, fallback)
+      if (fallback !== null) return this.#sendWithHints([{ node: fallback, hintFor: replica }])
       hints.keep(replica, this.#plan.key, this.#staged.result.versions)
     }
     this.#advance(this.#tally.add(replica, reason === 'timeout' ? 'timeout' : 'failed'))
@@ -249,42 +282,47 @@ export class WriteOperation {
   }
 
   /**
-   * Sends the hint once the local copy is durable. Otherwise a crash could leave the write only in a
+   * Sends hints once the local copy is durable. Otherwise a crash could leave the write only in a
    * hint that no report accounts for. The watermark would pass it, and it would be quarantined.
+   * Replicas in other regions wait with a hint that goes there, so that the object crosses once.
    */
-  #sendHint(target: string, fallback: string): void {
-    const { remoteHints, partitionOf } = this.#context
-    const { bucket, key, object } = this.#replicate
+  #sendWithHints(receivers: readonly Receiver[]): void {
+    const { cluster } = this.#context
     const tally = this.#tally
-    const onOutcome = (outcome: Outcome) => {
-      if (outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout') {
-        remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
-      }
-      if (tally !== this.#tally) return
-      if (outcome.kind === 'acknowledged') this.#advance(tally.addFallback(target, fallback))
-      else if (!this.#restartIfOutdated()) this.#handOff(target, outcome)
-    }
-    const request = { kind: 'storeHint', bucket, key, object, target } as const
-    this.#retriesOf(target).fallbacks++
+    const hints = receivers.filter(({ hintFor }) => hintFor !== '')
+    const hasFarHint = hints.some(({ node }) => cluster.isFar(node))
+    const waits = (one: Receiver) => hints.includes(one) || (hasFarHint && cluster.isFar(one.node))
+    const delayed: readonly Receiver[] = receivers.filter(waits)
+    for (const { hintFor } of hints) this.#retriesOf(hintFor).fallbacks++
+    this.#send(receivers.filter((one) => !waits(one)))
+    if (delayed.length === 0) return
     this.#pending++
     void this.#staged.durable
       .then(
         () => {
-          if (tally !== this.#tally || this.#restartIfOutdated()) return
-          this.#request(fallback, request, onOutcome)
+          if (tally === this.#tally && !this.#restartIfOutdated()) this.#send(delayed)
         },
-        () => this.#advance(this.#tally.add(target, 'failed'))
+        () => {
+          for (const { node, hintFor } of delayed)
+            this.#advance(this.#tally.add(hintFor || node, 'failed'))
+        }
       )
       .then(() => this.#finishStep())
   }
 
-  #request(node: string, request: Request, onOutcome: (outcome: Outcome) => void): void {
-    const channel = this.#staged.object.length > smallMessageBytesMax ? 'bulk' : 'small'
-    this.#pending++
-    this.#context.peers.request(node, channel, request, this.#leftMs(), (outcome) => {
-      onOutcome(outcome)
-      this.#finishStep()
-    })
+  #onFallback(tally: WriteTally, target: string, fallback: string, outcome: Outcome): void {
+    const { remoteHints, partitionOf, cluster } = this.#context
+    // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
+    if (
+      outcome.kind === 'acknowledged' ||
+      reasonOf(outcome) === 'timeout' ||
+      cluster.isFar(fallback)
+    ) {
+      remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
+    }
+    if (tally !== this.#tally) return
+    if (outcome.kind === 'acknowledged') this.#advance(tally.addFallback(target, fallback))
+    else if (!this.#restartIfOutdated()) this.#handOff(target, outcome)
   }
 
   #finishStep(): void {

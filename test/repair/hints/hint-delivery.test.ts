@@ -70,7 +70,9 @@ class Bench {
       isMajority: (_key, ids) => 2 * ids.length > this.replicas.length,
       ringEpoch: () => this.epoch,
       canTake: (id) => this.able.has(id),
-      send: (to, key, versions, _bytesInFlight, done) => {
+      isUp: (id) => this.able.has(id),
+      otherRegionOf: () => null,
+      send: ([to = ''], key, versions, _bytesInFlight, done) => {
         const sent = { atMs: time.nowMs, to, key, versions }
         this.sent.push(sent)
         if (this.inFlight > 0 && !this.turns.has(time.nowMs)) this.overlapping++
@@ -78,7 +80,7 @@ class Bench {
         this.inFlightMax = Math.max(this.inFlightMax, ++this.inFlight)
         time.schedule(() => {
           this.inFlight--
-          done(this.answer(sent))
+          done(to, this.answer(sent))
         }, 5)
       },
       isHeldHere: () => this.held,

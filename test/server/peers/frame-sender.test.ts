@@ -20,7 +20,14 @@ test('expired requests are dropped when the connection drains', () => {
   }
   const sender = new FrameSender(connection, timers, (id) => awaited.has(id))
   const object = Buffer.alloc(40 * 1024 * 1024)
-  const body = { kind: 'replicate', bucket: object, key: object, object, synced: false } as const
+  const body = {
+    kind: 'replicate',
+    bucket: object,
+    key: object,
+    object,
+    synced: false,
+    sender: ''
+  } as const
   const gossip = { kind: 'gossip', metadata: null } as const
   for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
   for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: gossip }))

@@ -12,6 +12,7 @@ interface Options extends Partial<SimClusterOptions> {
 }
 
 const limitMs = 300_000
+const usualSettings = ['tombstones.graceMs=0', 'repair.intervalMs=10000']
 
 /** A simulated cluster with data, spare nodes that are not started yet, and an operator. */
 export class OperatedCluster {
@@ -22,11 +23,13 @@ export class OperatedCluster {
 
   protected constructor({ founders = 3, settings = [], ...options }: Options) {
     const note = (_fields: object, message: string) => void this.log.push(message)
+    const isGiven = (usual: string) =>
+      settings.some((one) => one.split('=')[0] === usual.split('=')[0])
     this.sim = new SimCluster({
       seed: 1,
       nodes: founders + 3,
       expectedNodes: founders,
-      settings: ['tombstones.graceMs=0', 'repair.intervalMs=10000', ...settings],
+      settings: [...usualSettings.filter((usual) => !isGiven(usual)), ...settings],
       log: { debug() {}, info() {}, warn: note, error: note },
       ...options
     })

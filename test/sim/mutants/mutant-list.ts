@@ -1,6 +1,7 @@
 import { identityMutants } from './identity-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { operatorMutants } from './operator-mutants.ts'
+import { regionMutants } from './region-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { restartMutants } from './restart-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
@@ -17,5 +18,6 @@ export const mutants: readonly Mutant[] = [
   ...restartMutants,
   ...identityMutants,
   ...operatorMutants,
-  ...topologyMutants
+  ...topologyMutants,
+  ...regionMutants
 ]

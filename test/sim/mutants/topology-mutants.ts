@@ -52,8 +52,8 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/write/write-operation.ts',
-        find: 'if (this.#ring.filling !== null) this.#sendToPending()',
-        replace: ''
+        find: 'if (this.#ring.filling === null) return []',
+        replace: 'if (this.#ring) return []'
       }
     ]
   },

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJiCgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2Ui6QEKCUhhbmRzaGFrZRImCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvSAASKgoHd2VsY29tZRgCIAEoCzIXLmFubmVhbC5wZWVyLnYxLldlbGNvbWVIABImCgVwcm9vZhgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlByb29mSAASLAoIYWNjZXB0ZWQYBCABKAsyGC5hbm5lYWwucGVlci52MS5BY2NlcHRlZEgAEioKB3JlZnVzZWQYBSABKAsyFy5hbm5lYWwucGVlci52MS5SZWZ1c2VkSABCBgoEc3RlcCLOAgoFSGVsbG8SGAoQcHJvdG9jb2xfdmVyc2lvbhgBIAEoDRIUCgxjbHVzdGVyX25hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoDRIPCgdub2RlX2lkGAQgASgJEg8KB3JlbGVhc2UYBSABKAkSDQoFbm9uY2UYBiABKAwSDwoHcHJvY2VzcxgHIAEoDBIQCghyZXBsaWNhcxgIIAEoCRIfChdsYXRlc3RfcHJvdG9jb2xfdmVyc2lvbhgJIAEoDRITCgtjbHVzdGVyX2lkcxgLIAMoCRIOCgZzZWFsZWQYDCABKAgSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkSFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki3w8KBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABJAChNsZWdhY3lfYW50aV9lbnRyb3B5GAogASgLMiEuYW5uZWFsLnBlZXIudjEuTGVnYWN5QW50aUVudHJvcHlIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIoCgZzdXJ2ZXkYDiABKAsyFi5hbm5lYWwucGVlci52MS5TdXJ2ZXlIABI1Cg1mZXRjaF9idWNrZXRzGA8gASgLMhwuYW5uZWFsLnBlZXIudjEuRmV0Y2hCdWNrZXRzSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEiwKCHN1cnZleWVkGB8gASgLMhguYW5uZWFsLnBlZXIudjEuU3VydmV5ZWRIABI5Cg9idWNrZXRzX2ZldGNoZWQYICABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzRmV0Y2hlZEgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASNQoNc2hhcmVfaGlzdG9yeRhmIAEoCzIcLmFubmVhbC5wZWVyLnYxLlNoYXJlSGlzdG9yeUgAEjcKDmhpc3Rvcnlfc2hhcmVkGGcgASgLMh0uYW5uZWFsLnBlZXIudjEuSGlzdG9yeVNoYXJlZEgAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSAASOQoPZXhjaGFuZ2VfdG9rZW5zGEYgASgLMh4uYW5uZWFsLnBlZXIudjEuRXhjaGFuZ2VUb2tlbnNIABI7ChB0b2tlbnNfZXhjaGFuZ2VkGEcgASgLMh8uYW5uZWFsLnBlZXIudjEuVG9rZW5zRXhjaGFuZ2VkSABCBgoEYm9keUoECBsQHCLIAQoEUGluZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIvEBCgRQb25nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFgoOYnVja2V0c19kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSFQoNdG9rZW5zX2RpZ2VzdBhGIAEoDCJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIkgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgiSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwiwAMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvbnRleHRfdGltZV9tcxgJIAEoBBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIrkBCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhcKD2NvbnRleHRfdGltZV9tcxgCIAEoBBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiOwoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIj0KCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhIoMCCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKKAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDUoECAkQCkoECAoQCyJtCgZCdWNrZXQSDAoEbmFtZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciMwoMRmV0Y2hCdWNrZXRzEhUKDWdyb3VwX2RpZ2VzdHMYASABKAwSDAoEZnJvbRgCIAEoDSJHCg5CdWNrZXRzRmV0Y2hlZBInCgdidWNrZXRzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0EgwKBG5leHQYAiABKA0irQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCJcCg5FeGNoYW5nZVRva2VucxIrCgZ0b2tlbnMYASADKAsyGy5hbm5lYWwucGVlci52MS5BY2Nlc3NUb2tlbhIOCgZkaWdlc3QYAiABKAwSDQoFYWZ0ZXIYAyABKAkiTAoPVG9rZW5zRXhjaGFuZ2VkEisKBnRva2VucxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkFjY2Vzc1Rva2VuEgwKBG5leHQYAiABKAkiPQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIggKBlN1cnZleSKsAQoIU3VydmV5ZWQSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoDRINCgVlcG9jaBgEIAEoCRIKCgJ1cBgFIAMoCRIMCgRkb3duGAYgAygJEg0KBWhpbnRzGAcgASgNEhMKC3F1YXJhbnRpbmVkGAggASgNEhsKE3JlcGFpcl9wYXVzZV9yZWFzb24YCSABKAkiGQoRTGVnYWN5QW50aUVudHJvcHlKBAgBEAQiOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIs4CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhMKC2NsdXN0ZXJfaWRzGAsgAygJEg4KBnNlYWxlZBgMIAEoCBIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFgoOZGlyZWN0b3J5X21hcmsYDyABKAkSEgoKbW92ZWRfZnJvbRgQIAEoCRIWCg5zZWNyZXRfZGlnZXN0cxg8IAMoDCI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCSKzEAoFRnJhbWUSCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEkAKE2xlZ2FjeV9hbnRpX2VudHJvcHkYCiABKAsyIS5hbm5lYWwucGVlci52MS5MZWdhY3lBbnRpRW50cm9weUgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEigKBnN1cnZleRgOIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN1cnZleUgAEjUKDWZldGNoX2J1Y2tldHMYDyABKAsyHC5hbm5lYWwucGVlci52MS5GZXRjaEJ1Y2tldHNIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABI1Cg1zaGFyZV9oaXN0b3J5GGYgASgLMhwuYW5uZWFsLnBlZXIudjEuU2hhcmVIaXN0b3J5SAASNwoOaGlzdG9yeV9zaGFyZWQYZyABKAsyHS5hbm5lYWwucGVlci52MS5IaXN0b3J5U2hhcmVkSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI5Cg9leGNoYW5nZV90b2tlbnMYRiABKAsyHi5hbm5lYWwucGVlci52MS5FeGNoYW5nZVRva2Vuc0gAEjsKEHRva2Vuc19leGNoYW5nZWQYRyABKAsyHy5hbm5lYWwucGVlci52MS5Ub2tlbnNFeGNoYW5nZWRIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIAEIGCgRib2R5SgQIGxAcIsgBCgRQaW5nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFgoOYnVja2V0c19kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi8QEKBFBvbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgHIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxIVCg10b2tlbnNfZGlnZXN0GEYgASgMIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiWAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIOCgZzZW5kZXIYMiABKAkiyAEKBVJlbGF5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIxCglyZWNlaXZlcnMYBSADKAsyHi5hbm5lYWwucGVlci52MS5SZWxheS5SZWNlaXZlchISCgp0aW1lb3V0X21zGAYgASgNEg8KB2F3YWl0ZWQYByABKAgaKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCLAAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSFQoNZXhwaXJlc19hdF9tcxhaIAEoBBIpCghzaWJsaW5ncxhbIAMoCzIXLmFubmVhbC5wZWVyLnYxLlNpYmxpbmciaQoHU2libGluZxINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSIgoEbWV0YRgDIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESFQoNZXhwaXJlc19hdF9tcxgEIAEoBCIjCgRNZXRhEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkiuQEKC0Nvb3JkaW5hdGVkEg8KB2NvbnRleHQYASABKAwSFwoPY29udGV4dF90aW1lX21zGAIgASgEEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCJ9CghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDgoGcHJlZml4GAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIMCgRmcm9tGAQgASgMEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByABKAkiQwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBG5leHQYAiABKAwiSAoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEgsKA3JvdxgEIAEoDCI7CgZHb3NzaXASMQoIbWV0YWRhdGEYASABKAsyHy5hbm5lYWwucGVlci52MS5DbHVzdGVyTWV0YWRhdGEiPQoIR29zc2lwZWQSMQoIbWV0YWRhdGEYASABKAsyHy5hbm5lYWwucGVlci52MS5DbHVzdGVyTWV0YWRhdGEigwIKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEicKB2J1Y2tldHMYAiADKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSDgoGc2VhbGVkGAMgASgIEgsKA2lkcxgEIAMoCRIwCgtyZXBsaWNhdGlvbhgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0aW9uEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIooBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNSgQICRAKSgQIChALIm0KBkJ1Y2tldBIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDgoGd3JpdGVyGAMgASgJEjQKCnByb3BlcnRpZXMYBCABKAsyIC5hbm5lYWwucGVlci52MS5CdWNrZXRQcm9wZXJ0aWVzInoKEEJ1Y2tldFByb3BlcnRpZXMSEAoIY29uZmxpY3QYASABKAkSGAoLdHRsX3NlY29uZHMYAiABKARIAIgBARIOCgFyGAMgASgJSAGIAQESDgoBdxgEIAEoCUgCiAEBQg4KDF90dGxfc2Vjb25kc0IECgJfckIECgJfdyIzCgxGZXRjaEJ1Y2tldHMSFQoNZ3JvdXBfZGlnZXN0cxgBIAEoDBIMCgRmcm9tGAIgASgNIkcKDkJ1Y2tldHNGZXRjaGVkEicKB2J1Y2tldHMYASADKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSDAoEbmV4dBgCIAEoDSKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIlwKDkV4Y2hhbmdlVG9rZW5zEisKBnRva2VucxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkFjY2Vzc1Rva2VuEg4KBmRpZ2VzdBgCIAEoDBINCgVhZnRlchgDIAEoCSJMCg9Ub2tlbnNFeGNoYW5nZWQSKwoGdG9rZW5zGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQWNjZXNzVG9rZW4SDAoEbmV4dBgCIAEoCSI9ChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDCIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iCAoGU3VydmV5IqwBCghTdXJ2ZXllZBIPCgdyZWxlYXNlGAEgASgJEg0KBXN0YXRlGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgNEg0KBWVwb2NoGAQgASgJEgoKAnVwGAUgAygJEgwKBGRvd24YBiADKAkSDQoFaGludHMYByABKA0SEwoLcXVhcmFudGluZWQYCCABKA0SGwoTcmVwYWlyX3BhdXNlX3JlYXNvbhgJIAEoCSIZChFMZWdhY3lBbnRpRW50cm9weUoECAEQBCI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -31,6 +31,14 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
    * @generated from field: anneal.peer.v1.Handshake handshake = 2;
    */
   handshake?: Handshake | undefined;
+
+  /**
+   * Another LinkMessage of at most 2 MiB, compressed with zstd. It has frames only, and this one has no other field.
+   * Since version 7.
+   *
+   * @generated from field: bytes compressed = 50;
+   */
+  compressed: Uint8Array;
 };
 
 /**
@@ -548,6 +556,18 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: TokensExchanged;
     case: "tokensExchanged";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.Relay relay = 50;
+     */
+    value: Relay;
+    case: "relay";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.Relayed relayed = 51;
+     */
+    value: Relayed;
+    case: "relayed";
   } | { case: undefined; value?: undefined };
 };
 
@@ -850,6 +870,13 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
    * @generated from field: bool synced = 4;
    */
   synced: boolean;
+
+  /**
+   * From a relay: the node that it got the object from. Since version 7.
+   *
+   * @generated from field: string sender = 50;
+   */
+  sender: string;
 };
 
 /**
@@ -858,6 +885,107 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 14);
+
+/**
+ * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
+ * StoreHint. Since version 7.
+ *
+ * @generated from message anneal.peer.v1.Relay
+ */
+export type Relay = Message<"anneal.peer.v1.Relay"> & {
+  /**
+   * As in Replicate.
+   *
+   * @generated from field: bytes bucket = 1;
+   */
+  bucket: Uint8Array;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: bytes object = 3;
+   */
+  object: Uint8Array;
+
+  /**
+   * @generated from field: bool synced = 4;
+   */
+  synced: boolean;
+
+  /**
+   * Up to 31 distinct nodes, including the relay.
+   *
+   * @generated from field: repeated anneal.peer.v1.Relay.Receiver receivers = 5;
+   */
+  receivers: Relay_Receiver[];
+
+  /**
+   * How long the relay waits for a receiver.
+   *
+   * @generated from field: uint32 timeout_ms = 6;
+   */
+  timeoutMs: number;
+
+  /**
+   * A client waits, so the relay answers soon after a majority of the receivers has stored the object.
+   *
+   * @generated from field: bool awaited = 7;
+   */
+  awaited: boolean;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Relay.
+ * Use `create(RelaySchema)` to create a new message.
+ */
+export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 15);
+
+/**
+ * @generated from message anneal.peer.v1.Relay.Receiver
+ */
+export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
+  /**
+   * @generated from field: string node = 1;
+   */
+  node: string;
+
+  /**
+   * As StoreHint.target. Empty if the node stores the object in its row.
+   *
+   * @generated from field: string hint_for = 2;
+   */
+  hintFor: string;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Relay.Receiver.
+ * Use `create(Relay_ReceiverSchema)` to create a new message.
+ */
+export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 15, 0);
+
+/**
+ * @generated from message anneal.peer.v1.Relayed
+ */
+export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
+  /**
+   * Bit i is set if receiver i has acknowledged, and has quarantined nothing. The others may still store the object.
+   *
+   * @generated from field: uint32 stored = 1;
+   */
+  stored: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Relayed.
+ * Use `create(RelayedSchema)` to create a new message.
+ */
+export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -895,7 +1023,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * The receiver has stored the object.
@@ -916,7 +1044,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1046,7 +1174,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1080,7 +1208,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1102,7 +1230,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1167,7 +1295,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1189,7 +1317,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1213,7 +1341,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * @generated from message anneal.peer.v1.ListKeys
@@ -1266,7 +1394,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1290,7 +1418,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1324,7 +1452,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * Sends cluster metadata. The response is the receiver's metadata after merging. Since version 4, both carry only the
@@ -1346,7 +1474,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -1363,7 +1491,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.ClusterMetadata
@@ -1416,7 +1544,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1468,7 +1596,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * @generated from message anneal.peer.v1.Bucket
@@ -1502,7 +1630,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * @generated from message anneal.peer.v1.BucketProperties
@@ -1534,7 +1662,7 @@ export type BucketProperties = Message<"anneal.peer.v1.BucketProperties"> & {
  * Use `create(BucketPropertiesSchema)` to create a new message.
  */
 export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * Asks for the records of buckets that differ. They are in 256 groups by a hash of the name: see ring/bucket-table.ts.
@@ -1562,7 +1690,7 @@ export type FetchBuckets = Message<"anneal.peer.v1.FetchBuckets"> & {
  * Use `create(FetchBucketsSchema)` to create a new message.
  */
 export const FetchBucketsSchema: GenMessage<FetchBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * @generated from message anneal.peer.v1.BucketsFetched
@@ -1588,7 +1716,7 @@ export type BucketsFetched = Message<"anneal.peer.v1.BucketsFetched"> & {
  * Use `create(BucketsFetchedSchema)` to create a new message.
  */
 export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins. Since version 7.
@@ -1659,7 +1787,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * Sends new records and asks for the receiver's. The response follows once the merged records are durable.
@@ -1692,7 +1820,7 @@ export type ExchangeTokens = Message<"anneal.peer.v1.ExchangeTokens"> & {
  * Use `create(ExchangeTokensSchema)` to create a new message.
  */
 export const ExchangeTokensSchema: GenMessage<ExchangeTokens> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * @generated from message anneal.peer.v1.TokensExchanged
@@ -1718,7 +1846,7 @@ export type TokensExchanged = Message<"anneal.peer.v1.TokensExchanged"> & {
  * Use `create(TokensExchangedSchema)` to create a new message.
  */
 export const TokensExchangedSchema: GenMessage<TokensExchanged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1749,7 +1877,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1776,7 +1904,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -1852,7 +1980,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -1912,7 +2040,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -1938,7 +2066,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -1967,7 +2095,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41, 0);
+  messageDesc(file_anneal_peer_v1_peer, 43, 0);
 
 /**
  * Asks a member for its state and its view of the cluster. Since version 7, AskStatus takes its place.
@@ -1982,7 +2110,7 @@ export type Survey = Message<"anneal.peer.v1.Survey"> & {
  * Use `create(SurveySchema)` to create a new message.
  */
 export const SurveySchema: GenMessage<Survey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * @generated from message anneal.peer.v1.Surveyed
@@ -2051,7 +2179,7 @@ export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
  * Use `create(SurveyedSchema)` to create a new message.
  */
 export const SurveyedSchema: GenMessage<Surveyed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * An anti-entropy request of protocol version 3 or 4. The response is a Failure that asks for an upgrade.
@@ -2066,7 +2194,7 @@ export type LegacyAntiEntropy = Message<"anneal.peer.v1.LegacyAntiEntropy"> & {
  * Use `create(LegacyAntiEntropySchema)` to create a new message.
  */
 export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2098,7 +2226,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

@@ -1,0 +1,76 @@
+import { equalBytes } from '../../core/bytes.ts'
+import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
+
+export interface RegionHintsOptions {
+  readonly hints: HintStore
+  readonly replicasOf: (key: ObjectKey) => readonly string[]
+  /** Whether a node, including this one, accepts writes of this kind now. */
+  readonly canTake: (id: string, kind: WriteKind) => boolean
+  readonly isUp: (id: string) => boolean
+  /** Null for the nodes in this node's region. */
+  readonly otherRegionOf: (id: string) => string | null
+}
+
+interface Claim {
+  /** The further targets whose hints are delivered with this one. */
+  readonly companions: readonly string[]
+  /** Call it when all outcomes are in. */
+  readonly release: () => void
+}
+
+const noClaim: Claim = { companions: [], release: () => {} }
+
+/**
+ * Lets a row cross to another region once. After a cut, a node holds the same hint for each replica there. The pass that
+ * meets one of them first takes the others along, and the other passes skip them.
+ */
+export class RegionHints {
+  readonly #options: RegionHintsOptions
+  /** The hints that are on their way to another region, by target and key. */
+  readonly #claimed = new Set<string>()
+
+  constructor(options: RegionHintsOptions) {
+    this.#options = options
+  }
+
+  /** Splits receivers into those that share a message: the nodes of each other region, and single nodes of this one. */
+  group(receivers: readonly string[]): string[][] {
+    const { otherRegionOf } = this.#options
+    return [...Map.groupBy(receivers, (id, index) => otherRegionOf(id) ?? index).values()]
+  }
+
+  /** Whether another pass is delivering a hint that was just scanned, or has delivered it. */
+  isTakenAlong({ target, key }: Hint): boolean {
+    const { hints, otherRegionOf } = this.#options
+    if (otherRegionOf(target) === null) return false
+    return this.#claimed.has(claimOf(target, key)) || hints.get(target, key) === null
+  }
+
+  /** Claims a hint that goes to its own target in another region, and the equal hints for that region. */
+  claim(hint: Hint, receivers: readonly string[]): Claim {
+    const { hints, replicasOf, canTake, isUp, otherRegionOf } = this.#options
+    const { target, key, objectHash } = hint
+    const region = otherRegionOf(target)
+    if (region === null || !receivers.includes(target)) return noClaim
+    const kind = kindOfObject(hint.versions)
+    const companions = replicasOf(key).filter((id) => {
+      if (id === target || otherRegionOf(id) !== region) return false
+      // After a cut the links return one by one. The target can reach a neighbour that is still down from here.
+      if (this.#claimed.has(claimOf(id, key)) || (isUp(id) && !canTake(id, kind))) return false
+      const other = hints.get(id, key)
+      return other !== null && equalBytes(other.objectHash, objectHash)
+    })
+    const claims = [target, ...companions].map((id) => claimOf(id, key))
+    for (const claim of claims) this.#claimed.add(claim)
+    const release = () => {
+      for (const claim of claims) this.#claimed.delete(claim)
+    }
+    return { companions, release }
+  }
+}
+
+function claimOf(target: string, key: ObjectKey): string {
+  return `${target} ${key.id}`
+}

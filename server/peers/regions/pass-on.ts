@@ -1,0 +1,73 @@
+import { DecodeError } from '../../../core/errors.ts'
+import type { Clock, TimerHandle, Timers } from '../../../core/ports.ts'
+import type { Relayed, RelayRequest } from '../../../wire/frames.ts'
+import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
+import type { Outcome } from '../peer-link.ts'
+import type { Peers } from '../peers.ts'
+import { versionOfRelease03 } from '../protocol-versions.ts'
+import { receiversMax, requestFor } from './relay-protocol.ts'
+
+interface RelayParts {
+  readonly selfId: string
+  readonly peers: Pick<Peers, 'request' | 'versionOf'>
+  readonly clock: Clock
+  readonly timers: Timers
+}
+
+const timeoutMsMax = 120_000
+/** While a client waits, the rest of the receivers get at least this long after a majority has stored the object. */
+const stragglerMsMin = 50
+
+/**
+ * Serves a relay request: passes the object to each receiver, this node through `handleHere`. The relay keeps no hints
+ * and does not retry, so the sender alone stays responsible for the write.
+ *
+ * Errors: DecodeError for an impossible list of receivers.
+ */
+export function passOn(
+  { selfId, peers, clock, timers }: RelayParts,
+  request: RelayRequest,
+  origin: RequestOrigin,
+  handleHere: RequestHandler
+): Promise<Relayed> {
+  const { bucket, key, object, synced, receivers } = request
+  checkReceivers(request, selfId)
+  // A peer check treats the vote of the node that the object came from differently.
+  const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
+  const timeoutMs = Math.min(request.timeoutMs, timeoutMsMax)
+  const startedMs = clock.monotonic()
+  const { promise, resolve } = Promise.withResolvers<Relayed>()
+  const tally = { stored: 0, acknowledged: 0, answered: 0 }
+  let timer: TimerHandle | null = null
+  const answer = () => {
+    if (timer !== null) timers.clear(timer)
+    resolve({ kind: 'relayed', stored: tally.stored })
+  }
+  const count = (index: number, outcome: Outcome | null) => {
+    // The sender must hear of quarantined versions, so it has to ask that receiver itself.
+    if (outcome?.kind === 'acknowledged' && outcome.quarantined.length === 0) {
+      tally.stored |= 1 << index
+      tally.acknowledged++
+    }
+    if (++tally.answered === receivers.length) answer()
+    else if (request.awaited && 2 * tally.acknowledged > receivers.length) {
+      timer ??= timers.set(answer, Math.max(stragglerMsMin, clock.monotonic() - startedMs))
+    }
+  }
+  receivers.forEach((receiver, index) => {
+    const { node } = receiver
+    const body = requestFor(receiver, write)
+    const done = (outcome: Outcome) => count(index, outcome)
+    if (node === selfId) handleHere(body, origin, done)
+    else if (peers.versionOf(node) < versionOfRelease03) count(index, null)
+    else peers.request(node, origin.channel, body, timeoutMs, done, { cause: 'relay' })
+  })
+  return promise
+}
+
+function checkReceivers({ receivers }: RelayRequest, selfId: string): void {
+  const nodes = new Set(receivers.map(({ node }) => node))
+  if (receivers.length <= receiversMax && nodes.size === receivers.length && nodes.has(selfId))
+    return
+  throw new DecodeError(`a relay needs up to ${receiversMax} distinct receivers, itself among them`)
+}

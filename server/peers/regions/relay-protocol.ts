@@ -1,0 +1,16 @@
+import type { Receiver, ReplicateRequest, Request } from '../../../wire/frames.ts'
+
+/** A relay's response has one bit for each receiver. */
+export const receiversMax = 31
+
+/** The receiver that stores an object in its own row. */
+export function replicaReceiver(node: string): Receiver {
+  return { node, hintFor: '' }
+}
+
+/** The request that makes one receiver store the object. */
+export function requestFor({ hintFor }: Receiver, write: ReplicateRequest): Request {
+  if (hintFor === '') return write
+  const { bucket, key, object } = write
+  return { kind: 'storeHint', bucket, key, object, target: hintFor }
+}

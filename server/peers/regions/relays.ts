@@ -1,0 +1,210 @@
+import { noBytes } from '../../../core/bytes.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import type { Channel, Clock, Timers } from '../../../core/ports.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import type { Receiver, ReplicateRequest, Request } from '../../../wire/frames.ts'
+import type { ClusterState } from '../../cluster/cluster-state.ts'
+import type { Outcome } from '../peer-link.ts'
+import type { Peers } from '../peers.ts'
+import { versionOfRelease03 } from '../protocol-versions.ts'
+import type { Cause } from '../traffic.ts'
+import { receiversMax, requestFor } from './relay-protocol.ts'
+
+interface RelaysOptions {
+  readonly selfId: string
+  readonly cluster: Pick<ClusterState, 'ring' | 'member' | 'isFar'>
+  readonly peers: Pick<Peers, 'request' | 'isUp' | 'isStopping' | 'commonVersion' | 'roundTripTo'>
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly batchMs: number
+}
+
+/** One object on its way to several nodes. */
+export interface Shipment {
+  readonly write: ReplicateRequest
+  readonly cause: Cause
+  readonly channel: Channel
+  /** Requests to other regions get at least `farTimeoutMsMin` and a round trip. */
+  readonly timeoutMs: number
+  /**
+   * How it crosses to other regions. `awaited`: at once, and a slow relay is bypassed, because a client waits.
+   * `prompt`: at once. `batched`: within `batchMs`, together with other objects.
+   */
+  readonly pace: 'awaited' | 'prompt' | 'batched'
+  /** Called once for each receiver, possibly before `send` returns. */
+  readonly onOutcome: (receiver: Receiver, outcome: Outcome) => void
+}
+
+/** The state of a shipment to one other region. */
+interface Crossing extends Shipment {
+  readonly ring: Ring
+  /** The receivers without an outcome. */
+  readonly open: Set<Receiver>
+}
+
+/** A client's short timeout must not turn every write into hints for the other regions. */
+const farTimeoutMsMin = 4000
+/** The time that a relay has for its region, beyond the round trip, before the next one is tried. */
+const takeOverMs = 500
+/** How long a relay that was too slow is chosen last. */
+const avoidMs = 5000
+
+const acknowledged: Outcome = { kind: 'acknowledged', quarantined: noBytes }
+const ringChanged: Outcome = {
+  kind: 'failure',
+  code: 'epoch',
+  message: 'the ring has changed',
+  details: ''
+}
+
+/**
+ * Sends objects to replicas and fallbacks. An object crosses to each other region once, to a *relay*: one of its
+ * receivers, which passes it on and reports which of them have stored it. The caller gets the same outcomes as from
+ * separate requests (docs/decisions/0034-relays.md).
+ */
+export class Relays {
+  readonly #options: RelaysOptions
+  #batchMs: number
+  /** Until when each slow relay is avoided, by the monotonic clock. */
+  readonly #avoided = new Map<string, number>()
+  #ranks: { readonly ring: Ring; readonly byId: ReadonlyMap<string, number> } | null = null
+
+  constructor(options: RelaysOptions) {
+    this.#options = options
+    this.#batchMs = options.batchMs
+  }
+
+  /** A node that is about to stop must not hold objects back. */
+  stopBatching(): void {
+    this.#batchMs = 0
+  }
+
+  send(receivers: readonly Receiver[], shipment: Shipment): void {
+    const { peers, cluster } = this.#options
+    const { write, channel, timeoutMs, onOutcome } = shipment
+    const { ring } = cluster
+    let far: Receiver[] | null = null
+    for (const receiver of receivers) {
+      if (cluster.isFar(receiver.node)) {
+        far ??= []
+        far.push(receiver)
+      } else {
+        const done = (outcome: Outcome) => onOutcome(receiver, outcome)
+        peers.request(
+          receiver.node,
+          channel,
+          requestFor(receiver, write),
+          timeoutMs,
+          done,
+          shipment
+        )
+      }
+    }
+    if (far === null) return
+    for (const group of Map.groupBy(far, ({ node }) => cluster.member(node)?.region).values()) {
+      this.#cross({ ...shipment, ring, open: new Set(group) }, group)
+    }
+  }
+
+  #cross(crossing: Crossing, receivers: readonly Receiver[]): void {
+    const relay = this.#chooseRelay(receivers)
+    if (relay === undefined) {
+      for (const receiver of receivers) this.#sendDirectly(crossing, receiver)
+    } else this.#sendThrough(crossing, relay, receivers)
+  }
+
+  #sendThrough(crossing: Crossing, relay: Receiver, receivers: readonly Receiver[]): void {
+    const { peers, timers, clock } = this.#options
+    const { bucket, key, object, synced } = crossing.write
+    const awaited = crossing.pace === 'awaited'
+    let isTakenOver = false
+    const takeOver = () => {
+      isTakenOver = true
+      this.#avoided.set(relay.node, clock.monotonic() + avoidMs)
+      this.#cross(
+        crossing,
+        receivers.filter((receiver) => receiver !== relay)
+      )
+    }
+    const lateMs = peers.roundTripTo(relay.node).boundMs + object.length / peerBytesPerMsMin
+    const timer = awaited ? timers.set(takeOver, lateMs + takeOverMs) : null
+    // The relay gives up on a silent receiver in time to answer for the others.
+    const timeoutMs = Math.ceil(Math.max(crossing.timeoutMs, farTimeoutMsMin) * 0.75)
+    const body = {
+      kind: 'relay',
+      bucket,
+      key,
+      object,
+      synced,
+      receivers,
+      timeoutMs,
+      awaited
+    } as const
+    this.#request(crossing, relay.node, body, (outcome) => {
+      if (timer !== null) timers.clear(timer)
+      if (outcome.kind !== 'relayed') {
+        report(crossing, relay, outcome)
+        return isTakenOver ? undefined : takeOver()
+      }
+      receivers.forEach((receiver, i) => {
+        if ((outcome.stored & (1 << i)) !== 0) report(crossing, receiver, acknowledged)
+        // A direct request brings the receiver's reason, or shows that only the relay could not reach it.
+        else if (receiver === relay || !isTakenOver) this.#sendDirectly(crossing, receiver)
+      })
+    })
+  }
+
+  #sendDirectly(crossing: Crossing, receiver: Receiver): void {
+    const body = requestFor(receiver, crossing.write)
+    this.#request(crossing, receiver.node, body, (outcome) => report(crossing, receiver, outcome))
+  }
+
+  /** Sends nothing on another ring, because the caller would add up acknowledgements of two epochs. */
+  #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
+    const { peers, cluster } = this.#options
+    const { channel, cause, pace } = crossing
+    if (cluster.ring !== crossing.ring) return done(ringChanged)
+    const lingerMs = pace === 'batched' ? this.#batchMs : 0
+    const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + lingerMs
+    peers.request(node, channel, body, timeoutMs, done, { cause, lingerMs })
+  }
+
+  #chooseRelay(receivers: readonly Receiver[]): Receiver | undefined {
+    const { peers, clock } = this.#options
+    if (receivers.length < 2 || receivers.length > receiversMax) return undefined
+    if (peers.commonVersion < versionOfRelease03) return undefined
+    const ranks = this.#rankMembers()
+    let best: Receiver | undefined
+    let bestRank = Number.POSITIVE_INFINITY
+    for (const receiver of receivers) {
+      const { node, hintFor } = receiver
+      if (!peers.isUp(node)) continue
+      const isAvoided = (this.#avoided.get(node) ?? 0) > clock.monotonic() || peers.isStopping(node)
+      const rank = (ranks.get(node) ?? 0) + (isAvoided || hintFor !== '' ? ranks.size : 0)
+      if (rank < bestRank) [best, bestRank] = [receiver, rank]
+    }
+    return best
+  }
+
+  /**
+   * The nth node of a region prefers the nth node of every other region, then the following ones. So its objects share
+   * few links, which makes the batches large, and all nodes relay equally much.
+   */
+  #rankMembers(): ReadonlyMap<string, number> {
+    const { cluster, selfId } = this.#options
+    const { ring } = cluster
+    if (this.#ranks?.ring === ring) return this.#ranks.byId
+    const regions = [...Map.groupBy(ring.memberIds, (id) => cluster.member(id)?.region).values()]
+    const own = Math.max(0, ...regions.map((ids) => ids.indexOf(selfId)))
+    const ranked = regions.flatMap((ids) =>
+      ids.map((id, i) => [id, (i + ids.length - (own % ids.length)) % ids.length] as const)
+    )
+    this.#ranks = { ring, byId: new Map(ranked) }
+    return this.#ranks.byId
+  }
+}
+
+/** The first outcome stands. A relay that was taken over may still answer. */
+function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: Outcome): void {
+  if (open.delete(receiver)) onOutcome(receiver, outcome)
+}

@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { noBytes } from '../../../../core/bytes.ts'
+import { DecodeError } from '../../../../core/errors.ts'
+import { buildRing } from '../../../../ring/ring.ts'
+import type { RequestOrigin } from '../../../../server/peers/peer-acceptor.ts'
+import type { Outcome } from '../../../../server/peers/peer-link.ts'
+import type { Peers } from '../../../../server/peers/peers.ts'
+import { passOn } from '../../../../server/peers/regions/pass-on.ts'
+import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
+import { Relays } from '../../../../server/peers/regions/relays.ts'
+import { RoundTrip } from '../../../../server/peers/round-trip.ts'
+import type { Request } from '../../../../wire/frames.ts'
+import { memberOf } from '../../../ring/arbitraries.ts'
+import { VirtualTime } from '../../../sim/world/virtual-time.ts'
+
+const object = { bucket: noBytes, key: noBytes, object: noBytes, synced: true }
+const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
+const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
+const receivers = ['us1', 'us2', 'us3'].map(replicaReceiver)
+
+/** Peers that record requests, which the test answers. */
+function scriptedPeers() {
+  const sent: { to: string; body: Request; answer: (outcome: Outcome) => void }[] = []
+  const request: Peers['request'] = (to, _channel, body, _timeoutMs, answer) => {
+    sent.push({ to, body, answer })
+  }
+  const shown = () => sent.map(({ to, body }) => `${body.kind} to ${to}`)
+  return { sent, request, shown }
+}
+
+describe('the sender', () => {
+  function send(commonVersion = 7) {
+    const script = scriptedPeers()
+    const members = ['eu1', 'us1', 'us2', 'us3'].map((id) =>
+      memberOf(id, { region: id.slice(0, 2) })
+    )
+    const ringOf = (n: number) => buildRing(members, { partitions: 4, replication: { n } })
+    const member = (id: string) => members.find((one) => one.id === id)
+    const cluster = { ring: ringOf(3), member, isFar: (id: string) => id !== 'eu1' }
+    const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }
+    const peers = { request: script.request, commonVersion, ...state }
+    const time = new VirtualTime()
+    const outcomes: string[] = []
+    const { clock, timers } = time
+    new Relays({ selfId: 'eu1', cluster, peers, clock, timers, batchMs: 0 }).send(receivers, {
+      write: { kind: 'replicate', ...object, sender: '' },
+      cause: 'write',
+      channel: 'small',
+      timeoutMs: 5000,
+      pace: 'awaited',
+      onOutcome: ({ node }, { kind }) => outcomes.push(`${node} ${kind}`)
+    })
+    const changeRing = () => Object.assign(cluster, { ring: ringOf(2) })
+    return { ...script, outcomes, time, changeRing }
+  }
+
+  it('tries one replica after another, and reports each once', async () => {
+    const { sent, shown, outcomes, time } = send()
+    await time.advance(1000)
+    assert.deepEqual(shown(), ['relay to us1', 'relay to us2', 'replicate to us3'])
+    sent[1]?.answer({ kind: 'relayed', stored: 0b11 })
+    sent[0]?.answer({ kind: 'relayed', stored: 0b111 })
+    sent[2]?.answer(lost)
+    assert.deepEqual(outcomes, ['us2 acknowledged', 'us3 acknowledged', 'us1 acknowledged'])
+  })
+
+  it('sends nothing further once the ring has changed', () => {
+    const { sent, shown, outcomes, changeRing } = send()
+    changeRing()
+    sent[0]?.answer(lost)
+    assert.deepEqual(shown(), ['relay to us1'])
+    assert.deepEqual(outcomes, ['us1 noResponse', 'us2 failure', 'us3 failure'])
+  })
+
+  it('uses no relay while a member runs an older release', () => {
+    assert.deepEqual(send(6).shown(), ['replicate to us1', 'replicate to us2', 'replicate to us3'])
+  })
+})
+
+describe('the relay', () => {
+  const origin: RequestOrigin = {
+    nodeId: 'eu1',
+    epoch: '',
+    version: 7,
+    channel: 'small',
+    connection: {}
+  }
+
+  function relay(to = receivers, versionOf = (_id: string) => 7) {
+    const script = scriptedPeers()
+    const { clock, timers } = new VirtualTime()
+    const parts = { selfId: 'us1', peers: { request: script.request, versionOf }, clock, timers }
+    const request = {
+      kind: 'relay',
+      ...object,
+      receivers: to,
+      timeoutMs: 1000,
+      awaited: false
+    } as const
+    const response = passOn(parts, request, origin, (_request, _origin, respond) =>
+      respond(acknowledged)
+    )
+    return { ...script, response }
+  }
+
+  it('names the node that the object came from, and asks for a sync if that node did', () => {
+    const expected = { kind: 'replicate', ...object, sender: 'eu1' }
+    assert.deepEqual(
+      relay().sent.map(({ body }) => body),
+      [expected, expected]
+    )
+  })
+
+  it('leaves a receiver that has quarantined a version to the sender', async () => {
+    const { sent, response } = relay()
+    sent[0]?.answer({ kind: 'acknowledged', quarantined: Buffer.alloc(15) })
+    sent[1]?.answer(acknowledged)
+    assert.equal((await response).stored, 0b101)
+  })
+
+  it('leaves a receiver of an older release to the sender', async () => {
+    const { shown, response } = relay(receivers, () => 6)
+    assert.deepEqual([shown(), (await response).stored], [[], 0b001])
+  })
+
+  it('refuses lists of receivers that no sender makes', () => {
+    const many = Array.from({ length: 32 }, (_, i) => replicaReceiver(`us${i}`))
+    for (const list of [[], receivers.slice(1), [...receivers, ...receivers], many]) {
+      assert.throws(() => relay(list), DecodeError)
+    }
+  })
+})
