@@ -13,7 +13,10 @@ import { readOnlyYaml, type YamlNode } from './yaml-document.ts'
 const compose = readOnlyYaml('docker-compose.yml')
 const services = compose.at('services')
 const nodeNames = services.keys.filter((name) => name.startsWith('n'))
-const otherNames = services.keys.filter((name) => ![...nodeNames, 'extra'].includes(name))
+const regionalNames = services.keys.filter((name) => /^(eu|us)\d$/.test(name))
+const otherNames = services.keys.filter(
+  (name) => ![...nodeNames, ...regionalNames, 'extra'].includes(name)
+)
 const firstPort = 8801
 const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 
@@ -50,6 +53,24 @@ test('extra nodes start on demand, can be scaled and join by themselves', () => 
   }
   assert.equal(configOf('extra').cluster.autoJoin, true)
   assert.deepEqual(configOf('extra').seeds, configOf('n1').seeds)
+})
+
+test('the profile regions is a separate cluster with three copies in each of two regions', () => {
+  assert.equal(regionalNames.length, 6)
+  for (const name of regionalNames) {
+    const { node, cluster, replication, seeds } = configOf(name)
+    assert.deepEqual(services.at(name, 'profiles').texts, ['regions'])
+    assert.deepEqual([node.id, node.region], [name, name.slice(0, 2)])
+    assert.deepEqual({ ...replication.regions }, { eu: 3, us: 3 })
+    assert.deepEqual([replication.r, replication.w], ['local_quorum', 'local_quorum'])
+    assert.deepEqual([cluster.expectedNodes, seeds], [6, ['eu1:9801', 'us1:9801']])
+    assert.notEqual(cluster.name, configOf('n1').cluster.name)
+    assert.deepEqual(services.at(name, 'volumes').texts, [`${name}:${node.data}`])
+    assert.ok(compose.at('volumes').keys.includes(name))
+  }
+  const ports = [...nodeNames, ...regionalNames].flatMap((name) => services.at(name, 'ports').texts)
+  assert.equal(new Set(ports).size, ports.length)
+  assert.ok(ports.every((port) => port.startsWith(publish)))
 })
 
 test('an extra node keeps its id if its container is recreated', (t) => {

@@ -34,6 +34,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'cp -r', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },
+  { page: 'docs/how-to/run-in-several-regions.md', command: 'docker', why: container },
+  { page: 'docs/how-to/run-in-several-regions.md', command: 'curl', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }
