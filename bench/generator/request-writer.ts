@@ -1,4 +1,5 @@
 import { randomFillSync } from 'node:crypto'
+import { tokenFromEnvironment } from '../../client/index.ts'
 import { createRandom, keyName } from './keys.ts'
 
 /** Builds the requests of one connection. It reuses its buffers, so a request is valid only until the next call. */
@@ -11,7 +12,7 @@ export class RequestWriter {
 
   constructor(host: string, bucket: string, valueBytes: number, seed: number) {
     const path = `/kv/${encodeURIComponent(bucket)}/`
-    const target = `${path}${keyName(0)} HTTP/1.1\r\nHost: ${host}\r\n`
+    const target = `${path}${keyName(0)} HTTP/1.1\r\nHost: ${host}\r\n${authorization()}`
     const head = `PUT ${target}Content-Type: application/octet-stream\r\nContent-Length: ${valueBytes}\r\n\r\n`
     // LevelDB compresses its blocks, so a value of zeros would cost it almost nothing.
     const random = createRandom(seed)
@@ -46,4 +47,10 @@ export class RequestWriter {
       this.#put.subarray(this.#valueAt)
     ])
   }
+}
+
+function authorization(): string {
+  const token = tokenFromEnvironment()
+  if (token === null) return ''
+  return `Authorization: Bearer ${typeof token === 'string' ? token : token()}\r\n`
 }

@@ -4,13 +4,13 @@ import { accessOfRoute, type RouteAccess } from '../../../api/roles.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { checkAllBuckets, checkGrant, type Grant } from '../../../ring/access/grant.ts'
 import { type App, callOf, type HttpContext } from '../response.ts'
-import { isRejection } from './authenticator.ts'
+import { type Authenticator, isRejection } from './authenticator.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {
     /** What the sender may do. Not set on routes that need no token. */
     grant: Grant
-    /** Further fields for the audit line. Set on administrative actions. */
+    /** Further fields for the audit line, without secrets. Set on administrative actions. */
     audited: object
   }
   interface FastifyContextConfig {
@@ -35,8 +35,7 @@ export function guardRoutes(app: App, { node, authenticator, audit }: HttpContex
   app.addHook('onRequest', (request, reply, done) => {
     const { role, buckets } = request.routeOptions.config.access ?? unknownRoute
     if (role === 'none') return done()
-    const grant = authenticator.identify(request.raw)
-    if (isRejection(grant)) return done(new AnnealError(grant.code, grant.message))
+    const grant = grantOf(authenticator, request)
     checkGrant(grant, role, buckets === 'path' ? bucketOf(request) : undefined)
     if (buckets === 'all') checkAllBuckets(grant)
     request.grant = grant
@@ -46,6 +45,17 @@ export function guardRoutes(app: App, { node, authenticator, audit }: HttpContex
     }
     done()
   })
+  // Otherwise a thief could hold a body back, and have it applied after the revocation.
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (request.body !== undefined) grantOf(authenticator, request)
+    done()
+  })
+}
+
+function grantOf(authenticator: Authenticator, { raw }: FastifyRequest): Grant {
+  const identity = authenticator.identify(raw)
+  if (isRejection(identity)) throw new AnnealError(identity.code, identity.message)
+  return identity
 }
 
 /** `GET /kv/batch` has its bucket in the path, but not as a parameter. */

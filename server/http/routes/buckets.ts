@@ -39,6 +39,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
       r: quorumOf(r) ?? null,
       w: quorumOf(w) ?? null
     }
+    Object.assign(request.audited, { subject: properties })
     await checkStillWanted(node, request.raw)
     const isDefault = isDeepStrictEqual(properties, defaultProperties)
     await changeBucket(node, bucket, isDefault ? null : properties)

@@ -1,4 +1,5 @@
 import fastifySwagger from '@fastify/swagger'
+import { problems } from '../../../api/common.ts'
 import { withReplicas } from '../../../api/data.ts'
 import { replicaCount } from '../../../ring/replication.ts'
 import type { Node } from '../../node/node.ts'
@@ -23,6 +24,14 @@ const token = {
 /** `/openapi.json`: describes the routes that are registered after this call. */
 export async function registerOpenApi(app: App, node: Node): Promise<void> {
   const version = node.release
+  // Any route may refuse a malformed request, and parses a body even if it takes none.
+  app.addHook('onRoute', (route) => {
+    const hasBody = route.method !== 'GET' && route.method !== 'HEAD'
+    const malformed = hasBody
+      ? problems('bad_request', 'bad_parameter', 'bad_key', 'bad_body', 'value_too_large')
+      : problems('bad_request', 'bad_parameter', 'bad_key')
+    route.schema = { ...route.schema, response: Object.assign(malformed, route.schema?.response) }
+  })
   await app.register(fastifySwagger, {
     openapi: {
       openapi: '3.1.0',

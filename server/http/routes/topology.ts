@@ -41,9 +41,10 @@ const cancel = operation(
 export function registerTopologyRoutes(app: App, { topology }: Node): void {
   app.get('/admin/topology', { schema: show }, () => topology.status())
 
-  app.post('/admin/topology/stage', { schema: stage }, async (request) => ({
-    staged: await topology.stage(request.body)
-  }))
+  app.post('/admin/topology/stage', { schema: stage }, async (request) => {
+    Object.assign(request.audited, { subject: request.body })
+    return { staged: await topology.stage(request.body) }
+  })
 
   app.delete('/admin/topology/stage', { schema: discard }, async () => {
     await topology.discard()

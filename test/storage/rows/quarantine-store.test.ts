@@ -21,6 +21,8 @@ test('a quarantine is listed in whole pages, however large the values in it are'
   const rest = (await quarantine.list(20, first.at(-1))).map(idOf)
   assert.deepEqual([...first, ...rest], [...new Set([...first, ...rest])].sort())
   assert.equal(rest.length, 10)
+  const wanted = await quarantine.list(3, '', ({ id }) => rest.includes(id))
+  assert.deepEqual(wanted.map(idOf), rest.slice(0, 3))
 })
 
 test('a damaged entry is deleted and no longer counted', async () => {

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
+import { request } from 'node:http'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { ClusterProcess } from '../../../support/cluster-process.ts'
@@ -138,6 +140,16 @@ test('an event stream ends when its token is revoked or expires', async () => {
     const refused = await ask(node, token, 'GET /kv/b/k')
     assert.match(refused.text, expiresInSeconds ? /has expired/ : /was revoked/)
   }
+})
+
+test('a body that arrives after the revocation is not applied', async () => {
+  const token = await createToken(node, 'thief', { role: 'admin' })
+  const headers = { ...bearer(token), Expect: '100-continue' }
+  const held = request(`${node.url}/admin/tokens`, { method: 'POST', headers, agent: false })
+  await once(held, 'continue')
+  await ask(node, rootToken, 'DELETE /admin/tokens/thief')
+  const [answer] = await once(held.end('{"name":"back-door"}'), 'response')
+  assert.equal(answer.resume().statusCode, 401)
 })
 
 test('the command line creates, lists and revokes tokens', async () => {
