@@ -23,6 +23,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   quarantine: async () => (await import('./quarantine.ts')).registerQuarantine,
   token: async () => (await import('./token.ts')).registerToken,
   cert: async () => (await import('./cert/cert.ts')).registerCert,
+  backup: async () => (await import('./backup/backup.ts')).registerBackup,
   doctor: async () => (await import('./doctor/doctor.ts')).registerDoctor,
   completion: async () => (await import('./completion/completion.ts')).registerCompletion,
   bench: async () => (await import('./bench/bench.ts')).registerBench

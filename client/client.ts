@@ -11,6 +11,7 @@ import type {
   RingStatus,
   TreeStatus
 } from './admin-types.ts'
+import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import { DataClient } from './data-client.ts'
 import type { Call } from './http-caller.ts'
 import { callLimits, jsonBody, segment, withQuery } from './requests.ts'
@@ -152,6 +153,39 @@ export class AnnealClient extends DataClient {
   async cancelChange(): Promise<number | null> {
     const answer = await this.caller.call({ method: 'POST', path: '/admin/topology/cancel' })
     return answer.json<{ readonly layout: number | null }>('layout').layout
+  }
+
+  /** Starts a backup, a check or a restore on one node. Only that node knows the job. */
+  async startBackupJob<Action extends keyof BackupRequests>(
+    action: Action,
+    request: BackupRequests[Action]
+  ): Promise<BackupJob> {
+    const path = action === 'create' ? '/admin/backups' : `/admin/backups/${action}`
+    const answer = await this.caller.call({ method: 'POST', path, ...jsonBody(request) })
+    return answer.json<BackupJob>('id', 'state')
+  }
+
+  async backupJob(id: string): Promise<BackupJob> {
+    const path = `/admin/backups/${encodeURIComponent(id)}`
+    return (await this.caller.call({ method: 'GET', path })).json<BackupJob>('id', 'state')
+  }
+
+  /** The recent jobs of the node, oldest first. */
+  async backupJobs(): Promise<readonly BackupJob[]> {
+    const answer = await this.caller.call({ method: 'GET', path: '/admin/backups' })
+    return answer.json<{ readonly jobs: readonly BackupJob[] }>('jobs').jobs
+  }
+
+  /** Asks a job to stop. Its state changes when it has. */
+  async cancelBackupJob(id: string): Promise<BackupJob> {
+    const path = `/admin/backups/${encodeURIComponent(id)}`
+    return (await this.caller.call({ method: 'DELETE', path })).json<BackupJob>('id', 'state')
+  }
+
+  async listBackups(access: BackupAccess = {}): Promise<BackupListing> {
+    const call = { path: '/admin/backups/list', isRead: true, serverTimeoutMs: 120_000 }
+    const answer = await this.caller.call({ method: 'POST', ...call, ...jsonBody(access) })
+    return answer.json<BackupListing>('backups', 'problems')
   }
 
   /** Starts a repair on the node and returns its id. */

@@ -1,4 +1,5 @@
 export type * from './admin-types.ts'
+export type * from './backup-types.ts'
 export { AnnealClient } from './client.ts'
 export { AnnealClientError, type Problem } from './client-error.ts'
 export type { AnnealClientOptions } from './data-client.ts'

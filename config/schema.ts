@@ -2,11 +2,14 @@ import { keyBytesCeiling, membersMax, siblingsCeiling, valueBytesCeiling } from 
 import {
   address,
   addressList,
+  backupKey,
+  backupTarget,
   bytes,
   durationMs,
   flag,
   fraction,
   integer,
+  keepRule,
   listenAddress,
   name,
   nameOrEmpty,
@@ -18,7 +21,8 @@ import {
   type SettingDefinition,
   secret,
   setting,
-  text
+  text,
+  timeOfDay
 } from './setting-kinds.ts'
 
 const kibi = 1024
@@ -180,6 +184,20 @@ export const configSchema = {
       24 * hourMs,
       'A tombstone is collected only after this age, and once every replica is proven to have it.'
     )
+  },
+  backup: {
+    target: optional(
+      backupTarget,
+      'Turns on scheduled backups to this target. Of the nodes with this setting, one runs each backup.'
+    ),
+    intervalMs: setting(
+      durationMs(1000),
+      24 * hourMs,
+      'The time between two scheduled backups. The alert expects a backup this often.'
+    ),
+    at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
+    keep: optional(keepRule, 'The backups that a scheduled backup keeps. Default: all.'),
+    key: optional(backupKey, 'Encrypts backups, unless the command gives another key.')
   },
   limits: {
     maxValueBytes: setting(bytes(1, valueBytesCeiling), mebi, 'The largest value.'),

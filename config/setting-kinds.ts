@@ -1,3 +1,4 @@
+import { keepPattern, keepWords } from '../backup/create/keep-rule.ts'
 import { replicasMax } from '../core/limits.ts'
 import { type QuorumSpec, quorumNames } from '../ring/bucket-record.ts'
 import { byteSizePattern, formatByteSize } from './byte-size.ts'
@@ -80,6 +81,19 @@ export const addressList: ValueType<readonly string[]> = {
   allowed: 'a list of host:port (comma-separated in variables and flags)',
   jsonSchema: { type: 'array', items: address.jsonSchema, maxItems: 1024 }
 }
+
+export const backupTarget = string('an absolute path or s3://bucket/prefix', {
+  pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
+})
+export const backupKey: ValueType<string> = {
+  ...secret,
+  allowed: 'a random text of at least 32 characters',
+  jsonSchema: { ...secret.jsonSchema, minLength: 32 }
+}
+export const keepRule = string(keepWords, { pattern: keepPattern })
+export const timeOfDay = string('hours and minutes, such as "02:30"', {
+  pattern: '^([01][0-9]|2[0-3]):[0-5][0-9]$'
+})
 
 export const flag: ValueType<boolean> = {
   kind: 'boolean',

@@ -19,6 +19,7 @@ export const errorStatus = {
   precondition_failed: 412,
   value_too_large: 413,
   expectation_failed: 417,
+  backup_failed: 424,
   headers_too_large: 431,
   internal: 500,
   overloaded: 503,

@@ -23,6 +23,7 @@ const ingredients = [
     'storage',
     'proto',
     'repair',
+    'backup',
     'server',
     'dashboard',
     'bench',

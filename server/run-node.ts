@@ -61,6 +61,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       random: systemRandom,
       directoryMark: lock.mark,
       release: packageVersion,
+      environment: process.env,
       readDisk: () => readDisk(data),
       usage: usageProbe(data),
       eventLoopDelayMs: watchEventLoop()

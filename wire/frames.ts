@@ -35,6 +35,8 @@ export type Request =
   | ExchangeTokensRequest
   | Body<'askProgress'>
   | Body<'compareLeaves'>
+  | SourceRequest
+  | Body<'tellBackupTimes'>
 
 export type Response =
   | Pong
@@ -54,6 +56,8 @@ export type Response =
   | Body<'load'>
   | Progress
   | Body<'leavesCompared'>
+  | SourceResponse
+  | BackupTimes
   | Body<'bucketsFetched', { buckets: BucketTable }>
   | Body<'tokensExchanged', { tokens: readonly TokenRecord[] }>
   | Failure
@@ -99,6 +103,10 @@ export type NodeStatusReply = Body<'nodeStatus'>
 export type ShareHistory = Body<'shareHistory'>
 export type HistoryShared = Body<'historyShared'>
 export type Progress = Body<'progress'>
+export type SourceRequest = Body<'sumLeaves'> | Body<'readLeaves'> | Body<'listHints'>
+export type SourceResponse = Body<'leavesSummed'> | LeavesRead | Body<'hintsListed'>
+export type LeavesRead = Body<'leavesRead'>
+export type BackupTimes = Body<'backupTimes'>
 export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
 
 export type Receiver = Plain<schema.Relay_Receiver>

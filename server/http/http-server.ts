@@ -27,6 +27,7 @@ import { RequestMetrics } from './request-metrics.ts'
 import { validateRequests } from './request-validator.ts'
 import { type App, callOf, type HttpContext } from './response.ts'
 import { registerAdminRoutes } from './routes/admin.ts'
+import { registerBackupRoutes } from './routes/backups.ts'
 import { registerBatchRoute } from './routes/batch.ts'
 import { registerBucketRoutes } from './routes/buckets.ts'
 import { registerHealthRoutes } from './routes/health.ts'
@@ -175,6 +176,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   registerTopologyRoutes(app, node)
   registerQuarantineRoutes(app, node)
   registerRepairRoutes(app, node)
+  registerBackupRoutes(app, node)
   registerHintAndTreeRoutes(app, node)
   registerHealthRoutes(app, node)
 }

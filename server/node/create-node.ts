@@ -1,5 +1,6 @@
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
+import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
@@ -11,6 +12,7 @@ import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.
 import { topologyMetrics } from './metrics/topology-metrics.ts'
 import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
+import { openBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
 import { openHints } from './open-hints.ts'
 import { openHistory, openOverview } from './open-overview.ts'
@@ -21,6 +23,7 @@ import { PeerService } from './peer-service.ts'
 import { QuarantineAdmin } from './quarantine-admin.ts'
 
 const metricTables = [
+  backupMetrics,
   storageMetrics,
   peerMetrics,
   trafficMetrics,
@@ -80,8 +83,11 @@ async function assemble(core: NodeCore): Promise<Node> {
     quarantine: new QuarantineAdmin({ ...core, ...replica, ...requests })
   }
   const running = Object.assign(new NodeLifecycle(parts), parts)
-  const node = Object.assign(running, { overview: openOverview(running) })
-  node.services.push(node.overview)
+  const node = Object.assign(running, {
+    overview: openOverview(running),
+    backup: openBackup(running)
+  })
+  node.services.push(node.overview, node.backup)
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node

@@ -32,6 +32,8 @@ export interface NodePorts {
   readonly usage?: UsageProbe
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
+  /** Has the credentials for backups to S3. */
+  readonly environment?: Readonly<Record<string, string | undefined>>
   /** Lets the simulator reach the size limit of a causal context in a short life. */
   readonly contextEntriesMax?: number
   /** Called when the storage has failed and the node must stop. */

@@ -1,3 +1,4 @@
+import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { History } from '../../overview/history/history.ts'
 import type { OverviewService } from '../../overview/overview-service.ts'
@@ -11,7 +12,8 @@ import type { Replica } from './open-replica.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
 
 /** One running node. Production and the simulator both build it with `createNode`. */
-export type Node = NodeParts & NodeLifecycle & { readonly overview: OverviewService }
+export type Node = NodeParts &
+  NodeLifecycle & { readonly overview: OverviewService; readonly backup: NodeBackup }
 
 interface NodeParts extends Readonly<NodeCore> {
   readonly replica: Replica
@@ -42,7 +44,7 @@ export class NodeLifecycle {
   #announceTimer: TimerHandle | null = null
   #isStopping = false
   /** Work that needs the whole node, and starts and stops with it. */
-  readonly services: { start(): void; stop(): void }[] = []
+  readonly services: { start(): void; stop(): Promise<void> | void }[] = []
 
   constructor(parts: NodeParts) {
     this.id = parts.selfId
@@ -74,9 +76,10 @@ export class NodeLifecycle {
     const { timers, disk, repair, peers, store } = this.#parts
     this.#isStopping = true
     if (this.#announceTimer !== null) timers.clear(this.#announceTimer)
-    for (const service of this.services) service.stop()
+    // A backup may be waiting for the budget, which ends with repair.
+    const stopped = this.services.map((service) => service.stop())
     disk?.close()
-    await repair.stop()
+    await Promise.all([repair.stop(), ...stopped])
     await peers.close()
     await store.close()
   }

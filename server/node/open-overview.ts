@@ -27,7 +27,7 @@ export function openHistory(core: NodeCore): History {
 }
 
 /** Connects the overview to a node. */
-export function openOverview(node: Omit<Node, 'overview'>): OverviewService {
+export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewService {
   const { cluster, peers, config, clock, selfId } = node
   const own = new OwnStatus(node)
   const view: OverviewSources['view'] = (answers) => ({

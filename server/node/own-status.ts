@@ -12,12 +12,12 @@ const startMs = 5000
 
 /** Reads what this node tells its peers about itself. */
 export class OwnStatus {
-  readonly #node: Omit<Node, 'overview'>
+  readonly #node: Omit<Node, 'overview' | 'backup'>
   readonly #repairs: OwnRepairs
   readonly #startedMs: number
   #usage = { dataBytes: 0, memoryBytes: 0, openFiles: 0, openFilesMax: 0 }
 
-  constructor(node: Omit<Node, 'overview'>) {
+  constructor(node: Omit<Node, 'overview' | 'backup'>) {
     this.#node = node
     this.#repairs = new OwnRepairs(node.repair.service, node.clock)
     this.#startedMs = node.clock.now()

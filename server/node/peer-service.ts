@@ -24,6 +24,7 @@ type Respond = (response: Response) => void
 type DataRequest = Exclude<
   Request,
   | { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'exchangeTokens' | 'survey' | 'antiEntropy' }
+  | { kind: 'tellBackupTimes' }
   | OverviewRequest
 >
 
@@ -45,6 +46,7 @@ export class PeerService implements PeerHandler {
     this.#node.handoff.delivery.cameUp(id)
     service.cameUp(id)
     this.#node.overview.cameUp(id)
+    this.#node.backup.schedule.greet(id)
   }
 
   readonly condition = (): NodeCondition => {
@@ -103,6 +105,8 @@ export class PeerService implements PeerHandler {
     }
     if (request.kind === 'exchangeTokens') return this.#exchangeTokens(request, origin, respond)
     if (request.kind === 'survey') return respond(surveyOf(this.#node))
+    if (request.kind === 'tellBackupTimes')
+      return respond(this.#node.backup.schedule.answer(request))
     // A peer with another ring may choose other replicas for a key: a write that {A, B}
     // acknowledged could then be read from {C, D}.
     if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
@@ -158,6 +162,10 @@ export class PeerService implements PeerHandler {
         return replica.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':
         return requests.keyScan.answer(request, origin.nodeId)
+      case 'sumLeaves':
+      case 'readLeaves':
+      case 'listHints':
+        return this.#node.backup.leaves.answer(request, origin.nodeId)
       case 'askProgress':
         return repair.topology.progress(request.wantsSizes)
       case 'compareLeaves':

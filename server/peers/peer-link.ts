@@ -306,6 +306,10 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'fetchBuckets',
   'exchangeTokens',
   'askProgress',
+  'sumLeaves',
+  'readLeaves',
+  'listHints',
+  'tellBackupTimes',
   'compareLeaves'
 ])
 

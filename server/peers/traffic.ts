@@ -15,6 +15,9 @@ const causes = {
   report: 'watermark',
   gossip: 'metadata',
   fetchBuckets: 'metadata',
+  sumLeaves: 'backup',
+  readLeaves: 'backup',
+  listHints: 'backup',
   askProgress: 'topology',
   compareLeaves: 'topology'
 } as const satisfies Partial<Record<Request['kind'], string>>

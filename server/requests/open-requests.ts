@@ -9,6 +9,7 @@ import { inspectKey } from './key-inspection.ts'
 import { KeyScan } from './list/key-scan.ts'
 import { resolveQuorum } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
+import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
 
@@ -44,6 +45,7 @@ export function openRequests(parts: RequestParts) {
         return [{ replicas, needed: spec }]
       return resolveQuorum(context, name, spec, partition, replicas, region)
     },
+    hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
     shortage: () => memberShortage(context)
   }
 }

@@ -63,6 +63,9 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('get', 'shop', 'tea')
   await assertAsDocumented('get', 'shop', 'nothing')
   await assertAsDocumented('key', 'shop', 'tea')
+  await assertAsDocumented('backup create', `${cluster.directory}/backups`)
+  await assertAsDocumented('backup list', `${cluster.directory}/backups`)
+  await assertAsDocumented('backup cancel')
   await assertAsDocumented('delete', 'shop', 'tea')
   for (const value of ['one', 'two']) {
     const body = { method: 'PUT', body: value }

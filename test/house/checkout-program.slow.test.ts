@@ -29,6 +29,7 @@ before(() => {
     'api',
     'overview',
     'tls',
+    'backup',
     'storage',
     'proto',
     'repair',

@@ -24,6 +24,7 @@ const layers = [
   ['overview'],
   ['api', 'tls'],
   ['config'],
+  ['backup'],
   ['wire'],
   ['repair'],
   ['storage', 'ring'],

@@ -27,6 +27,7 @@ const plain = { noNullPrototype: true } as const
 const meta = fc.array(fc.tuple(text, text), { maxLength: 4 })
 const kind = <Kind extends string>(name: Kind) => fc.constant(name)
 
+const backupTimes = { latestMs: uint64, scheduledMs: uint64, hasSchedule: bool, isRunning: bool }
 const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
 
 /** The bodies of reads and writes. */
@@ -229,6 +230,26 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('survey') }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
+  fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
+  fc.record({ kind: kind('leavesSummed'), sums: bytes }, plain),
+  fc.record({ kind: kind('readLeaves'), partition: uint32, leaves: fc.array(uint32) }, plain),
+  fc.record(
+    {
+      kind: kind('leavesRead'),
+      sizes: fc.array(uint32),
+      rows: bytes,
+      sums: bytes,
+      damaged: fc.array(uint32)
+    },
+    plain
+  ),
+  fc.record({ kind: kind('listHints'), partition: uint32, target: text, from: bytes }, plain),
+  fc.record(
+    { kind: kind('hintsListed'), keys: fc.array(bytes, { maxLength: 4 }), next: bytes },
+    plain
+  ),
+  fc.record({ kind: kind('tellBackupTimes'), ...backupTimes }, plain),
+  fc.record({ kind: kind('backupTimes'), ...backupTimes }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record({ kind: kind('fetchBuckets'), groupDigests: bytes, from: uint32 }, plain),
   fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain),

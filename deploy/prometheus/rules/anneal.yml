@@ -191,3 +191,13 @@ groups:
           summary: 'a change of the members is stuck in the phase {{ $labels.phase }}'
           description: 'No row has moved and no partition has finished for 10 minutes or more. "anneal node status" names the node that the change waits for.'
           runbook: docs/how-to/alerts.md#annealchangestuck
+
+      - alert: AnnealBackupOld
+        expr: min by (job) (anneal_backup_age_seconds) > 1.5 * min by (job) (anneal_backup_interval_seconds)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the cluster has no recent backup'
+          description: 'A backup is overdue by half of backup.intervalMs or more. Newer writes would be lost with the cluster.'
+          runbook: docs/how-to/alerts.md#annealbackupold

@@ -330,3 +330,24 @@ tests:
       - { eval_time: 85m, alertname: AnnealChangeStuck, exp_alerts: [] }
       - { eval_time: 118m, alertname: AnnealChangeStuck, exp_alerts: [] }
       - { eval_time: 160m, alertname: AnnealChangeStuck, exp_alerts: [] }
+
+  - name: backups stop, and one node has missed the latest
+    interval: 1m
+    input_series:
+      - series: 'anneal_backup_age_seconds{job="anneal", instance="a"}'
+        values: '0+60x120 0+60x10'
+      - series: 'anneal_backup_age_seconds{job="anneal", instance="b"}'
+        values: '90000+60x131'
+      - series: 'anneal_backup_interval_seconds{job="anneal", instance="a"}'
+        values: '3600x131'
+    alert_rule_test:
+      - { eval_time: 85m, alertname: AnnealBackupOld, exp_alerts: [] }
+      - eval_time: 115m
+        alertname: AnnealBackupOld
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal }
+            exp_annotations:
+              summary: 'the cluster has no recent backup'
+              description: 'A backup is overdue by half of backup.intervalMs or more. Newer writes would be lost with the cluster.'
+              runbook: docs/how-to/alerts.md#annealbackupold
+      - { eval_time: 130m, alertname: AnnealBackupOld, exp_alerts: [] }

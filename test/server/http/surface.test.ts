@@ -108,12 +108,15 @@ interface Operation {
 }
 
 const apiCalls = [
+  'delete /admin/backups/{id}',
   'delete /admin/quarantine/{id}',
   'delete /admin/repair/{id}',
   'delete /admin/tokens/{name}',
   'delete /admin/topology/stage',
   'delete /buckets/{bucket}',
   'delete /kv/{bucket}/{key}',
+  'get /admin/backups',
+  'get /admin/backups/{id}',
   'get /admin/events',
   'get /admin/hints',
   'get /admin/keys/{bucket}/{key}',
@@ -137,6 +140,10 @@ const apiCalls = [
   'get /metrics',
   'get /readyz',
   'head /kv/{bucket}/{key}',
+  'post /admin/backups',
+  'post /admin/backups/list',
+  'post /admin/backups/restore',
+  'post /admin/backups/verify',
   'post /admin/hints/flush',
   'post /admin/keys/{bucket}/{key}/repair',
   'post /admin/quarantine/{id}/restore',

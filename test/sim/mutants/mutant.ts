@@ -30,6 +30,7 @@ const copied = [
   'ring',
   'wire',
   'overview',
+  'backup',
   'config',
   'api',
   'tls',

@@ -1,0 +1,16 @@
+import { Envelope } from './format/envelope.ts'
+import type { Archive } from './format/pack.ts'
+import { openTarget } from './target/open-target.ts'
+import type { S3Access } from './target/s3-access.ts'
+
+/** Names a target and carries the secrets for it. */
+export interface Access {
+  readonly target: string
+  readonly key?: string
+  readonly s3?: S3Access
+}
+
+/** Errors: `bad_parameter`. */
+export function openArchive({ target, key, s3 }: Access, signal: AbortSignal): Archive {
+  return { target: openTarget(target, s3 ?? null, signal), envelope: new Envelope(key ?? null) }
+}

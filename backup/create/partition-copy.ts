@@ -1,0 +1,165 @@
+import { ByteWriter, compareBytes, equalBytes } from '../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { LeafSums } from '../../storage/trees/leaf-sums.ts'
+import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
+import { hashObject } from '../../storage/versions/version.ts'
+import { keyOfRow, type Leaf, readRows, writeRow } from '../format/rows.ts'
+import { forEachAtOnce, type Job } from '../job.ts'
+import { backupFailed } from '../target/target.ts'
+import type { ClusterSource } from './cluster-source.ts'
+import type { PackWriter } from './pack-writer.ts'
+import { type FetchedLeaf, PartitionView } from './partition-view.ts'
+import type { StoredLeaves } from './stored-leaves.ts'
+
+export interface CopyParts {
+  readonly source: ClusterSource
+  readonly job: Job
+  readonly stored: StoredLeaves
+  readonly packs: PackWriter
+}
+
+const rowsPerRequest = 2048
+const leavesMergedAtOnce = 8
+/** Outlasts the restart of a replica. */
+const retryForMs = 20_000
+const retryEveryMs = 500
+
+/**
+ * Takes one partition into the backup. A leaf on which the replicas agree is copied from one of them as bytes, unless
+ * the target has it. Any other leaf is read from all of them and merged.
+ */
+export class PartitionCopy {
+  readonly #parts: CopyParts
+  readonly #partition: number
+  /** The leaves that are not yet in the backup, ascending. An attempt continues where the previous one failed. */
+  readonly #open = new Set(Array(leavesPerPartition).keys())
+
+  constructor(parts: CopyParts, partition: number) {
+    this.#parts = parts
+    this.#partition = partition
+  }
+
+  /** Errors: `backup_failed`. */
+  async run(): Promise<void> {
+    const { source, job } = this.#parts
+    let failing = { sinceMs: 0, open: -1 }
+    while (this.#open.size > 0) {
+      job.signal.throwIfAborted()
+      try {
+        const view = await PartitionView.take(source, job, this.#partition)
+        await this.#copyAgreed(view)
+        await this.#mergeRest(view)
+      } catch (thrown) {
+        const mayPass = thrown instanceof AnnealError && thrown.code !== 'backup_failed'
+        if (!mayPass && !(thrown instanceof DecodeError)) throw thrown
+        const nowMs = performance.now()
+        if (failing.open !== this.#open.size) failing = { sinceMs: nowMs, open: this.#open.size }
+        job.reason = `cannot read partition ${this.#partition}: ${thrown.message}`
+        if (nowMs - failing.sinceMs > retryForMs) throw backupFailed(job.reason)
+        await job.sleep(retryEveryMs)
+      }
+    }
+  }
+
+  async #copyAgreed(view: PartitionView): Promise<void> {
+    const { stored, packs } = this.#parts
+    const [node, tree] = this.#chooseReplica(view)
+    const trees = [...view.trees.values()]
+    const wanted: number[] = []
+    for (const leaf of this.#open) {
+      if (view.hinted.has(leaf) || !trees.every((other) => other.isEqual(leaf, tree, leaf)))
+        continue
+      if (stored.choose(this.#partition, leaf, tree, leaf)) this.#open.delete(leaf)
+      else wanted.push(leaf)
+    }
+    while (wanted.length > 0) {
+      const fetched = await view.fetch(node, firstLeaves(wanted, tree))
+      wanted.splice(0, fetched.length)
+      // Rows that add up to something else were written meanwhile, or are damaged.
+      const proven = fetched.filter(({ leaf, sums }, i) => tree.isEqual(leaf, sums, i))
+      await packs.add(this.#partition, proven)
+      for (const { leaf } of proven) this.#open.delete(leaf)
+    }
+  }
+
+  /** Spreads the partitions over the replicas of this region. */
+  #chooseReplica({ trees }: PartitionView): readonly [string, LeafSums] {
+    const all = [...trees].sort(([a], [b]) => (a < b ? -1 : 1))
+    const near = all.filter(([node]) => !this.#parts.source.isFar(node))
+    const candidates = near.length > 0 ? near : all
+    return candidates[this.#partition % candidates.length] ?? ['', new LeafSums(0)]
+  }
+
+  async #mergeRest(view: PartitionView): Promise<void> {
+    const { stored, packs } = this.#parts
+    const [, tree] = this.#chooseReplica(view)
+    while (this.#open.size > 0) {
+      const wanted = firstLeaves([...this.#open], tree)
+      const fetch = async (node: string) => ({ node, leaves: await view.fetch(node, wanted) })
+      const answers = await Promise.all([...view.trees.keys()].map(fetch))
+      view.checkEpoch()
+      const leaves = wanted.slice(0, Math.min(...answers.map(({ leaves }) => leaves.length)))
+      const merged: Leaf[] = []
+      await forEachAtOnce(leaves.entries(), leavesMergedAtOnce, async ([i, leaf]) => {
+        const copies = answers.flatMap(({ node, leaves }) => {
+          const copy = leaves[i]
+          return copy === undefined || copy.isDamaged ? [] : [[node, copy] as const]
+        })
+        merged[i] = await this.#merge(view, leaf, new Map(copies))
+      })
+      const isStored = ({ leaf, sum }: Leaf) =>
+        stored.choose(this.#partition, leaf, LeafSums.fromBytes(sum), 0)
+      await packs.add(
+        this.#partition,
+        merged.filter((leaf) => !isStored(leaf))
+      )
+      for (const leaf of leaves) this.#open.delete(leaf)
+    }
+  }
+
+  /** Takes the rows on which all copies agree, and reads the other keys as a client does. */
+  async #merge(view: PartitionView, leaf: number, copies: Map<string, FetchedLeaf>): Promise<Leaf> {
+    const { source, job } = this.#parts
+    const r = view.readQuorum([...copies.keys()])
+    if (r === null)
+      throw new AnnealError('not_ready', `leaf ${leaf} is damaged on too many replicas`)
+    const writer = new ByteWriter()
+    const sums = new LeafSums(1)
+    for (const { key, objects } of byKey(copies.values(), view.hinted.get(leaf) ?? [])) {
+      job.signal.throwIfAborted()
+      const [first] = objects
+      const isAgreed =
+        first !== undefined &&
+        objects.length === copies.size &&
+        objects.every((object) => equalBytes(object, first))
+      const versions = isAgreed ? decodeObject(first) : await source.read(key, r)
+      if (versions.length === 0) continue
+      writeRow(writer, key, isAgreed ? first : encodeObject(versions, 'whole'))
+      sums.change(0, null, source.entryDigest(key.row, hashObject(versions)))
+    }
+    return { leaf, rows: writer.finish(), sum: sums.toBytes() }
+  }
+}
+
+/** The leaves for one request. */
+function firstLeaves(leaves: readonly number[], tree: LeafSums): number[] {
+  let rows = 0
+  const last = leaves.findIndex((leaf) => {
+    rows += tree.count(leaf)
+    return rows >= rowsPerRequest
+  })
+  return leaves.slice(0, last < 0 ? leaves.length : last + 1)
+}
+
+/** Groups the objects of several copies by key, in key order. A hinted key has none, so that it is always read. */
+function byKey(copies: Iterable<Leaf>, hinted: readonly ObjectKey[]) {
+  const groups = new Map<string, { key: ObjectKey; objects: Uint8Array[] }>()
+  for (const row of [...copies].flatMap(({ rows }) => readRows(rows))) {
+    const key = keyOfRow(row)
+    groups.set(key.id, { key, objects: [...(groups.get(key.id)?.objects ?? []), row.object] })
+  }
+  for (const key of hinted) groups.set(key.id, { key, objects: [] })
+  return [...groups.values()].sort((a, b) => compareBytes(a.key.row, b.key.row))
+}

@@ -1,0 +1,136 @@
+import { DecodeError } from '../../core/errors.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import { LeafSums } from '../../storage/trees/leaf-sums.ts'
+import type { Manifest } from '../format/manifest.ts'
+import {
+  type Archive,
+  numberOf,
+  type PackFile,
+  type PackIndex,
+  packNamePattern,
+  readIndex
+} from '../format/pack.ts'
+import type { Job } from '../job.ts'
+
+/** A pack with a smaller share of current rows is not used again, so that retention can free it. */
+const liveShareMin = 0.5
+/** Each run leaves a last pack that is not full. Beyond this many small ones, their leaves are stored again. */
+const smallPacksMax = 32
+const smallPackBytes = 2 * 1024 * 1024
+
+/** For each leaf, the latest copy in the target, and whether it belongs to the backup that is being written. */
+export class StoredLeaves {
+  /** The rows in the chosen leaves. */
+  rows = 0
+  readonly #partitions: number
+  readonly #packs: PackFile[] = []
+  /** As `Manifest.packOfLeaf`. */
+  readonly #packOfLeaf: Uint32Array
+  readonly #sums: LeafSums
+  readonly #isChosen: Uint8Array
+
+  constructor(partitions: number) {
+    const leaves = partitions * leavesPerPartition
+    this.#partitions = partitions
+    this.#packOfLeaf = new Uint32Array(leaves)
+    this.#sums = new LeafSums(leaves)
+    this.#isChosen = new Uint8Array(leaves)
+  }
+
+  /** Learns the leaves of the previous backup, then those of interrupted runs for backup `number`. */
+  async load(archive: Archive, previous: Manifest | null, number: number, job: Job): Promise<void> {
+    const files = await archive.target.list('packs')
+    const damaged = await archive.target.list('damaged')
+    const read = async (pack: PackFile): Promise<PackIndex | null> => {
+      job.signal.throwIfAborted()
+      try {
+        if (damaged.has(pack.name)) throw new DecodeError('a check has found damage')
+        if (!files.has(pack.name)) throw new DecodeError('it is missing')
+        if (files.get(pack.name) !== pack.bytes) throw new DecodeError('its size has changed')
+        const index = await readIndex(archive, pack)
+        return index.partitions === this.#partitions ? index : null
+      } catch (thrown) {
+        if (!(thrown instanceof DecodeError)) throw thrown
+        job.note(`packs/${pack.name} is not used again: ${thrown.message}`)
+        return null
+      }
+    }
+    const packs = previous?.packs ?? []
+    const dropsSmall = packs.filter(({ bytes }) => bytes < smallPackBytes).length > smallPacksMax
+    for (const [position, pack] of packs.entries()) {
+      const index = dropsSmall && pack.bytes < smallPackBytes ? null : await read(pack)
+      const isLive = (leaf: number) => previous?.packOfLeaf[leaf] === position + 1
+      if (index !== null && liveShare(index, isLive) >= liveShareMin)
+        this.#learn(pack, index, isLive)
+    }
+    for (const [name, bytes] of files) {
+      if (!packNamePattern.test(name) || numberOf(name) !== number) continue
+      const index = await read({ name, bytes })
+      if (index !== null) this.#learn({ name, bytes }, index, () => true)
+    }
+  }
+
+  /** Takes a stored leaf into the backup if it has the sum `sums[position]`. An empty leaf needs no copy. */
+  choose(partition: number, leaf: number, sums: LeafSums, position: number): boolean {
+    if (sums.count(position) === 0) return true
+    const at = partition * leavesPerPartition + leaf
+    if (!this.#sums.isEqual(at, sums, position)) return false
+    this.#isChosen[at] = 1
+    this.rows += sums.count(position)
+    return true
+  }
+
+  /** Takes all leaves of a pack that this run has written into the backup. */
+  add(pack: PackFile, index: PackIndex): void {
+    this.#learn(pack, index, (at) => {
+      this.#isChosen[at] = 1
+      return true
+    })
+    visitLeaves(index, (_, sums, position) => {
+      this.rows += sums.count(position)
+    })
+  }
+
+  /** The chosen leaves and their packs. */
+  toManifest(): Pick<Manifest, 'packs' | 'packOfLeaf' | 'rows'> {
+    const packs: PackFile[] = []
+    const renumbered = new Uint32Array(this.#packs.length + 1)
+    const packOfLeaf = this.#packOfLeaf.map((number, at) => {
+      const pack = this.#isChosen[at] === 1 ? this.#packs[number - 1] : undefined
+      if (pack === undefined) return 0
+      renumbered[number] ||= packs.push(pack)
+      return renumbered[number] ?? 0
+    })
+    return { packs, packOfLeaf, rows: this.rows }
+  }
+
+  #learn(pack: PackFile, index: PackIndex, isWanted: (at: number) => boolean): void {
+    const number = this.#packs.push(pack)
+    visitLeaves(index, (at, sums, position) => {
+      if (!isWanted(at)) return
+      this.#packOfLeaf[at] = number
+      this.#sums.set(at, sums, position)
+    })
+  }
+}
+
+function visitLeaves(
+  index: PackIndex,
+  visit: (at: number, sums: LeafSums, position: number) => void
+) {
+  for (const { partition, leaves, sums: bytes } of index.blocks) {
+    const sums = LeafSums.fromBytes(bytes)
+    leaves.forEach((leaf, position) => {
+      visit(partition * leavesPerPartition + leaf, sums, position)
+    })
+  }
+}
+
+function liveShare(index: PackIndex, isLive: (at: number) => boolean): number {
+  let [live, all] = [0, 0]
+  visitLeaves(index, (at, sums, position) => {
+    all += sums.count(position)
+    if (isLive(at)) live += sums.count(position)
+  })
+  return live / all
+}

@@ -1,0 +1,137 @@
+import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../core/errors.ts'
+
+export type Action = 'create' | 'verify' | 'restore'
+
+/** `waiting`: for another run. `cleaning`: deleting what retention does not keep. */
+export const phases = ['waiting', 'copying', 'cleaning', 'checking', 'restoring'] as const
+
+const linesMax = 100
+/** Earlier estimates rest on too little work. */
+const estimateAfterMs = 1000
+
+/** One create, verify or restore: its progress, its outcome, and the means to stop it. */
+export class Job {
+  readonly id = randomBytes(8).toString('hex')
+  readonly action: Action
+  readonly startedMs = Date.now()
+  target = ''
+  /** The id of the backup, once it is known. A create sets it when the manifest is written. */
+  backup: string | null = null
+  /** Why the job waits. */
+  reason: string | null = null
+  /** The completed fraction of the phase. */
+  fraction = 0
+  readonly counts = { rows: 0, rowsSent: 0, bytes: 0, keys: 0, restored: 0, skipped: 0, failed: 0 }
+  readonly removed: string[] = []
+  readonly #problems = new Set<string>()
+  readonly #notes = new Set<string>()
+  readonly #stopping = new AbortController()
+  readonly #bytesPerSecondMax: number
+  #paidUntilMs = 0
+  #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
+  #phase: (typeof phases)[number] = 'waiting'
+  #phaseStartedMs = 0
+  #finishedMs: number | null = null
+
+  constructor(action: Action, bytesPerSecondMax = Number.POSITIVE_INFINITY) {
+    this.action = action
+    this.#bytesPerSecondMax = bytesPerSecondMax
+  }
+
+  get signal(): AbortSignal {
+    return this.#stopping.signal
+  }
+
+  get state() {
+    return this.#state
+  }
+
+  /** Runs the work and records how it ended. Never rejects. */
+  async run(work: () => Promise<void>): Promise<void> {
+    try {
+      await work()
+      this.#state = 'done'
+      this.fraction = 1
+      this.reason = null
+    } catch (thrown) {
+      this.#state = this.signal.aborted ? 'cancelled' : 'failed'
+      this.reason = messageOf(this.signal.aborted ? this.signal.reason : thrown)
+      if (this.#phase === 'restoring') {
+        this.reason += `; the restore is incomplete (${this.counts.restored} of ${this.counts.keys} keys were written), and can be run again`
+      }
+    }
+    this.#finishedMs = Date.now()
+  }
+
+  cancel(reason: string): void {
+    this.#stopping.abort(reason)
+  }
+
+  enter(phase: (typeof phases)[number]): void {
+    this.#phase = phase
+    this.#phaseStartedMs = performance.now()
+    this.fraction = 0
+    this.reason = null
+  }
+
+  /** Records a damaged file or a key that was not restored. */
+  problem(line: string): void {
+    if (this.#problems.size < linesMax) this.#problems.add(line)
+  }
+
+  /** Records something that the operator should know, although the job may succeed. */
+  note(line: string): void {
+    if (this.#notes.size < linesMax) this.#notes.add(line)
+  }
+
+  /** Waits as long as the rate limit requires for these bytes. Rejects once the job is cancelled. */
+  async pace(bytes: number): Promise<void> {
+    this.signal.throwIfAborted()
+    const nowMs = performance.now()
+    this.#paidUntilMs =
+      Math.max(this.#paidUntilMs, nowMs) + (1000 * bytes) / this.#bytesPerSecondMax
+    if (this.#paidUntilMs > nowMs + 1) await this.sleep(this.#paidUntilMs - nowMs)
+  }
+
+  sleep(ms: number): Promise<void> {
+    return sleep(ms, undefined, { signal: AbortSignal.any([this.signal]) })
+  }
+
+  status() {
+    const { id, action, target, backup, reason, fraction, state } = this
+    const phaseMs = performance.now() - this.#phaseStartedMs
+    const hasEstimate = state === 'running' && fraction > 0 && phaseMs > estimateAfterMs
+    return {
+      ...{ id, action, state, phase: this.#phase, target, backup, reason },
+      startedAt: new Date(this.startedMs).toISOString(),
+      finishedAt: this.#finishedMs === null ? null : new Date(this.#finishedMs).toISOString(),
+      progress: Math.floor(fraction * 1000) / 1000,
+      etaSeconds: hasEstimate ? Math.ceil((phaseMs / 1000) * (1 / fraction - 1)) : null,
+      ...this.counts,
+      removed: [...this.removed],
+      problems: [...this.#problems],
+      notes: [...this.#notes]
+    }
+  }
+}
+
+export type JobStatus = ReturnType<Job['status']>
+
+/** Calls `work` for each item, several at a time. After a failure it starts no more, and waits for the rest. */
+export async function forEachAtOnce<T>(
+  items: Iterable<T>,
+  concurrency: number,
+  work: (item: T) => Promise<void>
+): Promise<void> {
+  const iterator = items[Symbol.iterator]()
+  const failures: unknown[] = []
+  const worker = async () => {
+    for (let next = iterator.next(); !next.done && failures.length === 0; next = iterator.next()) {
+      await work(next.value).catch((thrown: unknown) => failures.push(thrown))
+    }
+  }
+  await Promise.all(Array.from({ length: concurrency }, worker))
+  if (failures.length > 0) throw failures[0]
+}

@@ -1,0 +1,172 @@
+import { ByteWriter, noBytes } from '../core/bytes.ts'
+import { AnnealError, DecodeError } from '../core/errors.ts'
+import { leavesPerPartition, messageBytesMax, sliceRowsMax } from '../core/limits.ts'
+import type { Clock, Timers } from '../core/ports.ts'
+import type { Budget } from '../repair/pacing/budget.ts'
+import type { HintStore } from '../storage/hints/hint-store.ts'
+import { unlessDamaged } from '../storage/rows/damage.ts'
+import { partitionRange } from '../storage/rows/keys.ts'
+import type { ScannedRow, Store } from '../storage/rows/store.ts'
+import type { HashTrees } from '../storage/trees/hash-trees.ts'
+import { LeafSums } from '../storage/trees/leaf-sums.ts'
+import type { LeavesRead, SourceRequest, SourceResponse } from '../wire/frames.ts'
+import { writeRow } from './format/rows.ts'
+
+export interface LeafSourceOptions {
+  readonly selfId: string
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly store: Store
+  readonly trees: HashTrees
+  readonly hints: HintStore
+  readonly budget: Budget
+  /** Resolves when the tree of the partition is counted. Rejects if this node may not serve reads of it. */
+  readonly checkReadable: (partition: number, asking: string | null) => Promise<void>
+}
+
+/** A response ends with the leaf that reaches this size. */
+const responseBytes = 2 * 1024 * 1024
+const leafBytesMax = messageBytesMax - 4 * responseBytes
+/** Starting a scan costs as much as skipping this many rows. */
+const rowsSkippedMax = 16
+const budgetWaitMs = 2000
+/** A backup has an end, so it rests less than repair: at most as long as it works. */
+const restPerWorkMax = 1
+
+/** The replica's side of a backup. It keeps no state between requests. */
+export class LeafSource {
+  readonly #options: LeafSourceOptions
+
+  constructor(options: LeafSourceOptions) {
+    this.#options = options
+  }
+
+  /** `asking` is null for this node. Errors: `not_ready`; `overloaded` while clients need the node; DecodeError. */
+  async answer(request: SourceRequest, asking: string | null): Promise<SourceResponse> {
+    const { trees, checkReadable, budget, selfId } = this.#options
+    const { partition } = request
+    if (partition >= trees.partitions) throw new DecodeError(`there is no partition ${partition}`)
+    if (request.kind === 'listHints') return this.#listHints(request)
+    if (request.kind === 'readLeaves') await this.#waitForBudget(asking ?? selfId)
+    await checkReadable(partition, asking)
+    if (request.kind === 'sumLeaves') {
+      return { kind: 'leavesSummed', sums: trees.of(partition).leaves.toBytes() }
+    }
+    const response = await this.#readLeaves(partition, request.leaves)
+    // The next request waits until these bytes are paid for.
+    void budget.take(response.rows.length, asking ?? selfId)
+    return response
+  }
+
+  async #listHints({ partition, target, from }: SourceRequest & { kind: 'listHints' }) {
+    const { hints, trees } = this.#options
+    const { from: first, to } = partitionRange(partition, trees.partitions)
+    const range = { from: Buffer.compare(from, first) > 0 ? Buffer.from(from) : first, to }
+    const { keys, next } = await hints.scanKeys(target, range, sliceRowsMax)
+    return { kind: 'hintsListed', keys: keys.map(({ row }) => row), next: next ?? noBytes } as const
+  }
+
+  #waitForBudget(peer: string): Promise<void> {
+    const { budget, timers } = this.#options
+    return new Promise((resolve, reject) => {
+      let isWanted = true
+      const timer = timers.set(() => {
+        isWanted = false
+        reject(new AnnealError('overloaded', 'the backup yields to client requests'))
+      }, budgetWaitMs)
+      void budget.take(0, peer, () => isWanted).then(() => resolve(timers.clear(timer)))
+    })
+  }
+
+  async #readLeaves(partition: number, leaves: readonly number[]): Promise<LeavesRead> {
+    const { store, trees, budget, clock } = this.#options
+    const isAscending = leaves.every((leaf, i) => leaf > (leaves[i - 1] ?? -1))
+    if (!isAscending || (leaves.at(-1) ?? leavesPerPartition) >= leavesPerPartition) {
+      throw new DecodeError('the leaves must be ascending and exist')
+    }
+    const response = new ResponseBuilder(this.#options, leaves)
+    const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
+    for (const { first, end } of rangesOf(leaves, gapMax)) {
+      const { from, to } = trees.rangeOf(partition, first, end)
+      for (let next: Buffer | null = from; next !== null && !response.isFull; ) {
+        let sinceMs = 0
+        const isWanted = (row: Buffer) => {
+          sinceMs ||= clock.monotonic()
+          return response.wants(row)
+        }
+        const visit = (slice: { rows: readonly ScannedRow[]; next: Buffer | null }) => {
+          for (const row of slice.rows) response.add(row)
+          return slice.next
+        }
+        next = await store.visitSlice({ from: next, to }, visit, isWanted)
+        if (sinceMs > 0) budget.worked(sinceMs, restPerWorkMax)
+        await budget.rest()
+      }
+    }
+    return response.finish()
+  }
+}
+
+/** Joins ascending leaves into ranges that are worth one scan each. */
+function rangesOf(leaves: readonly number[], gapMax: number) {
+  const ranges: { first: number; end: number }[] = []
+  for (const leaf of leaves) {
+    const last = ranges.at(-1)
+    if (last !== undefined && leaf - last.end <= gapMax) last.end = leaf + 1
+    else ranges.push({ first: leaf, end: leaf + 1 })
+  }
+  return ranges
+}
+
+/** Copies the bytes of scanned rows, and adds up their digests. Most objects are never decoded. */
+class ResponseBuilder {
+  readonly #options: LeafSourceOptions
+  readonly #positions = new Int16Array(leavesPerPartition).fill(-1)
+  readonly #writer = new ByteWriter(256 * 1024)
+  readonly #sums: LeafSums
+  readonly #damaged = new Set<number>()
+  /** Has an entry for each leaf of the response. */
+  readonly #sizes: number[]
+  /** The position of the leaf of the last row. */
+  #position = 0
+  isFull = false
+
+  constructor(options: LeafSourceOptions, leaves: readonly number[]) {
+    this.#options = options
+    this.#sums = new LeafSums(leaves.length)
+    this.#sizes = leaves.map(() => 0)
+    for (const [position, leaf] of leaves.entries()) this.#positions[leaf] = position
+  }
+
+  wants(row: Buffer): boolean {
+    return this.#positions[this.#options.trees.leafOf({ row }).leaf] !== -1
+  }
+
+  add({ key, row }: ScannedRow): void {
+    const { store, trees } = this.#options
+    const { partition, leaf } = trees.leafOf(key)
+    const position = this.#positions[leaf] ?? 0
+    const before = this.#writer.length
+    if (!this.isFull && position > this.#position && before >= responseBytes) {
+      this.isFull = true
+      this.#sizes.length = position
+    }
+    if (this.isFull) return
+    this.#position = position
+    const object = row && unlessDamaged(() => store.wholeObject(key, row))
+    if (row === null || object === null) return void this.#damaged.add(leaf)
+    if (before + object.length > leafBytesMax) {
+      const message = `leaf ${leaf} of partition ${partition} is too large for a backup`
+      throw new AnnealError('value_too_large', message)
+    }
+    writeRow(this.#writer, key, object)
+    this.#sizes[position] = (this.#sizes[position] ?? 0) + this.#writer.length - before
+    this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
+  }
+
+  finish(): LeavesRead {
+    const [sizes, damaged] = [this.#sizes, [...this.#damaged]]
+    const sums = this.#sums.toBytes(0, sizes.length)
+    return { kind: 'leavesRead', sizes, rows: this.#writer.finish(), sums, damaged }
+  }
+}

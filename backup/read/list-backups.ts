@@ -1,0 +1,30 @@
+import { bytesOfPacks, readCatalog } from '../format/manifest.ts'
+import type { Archive } from '../format/pack.ts'
+
+/** Describes the backups of a target, oldest first. It reads no pack, but finds the missing ones. */
+export async function listBackups(archive: Archive) {
+  const { backups, unreadable } = await readCatalog(archive)
+  const files = await archive.target.list('packs')
+  const damaged = await archive.target.list('damaged')
+  return {
+    target: archive.target.name,
+    encrypted: archive.envelope.isEncrypted,
+    backups: backups.map(({ id, cluster, release, rows, addedBytes, packs, ...times }) => ({
+      id,
+      startedAt: new Date(times.startedMs).toISOString(),
+      finishedAt: new Date(times.finishedMs).toISOString(),
+      cluster: cluster.name,
+      clusterId: cluster.ids[0] ?? '',
+      release,
+      rows,
+      bytes: bytesOfPacks(packs),
+      addedBytes,
+      badPacks: packs
+        .filter(({ name, bytes }) => files.get(name) !== bytes || damaged.has(name))
+        .map(({ name }) => name)
+    })),
+    problems: unreadable.map(({ problem }) => problem)
+  }
+}
+
+export type BackupList = Awaited<ReturnType<typeof listBackups>>

@@ -1,0 +1,52 @@
+import { isLive } from '../../storage/versions/version.ts'
+import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
+import { backupFailed } from '../target/target.ts'
+import { BackupReader, findBackups, type ReadOptions } from './read-backup.ts'
+
+/**
+ * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the
+ * newest. Errors: `backup_failed` if anything is damaged or missing.
+ */
+export async function verifyBackups(options: ReadOptions, wanted?: string): Promise<void> {
+  const { archive, job } = options
+  const { target } = archive
+  const ids = (await findBackups(archive, wanted)).reverse()
+  const intactPacks = new Set<string>()
+  const damaged: string[] = []
+  let keyMismatches = 0
+  job.backup = ids[0] ?? null
+  for (const id of ids) {
+    job.enter('checking')
+    const manifest = await readManifest(archive, id)
+    const isUnreadable = 'problem' in manifest
+    if (isUnreadable && manifest.isKeyMismatch && ++keyMismatches === ids.length) {
+      throw backupFailed(`${target.name}/${manifest.problem}`)
+    }
+    const problems = isUnreadable ? [manifest.problem] : await check(options, manifest, intactPacks)
+    if (problems.length === 0) job.note(`backup ${id} is intact`)
+    else if (!(await listIds(archive)).includes(id)) job.note(`backup ${id} was deleted meanwhile`)
+    else {
+      damaged.push(id)
+      for (const problem of problems) job.problem(problem)
+    }
+  }
+  for (const name of (await target.list('damaged')).keys()) {
+    if (intactPacks.has(name)) await target.remove(`damaged/${name}`).catch(() => {})
+  }
+  if (damaged.length === 0) return
+  throw backupFailed(
+    `${damaged.length} of ${ids.length} backups are damaged (${damaged.join(', ')}); \`anneal backup create\` writes an intact one`
+  )
+}
+
+async function check(options: ReadOptions, manifest: Manifest, intactPacks: Set<string>) {
+  const { job } = options
+  const { problems } = await new BackupReader(options, manifest).read((keys, bytes) => {
+    for (const { versions } of manifest.id === job.backup ? keys : []) {
+      job.counts.rows++
+      if (versions.some((version) => isLive(version, manifest.startedMs))) job.counts.keys++
+    }
+    return job.pace(bytes)
+  }, intactPacks)
+  return [...problems]
+}

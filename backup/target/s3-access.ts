@@ -1,0 +1,53 @@
+import { AnnealError } from '../../core/errors.ts'
+
+/** How to reach an S3-compatible store. */
+export interface S3Access {
+  readonly accessKeyId: string
+  readonly secretAccessKey: string
+  readonly sessionToken?: string
+  readonly region?: string
+  /** Default: Amazon S3. */
+  readonly endpoint?: string
+}
+
+export type Environment = Readonly<Record<string, string | undefined>>
+
+/** Reads the usual `AWS_*` variables. Null without credentials. */
+export function s3AccessOf(env: Environment): S3Access | null {
+  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env
+  if (!accessKeyId || !secretAccessKey) return null
+  const sessionToken = env['AWS_SESSION_TOKEN']
+  const region = env['AWS_REGION'] || env['AWS_DEFAULT_REGION']
+  const endpoint = env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL']
+  return {
+    accessKeyId,
+    secretAccessKey,
+    ...(sessionToken && { sessionToken }),
+    ...(region && { region }),
+    ...(endpoint && { endpoint })
+  }
+}
+
+/** Errors: `bad_parameter`. The messages quote no value, because any of them may be a misplaced secret. */
+export function checkS3Access({
+  accessKeyId,
+  sessionToken = '',
+  region,
+  endpoint
+}: S3Access): void {
+  const refuse = (message: string): never => {
+    throw new AnnealError('bad_parameter', message)
+  }
+  if (!/^[!-~]+$/.test(accessKeyId + sessionToken)) {
+    refuse('AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN contains a space or a special character')
+  }
+  if (region !== undefined && !/^[\w-]{1,64}$/.test(region)) {
+    refuse('AWS_REGION is not a region such as eu-west-1')
+  }
+  if (
+    endpoint !== undefined &&
+    !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))
+  ) {
+    refuse('AWS_ENDPOINT_URL must be a URL such as https://s3.example.com, without credentials')
+  }
+}

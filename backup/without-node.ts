@@ -1,0 +1,20 @@
+/** Lists and checks a target from the command line, for when no cluster runs. */
+import { type Access, openArchive } from './access.ts'
+import { Job } from './job.ts'
+import { type BackupList, listBackups } from './read/list-backups.ts'
+import { verifyBackups } from './read/verify-backups.ts'
+
+export function listHere(access: Access): Promise<BackupList> {
+  return listBackups(openArchive(access, new AbortController().signal))
+}
+
+export function verifyHere(
+  request: Access & { readonly backup?: string; readonly maxBytesPerSecond?: number }
+): Job {
+  const job = new Job('verify', request.maxBytesPerSecond)
+  const archive = openArchive(request, job.signal)
+  job.target = archive.target.name
+  const giveWay = async (sinceMs: number) => sinceMs
+  void job.run(() => verifyBackups({ archive, job, giveWay }, request.backup))
+  return job
+}

@@ -1,0 +1,139 @@
+import { readFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
+import type { Access } from '../../backup/access.ts'
+import { s3AccessOf } from '../../backup/target/s3-access.ts'
+import {
+  AnnealClientError,
+  type BackupAccess,
+  type BackupListing,
+  type BackupRequests
+} from '../../client/index.ts'
+import { messageOf } from '../../core/errors.ts'
+import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { count, printable } from '../common/format.ts'
+import { follow, onNode, type RunningJob } from './follow.ts'
+import { showListing } from './wording.ts'
+
+interface Flags {
+  readonly keyFile?: string
+  readonly rate?: number
+  readonly local?: boolean
+  readonly watch?: boolean
+}
+
+type Call<Action extends keyof BackupRequests> = Invocation<Flags & BackupRequests[Action]>
+
+export async function create(call: Call<'create'>, target?: string): Promise<void> {
+  const request = { ...(await jobRequest(call, target)), ...pick(call.options, 'keep', 'full') }
+  await follow(call, await onNode(call.client, 'create', request))
+}
+
+export async function restore(call: Call<'restore'>, target?: string): Promise<void> {
+  const { options } = call
+  if (options.into !== undefined && options.bucket === undefined) {
+    throw new CliExit(exitCodes.usage, '--into needs --bucket, the one bucket to restore')
+  }
+  const request = {
+    ...(await jobRequest(call, target)),
+    ...pick(options, 'backup', 'bucket', 'prefix', 'into', 'ifAbsent', 'dryRun', 'skipDamaged')
+  }
+  await follow(call, await onNode(call.client, 'restore', request))
+}
+
+export async function verify(call: Call<'verify'>, target?: string): Promise<void> {
+  const request = { ...(await jobRequest(call, target)), ...pick(call.options, 'backup') }
+  const here = async (access: Access): Promise<RunningJob> => {
+    const { verifyHere } = await import('../../backup/without-node.ts')
+    const job = verifyHere({ ...request, ...access })
+    return { status: async () => job.status(), cancel: async () => job.cancel('it was cancelled') }
+  }
+  await follow(
+    call,
+    await onNodeOrHere(call, request, () => onNode(call.client, 'verify', request), here)
+  )
+}
+
+export async function list(call: Invocation<Flags>, target?: string): Promise<void> {
+  const access = await accessOf(call, target)
+  const listing = await onNodeOrHere<BackupListing>(
+    call,
+    access,
+    () => call.client.listBackups(access),
+    async (given) => (await import('../../backup/without-node.ts')).listHere(given)
+  )
+  await call.print(listing, (paint) => showListing(listing, paint))
+  const { problems, backups } = listing
+  if (problems.length > 0) throw new CliExit(exitCodes.failed, problems.map(printable).join('\n'))
+  if (backups.some(({ badPacks }) => badPacks.length > 0)) {
+    throw new CliExit(
+      exitCodes.failed,
+      'packs are missing or damaged; `anneal backup verify` names them'
+    )
+  }
+}
+
+export async function cancel({ client, print }: Invocation): Promise<void> {
+  const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
+  for (const { id } of running) await client.cancelBackupJob(id)
+  const cancelled = running.map(({ id }) => id)
+  await print({ cancelled }, () => `cancelled ${count(cancelled.length, 'job')}\n`)
+}
+
+/** Backups must be readable when the cluster is gone. */
+async function onNodeOrHere<T>(
+  { options, terminal }: Invocation<Flags>,
+  { target, ...secrets }: BackupAccess,
+  remote: () => Promise<T>,
+  here: (access: Access) => Promise<T>
+): Promise<T> {
+  if (!options.local) {
+    try {
+      return await remote()
+    } catch (thrown) {
+      const isGone = thrown instanceof AnnealClientError && thrown.code === 'unreachable'
+      if (!isGone || target === undefined) throw thrown
+      terminal.err('no node answers, so this command reads the target itself\n')
+    }
+  }
+  if (target === undefined) throw new CliExit(exitCodes.usage, '--local needs a target')
+  return here({ ...secrets, target })
+}
+
+async function jobRequest(call: Invocation<Flags>, target: string | undefined) {
+  const { rate } = call.options
+  return {
+    ...(await accessOf(call, target)),
+    ...(rate !== undefined && { maxBytesPerSecond: rate })
+  }
+}
+
+async function accessOf(
+  { options, terminal }: Invocation<Flags>,
+  target: string | undefined
+): Promise<BackupAccess> {
+  // It usually comes from an unset variable, and would mean the working directory.
+  if (target === '') throw new CliExit(exitCodes.usage, 'the target is empty')
+  const isUrl = target !== undefined && /^\w+:\//.test(target)
+  const s3 = isUrl ? s3AccessOf(terminal.env) : null
+  return {
+    ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
+    ...(options.keyFile !== undefined && { key: await readKey(options.keyFile) }),
+    ...(s3 && { s3 })
+  }
+}
+
+/** Like a node's secret, the key does not include the newline that editors and `echo` append. */
+async function readKey(file: string): Promise<string> {
+  try {
+    return (await readFile(file, 'utf8')).replace(/\r?\n$/, '')
+  } catch (thrown) {
+    // The message would quote the path, which may be the key itself by mistake.
+    const reason = messageOf(thrown).split(',')[0]
+    throw new CliExit(exitCodes.usage, `cannot read the file of --key-file: ${reason}`)
+  }
+}
+
+function pick<T extends object, Name extends keyof T>(from: T, ...names: readonly Name[]) {
+  return Object.fromEntries(names.map((name) => [name, from[name]])) as Pick<T, Name>
+}

@@ -1,0 +1,109 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
+import { parseByteSize } from '../../config/byte-size.ts'
+import { addCommand, clusterAction } from '../common/command.ts'
+import type { Terminal } from '../common/terminal.ts'
+import { cancel, create, list, restore, verify } from './actions.ts'
+
+const aboutTarget =
+  "The target is a directory on the node's machine, or s3://bucket/prefix. S3 credentials come from the AWS_* variables of this command, or else from those of the node."
+const aboutLocal = 'If no node answers, or with --local, this command reads the target itself.'
+
+export function registerBackup(program: Command, terminal: Terminal): void {
+  const backup = addCommand(program, 'backup', {
+    summary: 'back up the cluster while it serves, and restore it',
+    details: aboutTarget,
+    examples: [
+      'backup create /var/backups/anneal',
+      'backup restore s3://backups/shop --bucket carts'
+    ]
+  })
+  // A directory target must not move to another machine unnoticed.
+  const scope = { isForOneNode: true }
+  clusterAction(createCommand(backup), terminal, create, scope)
+  clusterAction(listCommand(backup), terminal, list, scope)
+  clusterAction(verifyCommand(backup), terminal, verify, scope)
+  clusterAction(restoreCommand(backup), terminal, restore, scope)
+  const cancelCommand = addCommand(backup, 'cancel', {
+    summary: 'stop the backups, checks and restores that run on a node',
+    examples: ['backup cancel --node http://10.0.0.7:8801']
+  })
+  clusterAction(cancelCommand, terminal, cancel, scope)
+}
+
+function createCommand(backup: Command): Command {
+  const command = addCommand(backup, 'create', {
+    summary: 'write a backup',
+    details: `It holds every write that was acknowledged before it began. Only what the target lacks is sent, so an interrupted backup continues when you run the command again.\n\n${aboutTarget}`,
+    examples: [
+      'backup create /var/backups/anneal',
+      'backup create s3://backups/shop --keep 7d,4w --key-file backup.key'
+    ]
+  })
+    .option('--keep <rule>', 'delete older backups except these, such as 7d,4w', keepRule)
+    .option('--full', 'send all rows again')
+  return addJobOptions(command)
+}
+
+function listCommand(backup: Command): Command {
+  const command = addCommand(backup, 'list', {
+    summary: 'list the backups in a target',
+    details: `${aboutLocal} The exit code is 1 if a backup is known to be damaged.`,
+    examples: ['backup list /var/backups/anneal']
+  }).option('--local', 'do not ask a node')
+  return addTarget(command)
+}
+
+function verifyCommand(backup: Command): Command {
+  const command = addCommand(backup, 'verify', {
+    summary: 'read backups back and check them',
+    details: `${aboutLocal} The exit code is 1 if a file is damaged or missing.`,
+    examples: ['backup verify /var/backups/anneal', 'backup verify s3://backups/shop --local']
+  })
+    .option('--backup <id>', 'check only the backup with this id or number')
+    .option('--local', 'do not ask a node')
+  return addJobOptions(command)
+}
+
+function restoreCommand(backup: Command): Command {
+  const command = addCommand(backup, 'restore', {
+    summary: 'write the values of a backup into the cluster',
+    details:
+      'It checks the whole backup first. Values replace what their keys hold now, and other keys stay. An interrupted restore can be run again.',
+    examples: [
+      'backup restore /var/backups/anneal --dry-run',
+      'backup restore s3://backups/shop --bucket carts --into carts-yesterday --backup 41'
+    ]
+  })
+    .option('--backup <id>', 'the id or number of the backup (default: the newest)')
+    .option('--bucket <name>', 'restore only this bucket')
+    .option('--prefix <text>', 'restore only the keys that start with this text')
+    .option('--into <name>', 'write to this bucket instead; needs --bucket')
+    .option('--if-absent', 'leave keys alone that have a value')
+    .option('--dry-run', 'check and count, but write nothing')
+    .option('--skip-damaged', 'restore the intact part of a damaged backup')
+  return addJobOptions(command)
+}
+
+function addTarget(command: Command): Command {
+  return command
+    .argument('[target]', "a directory or s3://bucket/prefix (default: the node's backup.target)")
+    .option('--key-file <file>', "the encryption key (default: the node's backup.key)")
+}
+
+function addJobOptions(command: Command): Command {
+  return addTarget(command)
+    .option('--rate <size>', 'the most bytes per second, such as 10MiB', rate)
+    .option('--watch', 'show progress on stderr if stdout is not a terminal')
+}
+
+function keepRule(text: string): string {
+  if (new RegExp(keepPattern).test(text)) return text
+  throw new InvalidArgumentError(`It takes ${keepWords}.`)
+}
+
+function rate(text: string): number {
+  const bytes = /^[0-9]+$/.test(text) ? Number(text) : parseByteSize(text)
+  if (bytes !== null && bytes >= 1024 && bytes <= 2 ** 40) return bytes
+  throw new InvalidArgumentError('It takes a size from 1KiB to 1TiB, such as 10MiB.')
+}

@@ -1,0 +1,70 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import {
+  type AnnealClient,
+  AnnealClientError,
+  type BackupJob,
+  type BackupRequests
+} from '../../client/index.ts'
+import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { printable } from '../common/format.ts'
+import { isStyled } from '../common/terminal.ts'
+import { progressLine, showOutcome } from './wording.ts'
+
+export interface RunningJob {
+  status(): Promise<BackupJob>
+  cancel(): Promise<unknown>
+}
+
+const pollsPerSecond = 10
+
+export async function onNode<Action extends keyof BackupRequests>(
+  client: AnnealClient,
+  action: Action,
+  request: BackupRequests[Action]
+): Promise<RunningJob> {
+  const { id } = await client.startBackupJob(action, request)
+  const explain = (thrown: unknown): never => {
+    if (!(thrown instanceof AnnealClientError)) throw thrown
+    const left = action === 'restore' ? 'the restore may be incomplete' : 'its outcome is unknown'
+    const message = `lost the node that runs the job, and ${left}; run the command again (${thrown.message})`
+    throw new CliExit(exitCodes.failed, message)
+  }
+  return {
+    status: () => client.backupJob(id).catch(explain),
+    cancel: () => client.cancelBackupJob(id).catch(explain)
+  }
+}
+
+/** Shows a job's progress and then its outcome. Ctrl-C cancels the job. */
+export async function follow(
+  { options, terminal, print }: Invocation<{ readonly watch?: boolean; readonly dryRun?: boolean }>,
+  running: RunningJob
+): Promise<void> {
+  const isRedrawn = isStyled(terminal) && !options.json
+  const cancel = () => void running.cancel().catch(() => {})
+  const told = new Set<string>()
+  process.once('SIGINT', cancel)
+  let job = await running.status()
+  try {
+    for (let poll = 1; job.state === 'running'; poll++) {
+      const isLineDue = poll % pollsPerSecond === 0
+      if (isRedrawn)
+        void terminal.out(`\r\u001b[K${progressLine(job).slice(0, terminal.columns - 1)}`)
+      else if (isLineDue && options.watch) terminal.err(`${progressLine(job)}\n`)
+      else if (isLineDue && job.phase === 'waiting' && job.reason && !told.has(job.reason)) {
+        told.add(job.reason)
+        terminal.err(`${progressLine(job)}\n`)
+      }
+      await sleep(1000 / pollsPerSecond)
+      job = await running.status()
+    }
+  } finally {
+    process.off('SIGINT', cancel)
+    if (isRedrawn) await terminal.out('\r\u001b[K')
+  }
+  await print(job, (paint) => showOutcome(job, options.dryRun === true, paint))
+  if (job.state === 'done') return
+  const lines = [job.reason ?? job.state, ...job.problems].map(printable)
+  throw new CliExit(exitCodes.failed, lines.join('\n  '))
+}

@@ -1,0 +1,72 @@
+import type { FastifyRequest } from 'fastify'
+import { Type } from 'typebox'
+import * as schemas from '../../../api/backup.ts'
+import { json, operation, text } from '../../../api/common.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Node } from '../../node/node.ts'
+import type { App } from '../response.ts'
+
+const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const
+const params = Type.Object({ id: text('From the request that started the job') })
+const job = { 200: json('The job', schemas.jobSchema) }
+const all = { 200: json('Oldest first', Type.Object({ jobs: Type.Array(schemas.jobSchema) })) }
+const backups = { 200: json('The backups', schemas.listSchema) }
+
+function starting<Body>(summary: string, body: Body) {
+  const started = { 202: json('The job has started', schemas.jobSchema) }
+  const errors = [...refusals, 'overloaded', 'not_ready'] as const
+  return { schema: { ...operation('admin', summary, started, ...errors), body }, preValidation }
+}
+
+async function preValidation(request: FastifyRequest): Promise<void> {
+  if (request.body === undefined) request.body = {}
+}
+
+/** `/admin/backups`. A target's secrets travel in a body, so even the listing is a POST. */
+export function registerBackupRoutes(app: App, node: Node): void {
+  const { jobs } = node.backup
+  const whenReady = () => {
+    if (node.isReady) return jobs
+    throw new AnnealError('not_ready', `this node is not ready (${node.unreadiness || 'stopping'})`)
+  }
+
+  app.post('/admin/backups', starting('Start a backup', schemas.createBody), ({ body }, reply) =>
+    reply.code(202).send(whenReady().create(body).status())
+  )
+
+  const verify = starting('Start to check backups', schemas.verifyBody)
+  app.post('/admin/backups/verify', verify, ({ body }, reply) =>
+    reply.code(202).send(jobs.verify(body).status())
+  )
+
+  const restore = starting('Start to restore a backup', schemas.restoreBody)
+  app.post('/admin/backups/restore', restore, ({ body }, reply) => {
+    if (body.into !== undefined) node.data.checkName('bucket', body.into)
+    return reply.code(202).send(whenReady().restore(body).status())
+  })
+
+  const list = operation(
+    'admin',
+    'List the backups of a target',
+    backups,
+    ...refusals,
+    'backup_failed'
+  )
+  const listOptions = { schema: { ...list, body: schemas.listBody }, preValidation }
+  app.post('/admin/backups/list', listOptions, ({ body }) => jobs.list(body))
+
+  const show = operation('admin', 'Show the recent backup jobs of this node', all)
+  app.get('/admin/backups', { schema: show }, () => ({ jobs: jobs.all.map((one) => one.status()) }))
+
+  const progress = operation('admin', 'Show the progress of a backup job', job, 'not_found')
+  app.get('/admin/backups/:id', { schema: { ...progress, params } }, (request) =>
+    jobs.get(request.params.id).status()
+  )
+
+  const cancel = operation('admin', 'Ask a backup job to stop', job, 'not_found')
+  app.delete('/admin/backups/:id', { schema: { ...cancel, params } }, (request) => {
+    const cancelled = jobs.get(request.params.id)
+    cancelled.cancel('it was cancelled')
+    return cancelled.status()
+  })
+}

@@ -1,0 +1,186 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { cp, readFile, rm, truncate, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, test } from 'node:test'
+import { openArchive } from '../../backup/access.ts'
+import { writeManifest } from '../../backup/format/manifest.ts'
+import type { JobRequest } from '../../backup/jobs.ts'
+import { openBackup } from '../../backup/read/read-backup.ts'
+import type { RestoreRequest } from '../../backup/read/restore-backup.ts'
+import { verifyHere } from '../../backup/without-node.ts'
+import { changeBucket } from '../../server/requests/change-bucket.ts'
+import type { PutRequest } from '../../server/requests/data-service.ts'
+import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import { create, filesIn, finish, runUntil, succeed, temporaryTarget } from './backed-up-cluster.ts'
+
+const target = mkdtempSync(join(tmpdir(), 'anneal-backup-'))
+const lww = { conflict: 'lww', ttlSeconds: 7200, r: null, w: 3 } as const
+const special = ['b/twins', 'b/large', 'b/\ufeffé/ ', 'b/empty', 'timed/own', 'timed/never']
+let source: OperatedCluster
+
+function put(cluster: OperatedCluster, path: string, text: string, more: Partial<PutRequest> = {}) {
+  const [bucket = '', ...key] = path.split('/')
+  const request = { value: Buffer.from(text), contentType: 'text/plain', meta: [], ...more }
+  return cluster.sim.settle(cluster.node('n1').data.put(bucket, key.join('/'), request))
+}
+
+async function read(cluster: OperatedCluster, path: string) {
+  const [bucket = '', ...key] = path.split('/')
+  const view = await cluster.sim.settle(
+    cluster.node('n1').data.get(bucket, key.join('/'), { r: 'all' })
+  )
+  return view.siblings
+    .map(({ value, contentType, meta, expiresAtMs }) => {
+      return { text: String(Buffer.from(value ?? [])), contentType, meta, expiresAtMs }
+    })
+    .sort((a, b) => (a.text + a.contentType).localeCompare(b.text + b.contentType))
+}
+
+const textsOf = async (cluster: OperatedCluster, path: string) =>
+  (await read(cluster, path)).map(({ text }) => text)
+
+function restore(cluster: OperatedCluster, request: RestoreRequest & JobRequest = {}) {
+  return cluster.node('n1').backup.jobs.restore({ target, ...request })
+}
+
+const empty = (settings: readonly string[] = []) =>
+  OperatedCluster.start({
+    seed: 2,
+    founders: 2,
+    keys: 0,
+    partitions: 32,
+    settings: ['replication.n=2', ...settings]
+  })
+
+before(async () => {
+  source = await OperatedCluster.start({ partitions: 8 })
+  await source.sim.settle(changeBucket(source.node('n1'), 'timed', lww))
+  await put(source, 'b/twins', 'same', { meta: [['by', 'ada']], ttlSeconds: 86_400 })
+  await put(source, 'b/twins', 'same', { contentType: 'text/html' })
+  await put(source, 'b/twins', 'other')
+  await put(source, 'b/large', 'x'.repeat(100_000))
+  await put(source, 'b/\ufeffé/ ', 'odd')
+  await put(source, 'b/empty', '')
+  await put(source, 'timed/own', 'v')
+  await put(source, 'timed/never', 'v', { ttlSeconds: 0 })
+  await put(source, 'b/gone', 'v')
+  await source.sim.settle(source.node('n1').data.delete('b', 'gone', {}))
+  await create(source, { target })
+})
+
+after(() => rmSync(target, { recursive: true, force: true }))
+
+test('a cluster of another shape gets every key and sibling, however often a restore is interrupted', async () => {
+  const cluster = await empty()
+  const interrupted = restore(cluster, { maxBytesPerSecond: 100_000 })
+  await runUntil(cluster, () => interrupted.counts.restored > 0)
+  interrupted.cancel('enough')
+  assert.match((await finish(cluster, interrupted)).reason ?? '', /incomplete \(\d+ of 66 keys/)
+  for (const job of [restore(cluster), restore(cluster)])
+    assert.equal((await succeed(cluster, job)).restored, 66)
+  for (const path of [...special, ...source.keys.map((key) => `b/${key}`)]) {
+    assert.deepEqual(await read(cluster, path), await read(source, path), path)
+  }
+  assert.equal((await read(cluster, 'b/twins')).length, 3)
+  assert.deepEqual(await read(cluster, 'b/gone'), [])
+  assert.deepEqual({ ...cluster.node('n2').cluster.propertiesOf('timed') }, { ...lww, w: 'all' })
+})
+
+test('a restore selects by bucket and prefix, renames, fills gaps, and can be a dry run', async () => {
+  const cluster = await empty()
+  await put(cluster, 'copy/key-1', 'newer')
+  const request = { bucket: 'b', prefix: 'key-1', into: 'copy', ifAbsent: true }
+  for (const dryRun of [true, false]) {
+    assert.equal(cluster.rowsOn('n1'), 1)
+    const { keys, restored, skipped } = await succeed(
+      cluster,
+      restore(cluster, { ...request, dryRun })
+    )
+    assert.deepEqual({ keys, restored, skipped }, { keys: 11, restored: 10, skipped: 1 })
+  }
+  assert.equal(cluster.rowsOn('n1'), 11)
+  assert.deepEqual(await textsOf(cluster, 'copy/key-1'), ['newer'])
+  await succeed(cluster, restore(cluster, { ...request, ifAbsent: false }))
+  assert.deepEqual(await textsOf(cluster, 'copy/key-1'), ['key-1'])
+  assert.match(
+    (await finish(cluster, restore(cluster, { bucket: 'c' }))).reason ?? '',
+    /has no bucket "c"/
+  )
+})
+
+test('a value that has expired since the backup stays away', async () => {
+  const cluster = await empty()
+  for (const id of ['n1', 'n2']) cluster.host(id).jumpClock(3 * 3_600_000)
+  assert.equal((await succeed(cluster, restore(cluster, { bucket: 'timed' }))).keys, 1)
+  assert.deepEqual(await textsOf(cluster, 'timed/own'), [])
+})
+
+test('keys beyond the limits of the cluster are named, and the others restored', async () => {
+  const cluster = await empty(['limits.maxValueBytes=1024'])
+  const { state, restored, problems } = await finish(cluster, restore(cluster))
+  assert.deepEqual({ state, restored }, { state: 'failed', restored: 65 })
+  assert.match(problems.join(), /^"b" "large": the value has 100000 bytes/)
+})
+
+test('any damage is named before a key is written, and the next backup is intact', async (t) => {
+  const cluster = await empty()
+  const [pack = ''] = await filesIn(target, 'packs')
+  const [manifest = ''] = await filesIn(target, 'manifests')
+  const flip = (at: number) => async (file: string) => {
+    const bytes = await readFile(file)
+    bytes[(at + bytes.length) % bytes.length] = (bytes.at(at) ?? 0) ^ 4
+    await writeFile(file, bytes)
+  }
+  const damages = [
+    flip(-1),
+    flip(-4),
+    flip(-50),
+    (file: string) => truncate(file, 100),
+    rm,
+    flip(0),
+    flip(20)
+  ]
+  const cases = [
+    [`manifests/${manifest}`, flip(30)] as const,
+    ...damages.map((damage) => [`packs/${pack}`, damage] as const)
+  ]
+  let copy = ''
+  for (const [path, damage] of cases) {
+    copy = temporaryTarget(t)
+    await cp(target, copy, { recursive: true })
+    await damage(join(copy, path))
+    for (const job of [verifyHere({ target: copy }), restore(cluster, { target: copy })]) {
+      const { state, reason, problems } = await finish(cluster, job)
+      assert.equal(state, 'failed')
+      assert.ok([reason, ...problems].join().includes(path), `${reason} ${problems}`)
+    }
+    assert.equal(cluster.rowsOn('n1'), 0)
+  }
+  const partial = await finish(cluster, restore(cluster, { target: copy, skipDamaged: true }))
+  assert.ok(partial.state === 'failed' && partial.restored > 30, JSON.stringify(partial))
+  assert.match(partial.reason ?? '', /\d+ of \d+ rows cannot be read/)
+  const { backup } = await create(source, { target: copy })
+  await succeed(cluster, verifyHere({ target: copy, backup: backup ?? '' }))
+  assert.match(
+    (await finish(cluster, verifyHere({ target: copy }))).reason ?? '',
+    /1 of 2 backups are damaged/
+  )
+})
+
+test('a forged manifest cannot name other files, or leaves that do not exist', async (t) => {
+  const copy = temporaryTarget(t)
+  await cp(target, copy, { recursive: true })
+  const archive = openArchive({ target: copy }, new AbortController().signal)
+  const manifest = await openBackup(archive, (await filesIn(copy, 'manifests'))[0] ?? '')
+  for (const [forgery, problem] of [
+    [{ packs: [{ name: '../../etc/passwd', bytes: 10 }] }, /malformed/],
+    [{ partitions: 2 ** 40 }, /cannot be read/],
+    [{ packOfLeaf: manifest.packOfLeaf.map((pack) => pack || 7) }, /packs do not hold/],
+    [{ rows: manifest.rows + 1 }, /packs do not hold/]
+  ] as const) {
+    await writeManifest(archive, Object.assign({ ...manifest }, forgery))
+    assert.match((await finish(source, verifyHere({ target: copy }))).problems.join(), problem)
+  }
+})
