@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { addCommand } from '../common/command.ts'
 import type { Terminal } from '../common/terminal.ts'
+import { registerBackupBench } from './backup.ts'
 import { registerHintsBench } from './hints.ts'
 import { registerLoadBench } from './load.ts'
 import { registerMembersBench } from './members.ts'
@@ -17,4 +18,5 @@ export function registerBench(program: Command, terminal: Terminal): void {
   registerHintsBench(bench, terminal)
   registerMembersBench(bench, terminal)
   registerRegionsBench(bench, terminal)
+  registerBackupBench(bench, terminal)
 }

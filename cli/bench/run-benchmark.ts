@@ -1,5 +1,6 @@
 import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
 import { type Command, Option } from 'commander'
+import type { BackupReport } from '../../bench/backup.ts'
 import type { Watcher } from '../../bench/cluster/cluster.ts'
 import type { Proof } from '../../bench/cluster/compare-replicas.ts'
 import { annealProgram } from '../../bench/cluster/node-process.ts'
@@ -12,7 +13,10 @@ import { wholeNumber } from '../common/options.ts'
 import { json, onStopSignal, type Terminal } from '../common/terminal.ts'
 
 interface Outcome {
-  readonly report: { readonly proof: Proof } | { readonly reports: readonly object[] }
+  readonly report:
+    | { readonly proof: Proof }
+    | { readonly reports: readonly object[] }
+    | BackupReport
   readonly text: string
   readonly errors: ErrorCounts
 }
