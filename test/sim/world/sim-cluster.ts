@@ -181,6 +181,7 @@ function simConfig(
   const usual = [
     `cluster.expectedNodes=${options.expectedNodes ?? options.nodes}`,
     'cluster.secret=simulated',
+    'http.auth.open=true',
     `cluster.partitions=${options.partitions}`
   ]
   const set = [...usual.filter((text) => !names.has(settingOf(text))), ...settings]
