@@ -43,6 +43,7 @@ interface Compared {
 const leafDigestBytes = 8
 /** The time after which the task returns, so that a stopping node need not wait for it. */
 const runMsMax = 500
+const comparedAtOnce = 16
 const hintsMax = 16_384
 const pendingBytesMax = 1024 * 1024
 
@@ -86,23 +87,25 @@ export class Handover {
 
   /** A background task. */
   readonly run = async (): Promise<number> => {
-    const { clock, pollMs, isRingKnown, governor } = this.#options
+    const { selfId, hints, clock, pollMs, isRingKnown, governor } = this.#options
     const ring = this.#options.ring()
     if (ring !== this.#ring) this.#compared.clear()
     this.#ring = ring
-    this.problem = ''
     const { leftovers } = this
+    const onTheirWay = leftovers.length === 0 ? hints.countFor(selfId) : 0
+    this.problem = onTheirWay > 0 ? `${onTheirWay} rows are on their way to the replicas` : ''
     if (leftovers.length === 0 || !isRingKnown()) return pollMs
+    const endMs = clock.monotonic() + runMsMax
+    const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
+    // All comparisons come first, even while repair is paused: with every write to the replicas, one more leaf differs.
+    const uncompared = leftovers.filter((one) => !this.#compared.has(one))
+    for (const partitions of batches(uncompared, comparedAtOnce)) {
+      if (mayGoOn()) await Promise.all(partitions.map((one) => this.#compare(ring, one)))
+      else if (this.problem === '') return 0
+    }
     if (governor.pace.state === 'paused') {
       this.problem = 'repair is paused'
       return pollMs
-    }
-    const endMs = clock.monotonic() + runMsMax
-    const mayGoOn = () => ring === this.#options.ring() && clock.monotonic() < endMs
-    // All comparisons come first: with every write to the replicas, one more leaf differs.
-    for (const partition of leftovers.filter((one) => !this.#compared.has(one))) {
-      if (mayGoOn()) await this.#compare(ring, partition)
-      else if (this.problem === '') return 0
     }
     for (const [partition, compared] of this.#compared) {
       while (this.#compared.has(partition) && this.#hasRoom) {

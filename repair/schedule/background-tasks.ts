@@ -15,6 +15,7 @@ interface BackgroundTasksOptions {
 /** Repeats tasks, with jitter so that nodes started together do not work in step. */
 export class BackgroundTasks {
   readonly #options: BackgroundTasksOptions
+  /** Has the tasks that wait for their next run. */
   readonly #timers = new Map<string, TimerHandle>()
   readonly #lastRuns = new Map<string, Promise<void>>()
   #isStopped = false
@@ -28,6 +29,14 @@ export class BackgroundTasks {
     for (const [name, task] of Object.entries(tasks)) this.#schedule(name, task, pollMs)
   }
 
+  /** Runs a waiting task now. */
+  wake(name: string): void {
+    const [timer, task] = [this.#timers.get(name), this.#options.tasks[name]]
+    if (timer === undefined || task === undefined) return
+    this.#options.timers.clear(timer)
+    this.#schedule(name, task, 0)
+  }
+
   /** Resolves when the running tasks have ended. */
   async stop(): Promise<void> {
     this.#isStopped = true
@@ -38,7 +47,10 @@ export class BackgroundTasks {
   #schedule(name: string, task: BackgroundTask, delayMs: number): void {
     if (this.#isStopped) return
     const { timers, random } = this.#options
-    const run = () => this.#lastRuns.set(name, this.#run(name, task))
+    const run = () => {
+      this.#timers.delete(name)
+      this.#lastRuns.set(name, this.#run(name, task))
+    }
     this.#timers.set(name, timers.set(run, delayMs * (0.9 + random.fraction() / 5)))
   }
 

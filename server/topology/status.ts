@@ -12,6 +12,9 @@ const work = {
   handover: 'hands over its rows'
 }
 
+/** The partitions that catch up in a second, roughly, under load. */
+const provenPerSecond = 50
+
 /** Describes the members and their changes. `topologySchema` describes the fields. */
 export function describeTopology(parts: TopologyParts, survey: Survey | null) {
   const { selfId, cluster, peers } = parts
@@ -83,7 +86,7 @@ function reasonFor(
   return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
-/** Extrapolates the rate so far. Null while the change waits for a node that is down, and for the first 5 %. */
+/** Extrapolates the rate so far. Null while the change waits for a node that is down or for hints, and for the first 5 %. */
 function secondsLeft(
   { cluster, clock }: TopologyParts,
   { startedMs, finishedMs }: Layout,
@@ -92,7 +95,8 @@ function secondsLeft(
 ): number | null {
   const { phase, partitions } = cluster.ring
   if ([...holdups.keys()].some((id) => !answers.has(id))) return null
-  if (phase === 'joint' || waiting === 0) return 1
+  if (phase === 'joint') return Math.ceil(waiting / provenPerSecond) || 1
+  if (waiting === 0) return [...holdups.keys()].some((id) => answers.get(id)?.reason) ? null : 1
   const extrapolate = (sinceMs: number, done: number, left: number) =>
     done <= left / 20
       ? null
