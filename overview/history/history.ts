@@ -76,16 +76,17 @@ export class History {
 
   answer({ digest, entries }: ShareHistory): HistoryShared {
     this.#accept(tamed(entries))
-    const isEqual = digest === this.digest
+    // Several nodes often have news at once. Their digests then differ, although nothing is missing.
+    const isEqual = digest === this.digest || entries.length > 0
     return { kind: 'historyShared', digest: this.digest, entries: isEqual ? [] : this.entries }
   }
 
-  /** Makes the histories of this node and the peer equal. */
+  /** Sends news to the peer, or else makes the two histories equal. */
   async share(peer: string, news: readonly HistoryEntry[] = []): Promise<void> {
     const send = (entries: readonly HistoryEntry[]) =>
       this.#options.ask(peer, { kind: 'shareHistory', digest: this.digest, entries })
     const response = await send(news)
-    if (response?.kind !== 'historyShared') return
+    if (response?.kind !== 'historyShared' || news.length > 0) return
     this.#accept(tamed(response.entries))
     if (response.digest !== this.digest) await send(this.entries)
   }
@@ -98,7 +99,13 @@ export class History {
   #accept(entries: readonly HistoryEntry[]): void {
     const before = this.digest
     if (entries.length > 0) this.#merge(entries)
-    if (this.digest !== before) void this.#write()
+    if (this.digest === before) return
+    void this.#write()
+    // Only this node can tell that its work was interrupted.
+    for (const entry of entries) {
+      const canonical = this.#canonical(entry)
+      if (canonical.outcome !== entry.outcome) this.#publish(canonical)
+    }
   }
 
   #merge(entries: readonly HistoryEntry[]): void {
