@@ -100,7 +100,7 @@ export const configSchema = {
     heartbeatMs: setting(
       durationMs(100, 60_000),
       1000,
-      'The heartbeat interval. A node that misses three counts as down. Background tasks use this interval too, clamped to between 1 and 10 seconds.'
+      'The heartbeat interval. A node that misses three counts as down; an idle cluster takes up to five more. Background tasks use this interval too, clamped to between 1 and 10 seconds.'
     ),
     expectedNodes: setting(
       integer(0, membersMax),
@@ -159,7 +159,11 @@ export const configSchema = {
   },
   repair: {
     enabled: setting(flag, true, 'Run anti-entropy in the background.'),
-    intervalMs: setting(durationMs(100), 60_000, 'The time between two rounds with one peer.'),
+    intervalMs: setting(
+      durationMs(100),
+      60_000,
+      'The time between two rounds with one peer. Partitions without changes are compared once in 15 intervals.'
+    ),
     concurrency: setting(integer(1, 64), 2, 'Concurrent anti-entropy sessions.'),
     maxBytesPerSecond: setting(bytes(kibi, tebi), 16 * mebi, 'The repair bandwidth of this node.'),
     maxBytesPerSecondAcrossRegions: setting(
@@ -175,7 +179,7 @@ export const configSchema = {
     scrubRowsPerSecond: setting(
       integer(0, 1_000_000),
       1000,
-      'How fast the scrub checks stored rows against the Merkle trees. 0 turns it off.'
+      'How fast the scrub checks stored rows against the Merkle trees. It rests for 15 repair intervals after each pass. 0 turns it off.'
     )
   },
   tombstones: {

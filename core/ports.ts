@@ -57,6 +57,8 @@ export interface Connection {
   send(message: Uint8Array): boolean
   /** Marks the peer as authenticated. Until then a transport may refuse large messages to protect its memory. */
   trust?(): void
+  /** Tells the transport that the peer accepts an idle connection with rare keepalives. */
+  allowRest?(): void
   close(reason: string): void
 }
 

@@ -138,3 +138,15 @@ export function memberIn(ring: Ring, layouts: readonly Layout[], record: Member)
     ? { ...placed, state: 'leaving' }
     : record
 }
+
+const regionsByRing = new WeakMap<Ring, ReadonlyMap<string, string>>()
+
+/** The region in which a member holds replicas; empty unless replicas are counted by region. The epoch fixes it. */
+export function regionIn(ring: Ring, id: string): string {
+  if ('n' in ring.replication) return ''
+  if (!regionsByRing.has(ring)) {
+    const members = [...ring.inForce, targetOf(ring)].flatMap((layout) => layout.members)
+    regionsByRing.set(ring, new Map(members.map((member) => [member.id, member.region])))
+  }
+  return regionsByRing.get(ring)?.get(id) ?? ''
+}

@@ -113,7 +113,7 @@ export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
-export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest'>
+export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest' | 'alert'>
 
 /** The state of a disk that refuses values. */
 export interface FullDisk {

@@ -34,7 +34,7 @@ export class PeerFacts {
   }
 
   get watermarks(): readonly FactOffer[] {
-    return this.#offers.filter(({ kind }) => kind === 'watermark' || kind === 'floor')
+    return this.#offers.filter(({ kind }) => kind !== 'table' && kind !== 'proofs')
   }
 
   /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
@@ -139,12 +139,13 @@ function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   })
 }
 
-const kinds = ['table', 'watermark', 'proofs', 'floor'] as const
+const kinds = ['table', 'watermark', 'proofs', 'floor', 'regions'] as const
 const wireKinds = {
   table: FactKind.TABLE,
   watermark: FactKind.WATERMARK,
   proofs: FactKind.PROOFS,
-  floor: FactKind.FLOOR
+  floor: FactKind.FLOOR,
+  regions: FactKind.REGIONS
 }
 
 function encodeId({ kind, name }: FactId) {

@@ -6,10 +6,10 @@ import type { Dot } from '../../storage/versions/version-vector.ts'
 export type FactName = string
 
 /**
- * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, and `proofs` are the
- * proofs of other replica pairs.
+ * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, `proofs` are the
+ * proofs of other replica pairs, and `regions` is the sender's link in a chain of proofs.
  */
-export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor'
+export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor' | 'regions'
 
 /** The name of a fact and the partitions to which it applies. */
 export interface FactOffer {
@@ -100,7 +100,7 @@ export interface PreparedProof {
 
 /** A proof for which both sides have synced. */
 export interface ProofNote extends PreparedProof {
-  /** The watermarks and floors that the peer offered when the partitions were opened. */
+  /** The watermarks, floors and statements about regions that the peer offered when the partitions were opened. */
   readonly watermarks: readonly FactOffer[]
 }
 

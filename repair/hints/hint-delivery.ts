@@ -20,6 +20,8 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
   readonly selfId: string
   readonly clock: Clock
   readonly timers: Timers
+  /** For the check whether a target is back. Default: `timers`. */
+  readonly polls?: Timers
   readonly random: RandomSource
   /** How often to check whether a target is back. */
   readonly pollMs: number
@@ -86,6 +88,8 @@ export class HintDelivery {
   readonly #regions: RegionHints
   readonly #queues = new Map<string, TargetQueue>()
   readonly #counters = { delivered: 0, expired: 0, failures: new Map<string, number>() }
+  /** The hints that have left since the start, by target. */
+  readonly doneByTarget = new Map<string, number>()
   #timer: TimerHandle | null = null
   #closed = false
 
@@ -100,7 +104,7 @@ export class HintDelivery {
   }
 
   start(): void {
-    const { hints, timers, random, pollMs } = this.#options
+    const { hints, timers, polls = timers, random, pollMs } = this.#options
     if (this.#closed) return
     const poll = () => {
       const { targets } = hints
@@ -110,7 +114,7 @@ export class HintDelivery {
       }
       this.start()
     }
-    this.#timer = timers.set(poll, pollMs * (0.75 + random.fraction() / 2))
+    this.#timer = polls.set(poll, pollMs * (0.75 + random.fraction() / 2))
   }
 
   /** Starts on a target that has just connected, before anti-entropy sends the same rows. */
@@ -122,8 +126,9 @@ export class HintDelivery {
   }
 
   close(): void {
+    const { timers, polls = timers } = this.#options
     this.#closed = true
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    if (this.#timer !== null) polls.clear(this.#timer)
     for (const queue of this.#queues.values()) queue.wake()
   }
 
@@ -295,6 +300,7 @@ export class HintDelivery {
     try {
       if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
       this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
+      this.doneByTarget.set(target, (this.doneByTarget.get(target) ?? 0) + 1)
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')
     }

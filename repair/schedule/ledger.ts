@@ -50,6 +50,9 @@ export class Ledger {
   readonly #peers = new Map<string, PeerLedger>()
   #lastMark = 0
 
+  /** Called for each partition that a session has found equal. */
+  onEqual = (_peer: string, _partition: number) => {}
+
   constructor(storage: LedgerStorage, log: Log) {
     this.#storage = storage
     this.#log = log
@@ -96,6 +99,7 @@ export class Ledger {
       const before = this.entry(partition, peer)
       const wasCompared = verdict === 'equal' || verdict === 'differs'
       if (verdict === 'equal' && (marks.get(partition) ?? 0) <= since) marks.delete(partition)
+      if (verdict === 'equal') this.onEqual(peer, partition)
       entries.set(partition, {
         partition,
         lastEqualMs: verdict === 'equal' ? nowMs : before.lastEqualMs,

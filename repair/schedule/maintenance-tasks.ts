@@ -2,6 +2,7 @@ import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
 import type { Collection } from '../tombstones/collection.ts'
 import type { BackgroundTask } from './background-tasks.ts'
+import { fullRoundIntervals } from './round-planner.ts'
 
 interface MaintenanceParts {
   readonly keeper: TreeKeeper
@@ -11,18 +12,20 @@ interface MaintenanceParts {
   readonly acceptsWrites: () => boolean
   readonly healDamage: () => Promise<void>
   readonly pollMs: number
-  /** The rest after a complete pass, which keeps a small database from being reread endlessly. */
+  /** Sets the rest after a complete pass, which keeps a small database from being reread endlessly. */
   readonly intervalMs: number
   readonly scrubRowsPerSecond: number
 }
 
 const collectedRowsPerSecond = 1000
+/** The time between two slices of a pass. Unlike a poll, it does not grow while the node is at rest. */
+const sliceMs = 400
 
 /** The periodic work on a node's own rows: tree checkpoints, the scrub, tombstone collection. */
 export function maintenanceTasks(parts: MaintenanceParts) {
   const { keeper, collection, governor, acceptsWrites, pollMs } = parts
   const scrubbed = { rows: 0, leaves: 0, rounds: 0 }
-  const seconds = pollMs / 1000
+  const seconds = sliceMs / 1000
   const restMs = Math.max(pollMs, parts.intervalMs)
   const isPaused = () => governor.pace.state === 'paused'
 
@@ -36,17 +39,17 @@ export function maintenanceTasks(parts: MaintenanceParts) {
       return pollMs
     },
     async scrub() {
-      const rowsMax = Math.floor(parts.scrubRowsPerSecond * governor.budget.rateFraction * seconds)
+      const rowsMax = Math.ceil(parts.scrubRowsPerSecond * governor.budget.rateFraction * seconds)
       if (rowsMax === 0) return pollMs
       const { rows, differing, finishedRound } = await keeper.scrubSome(rowsMax)
       scrubbed.rows += rows
       scrubbed.leaves += differing
       if (finishedRound) scrubbed.rounds++
-      return finishedRound ? restMs : pollMs
+      return finishedRound ? Math.max(pollMs, fullRoundIntervals * parts.intervalMs) : sliceMs
     },
     async collectTombstones() {
       if (isPaused()) return pollMs
-      return (await collection.collectSome(collectedRowsPerSecond * seconds)) ? restMs : pollMs
+      return (await collection.collectSome(collectedRowsPerSecond * seconds)) ? restMs : sliceMs
     }
   }
   return { tasks, scrubbed }

@@ -20,7 +20,7 @@ export interface OutgoingSessionsOptions {
   readonly clock: Clock
   readonly concurrency: number
   /** Fetches the members' reports, which bound what the next session can prove. Resolves with the silent members. */
-  readonly refreshReports: () => Promise<readonly string[]>
+  readonly refreshReports: (isBackground: boolean) => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
   readonly onSessionEnd?: (session: EndedSession) => void
 }
@@ -124,7 +124,8 @@ export class OutgoingSessions {
   async #perform(entry: Entry, request: SessionRequest): Promise<SessionOutcome> {
     try {
       // Reports must be older than the snapshots that prove them, so they come first.
-      const silent = request.dryRun ? [] : await this.#options.refreshReports()
+      const { refreshReports } = this.#options
+      const silent = request.dryRun ? [] : await refreshReports(entry.run === null)
       if (entry.cancelReason !== null) return notStarted('cancelled', entry.cancelReason)
       // A new replica adopts the peer's floor only up to these reports. With old ones, it would be behind at once.
       if (request.catchesUp && silent.includes(request.peer)) {

@@ -8,6 +8,7 @@ import { Ledger, type LedgerStorage } from './ledger.ts'
 import type { PriorityReason } from './ledger-codec.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
+import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
 import { type PeerFacts, Scheduler, type SchedulerOptions } from './scheduler.ts'
 import { SessionTotals } from './session-totals.ts'
 
@@ -15,6 +16,7 @@ interface RepairServiceOptions
   extends SchedulerOptions,
     CatchUpOptions,
     RunPorts,
+    RoundPlannerOptions,
     OutgoingSessionsOptions,
     IncomingSessionsOptions {
   readonly enabled: boolean
@@ -49,6 +51,7 @@ export class RepairService {
   readonly catchUp: CatchUp
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
+  readonly #planner: RoundPlanner
   #reasons: ReadonlyMap<string, string> = new Map()
   #shared = { epoch: '', byPeer: new Map<string, number[]>() }
   /** The ring at the last step. */
@@ -63,14 +66,18 @@ export class RepairService {
     this.#isPaused = options.paused.read()
     this.#scheduler = new Scheduler(options)
     this.ledger = new Ledger(options.storage, options.log)
+    this.#planner = new RoundPlanner(options, this.ledger)
+    this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
     this.outgoing = new OutgoingSessions(options, this.ledger, (peer, outcome) => {
       const { end, reason } = outcome
       if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
       this.totals.addOutgoing(peer, outcome)
+      this.#shipped(peer, outcome.counters)
       this.#wake()
     })
     this.incoming = new IncomingSessions(options, this.ledger, (report, since) => {
       this.totals.addIncoming(report)
+      this.#shipped(report.peer, report)
       this.responded(report.peer, report.proven, since)
     })
     const { outgoing, incoming } = this
@@ -103,6 +110,8 @@ export class RepairService {
     return [...this.#shared.byPeer].map(([id, partitions]) => ({
       id,
       partitions,
+      round: () => this.#planner.roundWith(id, partitions),
+      stage: this.#planner.stageWith(id),
       up: isUp(id),
       isFar: isFar(id),
       incompatibility: this.#options.incompatibility(id),
@@ -161,6 +170,7 @@ export class RepairService {
 
   cameUp(peer: string): void {
     this.#scheduler.cameUp(peer)
+    this.#planner.forget(peer)
     this.#wake()
   }
 
@@ -169,9 +179,21 @@ export class RepairService {
     const { clock } = this.#options
     const outcomes = new Map(proven.map((partition) => [partition, equal]))
     const shared = this.peers.find(({ id }) => id === peer)?.partitions ?? []
-    const isWholeRound = shared.length > 0 && shared.every((partition) => outcomes.has(partition))
+    const regular = shared.filter((partition) => this.#planner.isRegular(peer, partition))
+    const isWholeRound = regular.length > 0 && regular.every((partition) => outcomes.has(partition))
     this.#scheduler.responded(peer, { nowMs: clock.monotonic(), isWholeRound })
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
+  }
+
+  /** Rows cross to a region once, and its gateway passes them on. */
+  #shipped(peer: string, rows: Record<'rowsSent' | 'rowsReceived', number>): void {
+    const { clock, isFar } = this.#options
+    if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.repaired()
+    if (rows.rowsReceived === 0 || !isFar(peer)) return
+    for (const near of this.peers.filter(({ isFar }) => !isFar)) {
+      this.#scheduler.expedite(near.id, clock.monotonic())
+    }
+    this.#wake()
   }
 
   readonly #wake = (): void => {
@@ -193,6 +215,7 @@ export class RepairService {
     const { clock } = this.#options
     const { pauseReason, outgoing } = this
     const nowMs = clock.monotonic()
+    this.#planner.observe()
     if (pauseReason === '') this.#lastUnpausedMs = nowMs
     else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) outgoing.cancel(pauseReason, null)
     for (;;) {
@@ -217,6 +240,7 @@ export class RepairService {
     for (const id of before.memberIds) {
       if (ring.memberIds.includes(id)) continue
       this.#scheduler.forget(id)
+      this.#planner.forget(id)
       this.ledger.forget(id)
       this.totals.forget(id)
     }

@@ -1,6 +1,7 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import { stagesPerInterval } from './round-planner.ts'
 
 export interface SchedulerOptions {
   readonly selfId: string
@@ -17,6 +18,10 @@ export interface PeerFacts {
   readonly incompatibility: string | null
   /** The partitions that both nodes replicate. */
   readonly partitions: readonly number[]
+  /** Those that a round has to compare now. */
+  readonly round: () => readonly number[]
+  /** See `RoundPlanner.stageWith`. Each new stage brings the next round forward. */
+  readonly stage: number
   /** The shared partitions that have a priority mark. */
   readonly priority: readonly number[]
   /** The fraction of keys that differed in the last session. */
@@ -39,7 +44,7 @@ export interface SchedulerFacts {
 
 interface SessionEnd {
   readonly nowMs: number
-  /** The session covered all shared partitions, so the next round counts from its end. */
+  /** The session covered a whole round, so the next round counts from its end. */
   readonly isWholeRound: boolean
 }
 
@@ -73,6 +78,7 @@ export class Scheduler {
       this.#peers.set(peer.id, schedule)
       schedule.observe(peer, nowMs)
       const obstacle = schedule.obstacle(pauseReason, nowMs)
+      if (obstacle === '') schedule.skipEmptyRound(nowMs)
       reasons.set(peer.id, obstacle || schedule.waitReason(nowMs))
       if (obstacle !== '') continue
       if (schedule.readyMs <= nowMs) ready.push(schedule)
@@ -87,6 +93,11 @@ export class Scheduler {
   cameUp(peer: string): void {
     const schedule = this.#peers.get(peer)
     if (schedule !== undefined) schedule.wasUp = false
+  }
+
+  /** Schedules a prompt round, to pass on rows from another region. */
+  expedite(peer: string, nowMs: number): void {
+    this.#peers.get(peer)?.expedite(nowMs)
   }
 
   /** Records the end of a session that this node initiated. */
@@ -114,6 +125,8 @@ class PeerSchedule {
   /** The peer came up and no whole round has finished since. */
   #hasReturned = false
   #roundDueMs: number
+  /** Apart from `#roundDueMs`, because a round that is running may have missed the rows. */
+  #expeditedMs = Number.POSITIVE_INFINITY
   /** Null if no partition has priority. */
   #priorityDueMs: number | null = null
   /** Partitions that the last sessions did not find equal. They are retried after the backoff. */
@@ -130,6 +143,9 @@ class PeerSchedule {
   }
 
   observe(peer: PeerFacts, nowMs: number): void {
+    if (peer.stage > this.#peer.stage) {
+      this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + this.#deferMs / stagesPerInterval)
+    }
     this.#peer = peer
     if (peer.up && !this.wasUp) {
       this.#hasReturned = true
@@ -143,6 +159,16 @@ class PeerSchedule {
     }
     if (peer.priority.length === 0) this.#priorityDueMs = null
     else this.#priorityDueMs ??= nowMs + this.#promptMs()
+  }
+
+  expedite(nowMs: number): void {
+    this.#expeditedMs = Math.min(this.#expeditedMs, nowMs + this.#promptMs())
+  }
+
+  skipEmptyRound(nowMs: number): void {
+    if (this.#dueMs > nowMs || this.#peer.round().length > 0) return
+    this.#expeditedMs = Number.POSITIVE_INFINITY
+    this.#scheduleRound(nowMs)
   }
 
   /** The reason why a due session cannot start; empty if it can. */
@@ -164,7 +190,7 @@ class PeerSchedule {
   get readyMs(): number {
     const allowedMs = this.#backoff?.untilMs ?? Number.NEGATIVE_INFINITY
     if (this.#leftovers.size > 0) return allowedMs
-    return Math.max(allowedMs, Math.min(this.#roundDueMs, this.#priorityDueMs ?? this.#roundDueMs))
+    return Math.max(allowedMs, Math.min(this.#dueMs, this.#priorityDueMs ?? this.#dueMs))
   }
 
   waitReason(nowMs: number): string {
@@ -185,9 +211,14 @@ class PeerSchedule {
   }
 
   session(nowMs: number) {
-    const isWholeRound = this.#roundDueMs <= nowMs
-    const wanted = new Set([...this.#peer.priority, ...this.#leftovers])
-    const partitions = this.#peer.partitions.filter((id) => isWholeRound || wanted.has(id))
+    const isWholeRound = this.#dueMs <= nowMs
+    if (isWholeRound) {
+      this.#roundDueMs = this.#dueMs
+      this.#expeditedMs = Number.POSITIVE_INFINITY
+    }
+    const round = isWholeRound ? this.#peer.round() : []
+    const wanted = new Set([...round, ...this.#peer.priority, ...this.#leftovers])
+    const partitions = this.#peer.partitions.filter((id) => wanted.has(id))
     return { peer: this.#peer.id, partitions, isWholeRound }
   }
 
@@ -213,6 +244,10 @@ class PeerSchedule {
     this.#backoff = null
     this.#leftovers.clear()
     this.#scheduleRound(nowMs)
+  }
+
+  get #dueMs(): number {
+    return Math.min(this.#roundDueMs, this.#expeditedMs)
   }
 
   get #isUrgent(): boolean {

@@ -35,6 +35,7 @@ const zero: PeerTotals = {
 export class SessionTotals {
   readonly #options: SessionTotalsOptions
   readonly #peers = new Map<string, PeerTotals>()
+  readonly #shipped = new Map<string, number>()
 
   constructor(options: SessionTotalsOptions) {
     this.#options = options
@@ -53,11 +54,25 @@ export class SessionTotals {
     return peers
   }
 
+  /** By peer, for the sessions that this node has initiated: the rows shipped, and those that are yet to be. */
+  get initiated(): Map<string, Record<'converged' | 'backlog', number>> {
+    const rows = new Map(
+      [...this.#shipped].map(([peer, converged]) => [peer, { converged, backlog: 0 }])
+    )
+    for (const { peer, counters } of this.#options.outgoing.inFlight) {
+      const converged = (this.#shipped.get(peer) ?? 0) + counters.rowsSent + counters.rowsReceived
+      rows.set(peer, { converged, backlog: counters.rowsToShip })
+    }
+    return rows
+  }
+
   divergenceFrom(peer: string): number {
     return this.#peers.get(peer)?.divergence ?? 0
   }
 
   addOutgoing(peer: string, outcome: SessionOutcome): void {
+    const { rowsSent, rowsReceived } = outcome.counters
+    this.#shipped.set(peer, (this.#shipped.get(peer) ?? 0) + rowsSent + rowsReceived)
     const before = this.#peers.get(peer) ?? zero
     this.#peers.set(peer, {
       answered: before.answered,

@@ -24,22 +24,34 @@ export interface CollectionOptions {
   /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
   readonly isReplica: (partition: number) => boolean
+  /** A number that grows with every change of the partition's rows. Without it, no sweep is skipped. */
+  readonly changesIn?: (partition: number) => number
 }
 
 type Waiting = Record<'waitingForGrace' | 'notProven', number>
 type Verdict = 'collect' | 'live' | keyof Waiting
 
+/** What a sweep has found in a partition. */
+interface Sweep extends Waiting {
+  /** `changesIn` at its start. */
+  readonly changes: number | undefined
+  /** The time before which a sweep of the same rows collects nothing. */
+  dueMs: number
+}
+
 const rowsAtOnce = 64
+/** The scrub may have restored entries of the index meanwhile. */
+const skipMsMax = 900_000
 const noneWaiting = (): Waiting => ({ waitingForGrace: 0, notProven: 0 })
 
 /** Sweeps the tombstone index and deletes the dead versions that the watermark covers. */
 export class Collection {
   readonly #options: CollectionOptions
   /** The result of the last complete sweep of each partition. */
-  readonly #waiting = new Map<number, Waiting>()
+  readonly #swept = new Map<number, Sweep>()
   #partition = 0
   #from: Buffer | null = null
-  #current = noneWaiting()
+  #current: Sweep | null = null
   #collected = 0
 
   constructor(options: CollectionOptions) {
@@ -49,7 +61,7 @@ export class Collection {
   /** Counts tombstones and expired versions. `collected` counts since startup. */
   get counts(): Readonly<Waiting & { held: number; collected: number }> {
     const sum = noneWaiting()
-    for (const { waitingForGrace, notProven } of this.#waiting.values()) {
+    for (const { waitingForGrace, notProven } of this.#swept.values()) {
       sum.waitingForGrace += waitingForGrace
       sum.notProven += notProven
     }
@@ -61,41 +73,49 @@ export class Collection {
    * partition. Calls must not overlap. Errors: `overloaded`, or the store's failure.
    */
   async collectSome(rowsMax: number): Promise<boolean> {
-    const { partitions, isReplica } = this.#options
+    const { partitions, isReplica, nowMsOf, changesIn } = this.#options
     for (let left = rowsMax; left > 0; ) {
       if (this.#partition === partitions) {
         this.#partition = 0
         return true
       }
-      if (isReplica(this.#partition)) left -= await this.#collectSlice(Math.min(left, rowsAtOnce))
-      else this.#finishPartition(noneWaiting())
+      const [last, changes] = [this.#swept.get(this.#partition), changesIn?.(this.#partition)]
+      const nowMs = nowMsOf(this.#partition)
+      const isUnchanged = last !== undefined && changes !== undefined && last.changes === changes
+      if (!isReplica(this.#partition)) this.#finishPartition(undefined)
+      else if (isUnchanged && nowMs < last.dueMs) this.#finishPartition(last)
+      else {
+        this.#current ??= { ...noneWaiting(), changes, dueMs: nowMs + skipMsMax }
+        left -= await this.#collectSlice(this.#current, Math.min(left, rowsAtOnce))
+      }
     }
     return false
   }
 
-  #finishPartition(waiting: Waiting): void {
-    this.#waiting.set(this.#partition++, waiting)
+  #finishPartition(sweep: Sweep | undefined): void {
+    if (sweep === undefined) this.#swept.delete(this.#partition++)
+    else this.#swept.set(this.#partition++, sweep)
     this.#from = null
-    this.#current = noneWaiting()
+    this.#current = null
   }
 
-  async #collectSlice(limit: number): Promise<number> {
+  async #collectSlice(sweep: Sweep, limit: number): Promise<number> {
     const { store, partitions, nowMsOf } = this.#options
     const { from, to } = tombstoneRange(this.#partition, partitions)
     const range = { from: this.#from ?? from, to }
     const { rows, next } = await store.scanReadableSystemRows(range, limit)
     const nowMs = nowMsOf(this.#partition)
     for (const { key } of rows) {
-      this.#collectRow(key, nowMs)
+      this.#collectRow(sweep, key, nowMs)
       // If the next row throws, the sweep must not count this one again.
       this.#from = rowAfter(key)
     }
     this.#from = next
-    if (next === null) this.#finishPartition(this.#current)
+    if (next === null) this.#finishPartition(sweep)
     return Math.max(1, rows.length)
   }
 
-  #collectRow(indexKey: Buffer, nowMs: number): void {
+  #collectRow(sweep: Sweep, indexKey: Buffer, nowMs: number): void {
     const { store, watermarks, modeOf } = this.#options
     // Once the tombstone is gone, only the stored watermark keeps its value from returning.
     watermarks.flush()
@@ -105,6 +125,7 @@ export class Collection {
       (row) => {
         const held = row?.versions ?? []
         const verdicts = held.map((version) => this.#judge(version, nowMs))
+        for (const version of held) sweep.dueMs = Math.min(sweep.dueMs, this.#dueMs(version, nowMs))
         if (!verdicts.includes('collect')) return { next: null, result: verdicts }
         const mayGo = (version: Version) => verdicts[held.indexOf(version)] === 'collect'
         const versions = withoutCollectable(held, modeOf(key), mayGo)
@@ -116,8 +137,14 @@ export class Collection {
     )
     for (const verdict of result) {
       if (verdict === 'collect') this.#collected++
-      else if (verdict !== 'live') this.#current[verdict]++
+      else if (verdict !== 'live') sweep[verdict]++
     }
+  }
+
+  /** When the version expires, or its grace period ends. */
+  #dueMs(version: Version, nowMs: number): number {
+    if (isLive(version, nowMs)) return version.expiresAtMs || Number.POSITIVE_INFINITY
+    return nowMs === 0 ? 0 : nowMs + this.#options.graceMs - deadForMs(version, nowMs)
   }
 
   #judge(version: Version, nowMs: number): Verdict {

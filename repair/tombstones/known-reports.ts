@@ -25,6 +25,10 @@ export class KnownReports {
     vectors: new Map<number, WatermarkVector>()
   }))
 
+  readonly #coverersOf = memoize((table: ReportTable) =>
+    memoize((other: ReportTable) => mergeTables(other, table, this.archives) === other)
+  )
+
   constructor(archives: IncarnationArchives, onChange: () => void) {
     this.archives = archives
     this.#onChange = onChange
@@ -32,6 +36,11 @@ export class KnownReports {
 
   get table(): ReportTable {
     return this.#table
+  }
+
+  /** Whether `other` has every report of this table. */
+  isCoveredBy(other: ReportTable): boolean {
+    return this.#coverersOf(this.#table)(other)
   }
 
   /** The reported counter of an incarnation, or null if there is no report. */

@@ -61,7 +61,7 @@ function restore(watermarks: Watermarks, stored: StoredWatermarks, log: Log): vo
   const vectors = new Map<string, Map<number, WatermarkVector>>()
   const reports = new Set([(stored.table && tableOf(stored.table)) ?? emptyTable])
   for (const { list, partition, content } of stored.entries) {
-    if (list === 'watermark' || list === 'doubt' || list === 'floor') {
+    if (['watermark', 'doubt', 'floor', 'stated'].includes(list)) {
       const vector = vectorOf(content)
       if (vector !== null)
         vectors.set(list, (vectors.get(list) ?? new Map()).set(partition, vector))

@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import type { RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
@@ -12,6 +12,7 @@ import {
 } from './gossip-codec.ts'
 import { decodeIds, encodeIds } from './incarnation-archives.ts'
 import type { HintedDots } from './remote-hints.ts'
+import type { ReportTable } from './report-table.ts'
 import { decodeTable, encodeTable } from './report-table-codec.ts'
 import { Reporter, type ReporterOptions } from './reporter.ts'
 import type { StartupReadGate } from './startup-read-gate.ts'
@@ -36,6 +37,7 @@ export interface ReportGossipOptions extends ReporterOptions {
   readonly isUp: (peer: string) => boolean
   /** Resolves with null if the peer does not answer. */
   readonly request: (peer: string, body: Report) => Promise<Reported | null>
+  readonly clock: Pick<Clock, 'monotonic'>
   readonly timers: Timers
   readonly random: RandomSource
   readonly pollMs: number
@@ -43,7 +45,8 @@ export interface ReportGossipOptions extends ReporterOptions {
 
 /** The poll interval while reads wait for the first contact with a peer. */
 const startupPollMs = 200
-const refreshEveryMs = 30_000
+/** How often a node gossips with each peer while there is news, and without. */
+const gossipEveryMs = { news: 30_000, rest: 900_000 }
 // Limits of one message. The receiver asks again for the rest.
 const wantedMax = 512
 const contentBytesMax = 256 * 1024
@@ -53,8 +56,8 @@ const syncRoundsMax = 32
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
-  /** Peers that need no further contact in this refresh interval. */
-  readonly #fresh = new Set<string>()
+  /** The last complete gossip with each peer that has been up since: its time, and the table after it. */
+  readonly #contacts = new Map<string, { atMs: number; table: ReportTable }>()
   #polls = 0
   #timer: TimerHandle | null = null
   #closed = false
@@ -77,12 +80,15 @@ export class ReportGossip {
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 
-  /** Fetches new reports from all reachable members, and resolves with the members that gave none. */
-  async refresh(): Promise<string[]> {
+  /**
+   * Fetches new reports from the reachable members, and resolves with the members that gave none. Leaves out a member
+   * that was asked within `ageMsMax`, or within a sixth of it if there has been news since.
+   */
+  async refresh(ageMsMax = 0): Promise<string[]> {
     this.#reporter.report()
-    const { others } = this.#options.members()
-    const answered = await Promise.all(others.map((peer) => this.gossipWith(peer)))
-    return others.filter((_, i) => !answered[i])
+    const due = this.#due({ news: ageMsMax / 6, rest: ageMsMax })
+    const answered = await Promise.all(due.map((peer) => this.gossipWith(peer)))
+    return due.filter((_, i) => !answered[i])
   }
 
   /** Resolves with false if the peer gave no valid answer. */
@@ -93,7 +99,11 @@ export class ReportGossip {
       if (answer === null) return false
       this.#reportAndArchive()
       await this.#syncSettled(peer, answer)
-      if (await this.#hear(peer, answer.watermarks)) this.#fresh.add(peer)
+      const contact = {
+        atMs: this.#options.clock.monotonic(),
+        table: this.#options.watermarks.reports.table
+      }
+      if (await this.#hear(peer, answer.watermarks)) this.#contacts.set(peer, contact)
       return true
     } catch (thrown) {
       if (thrown instanceof DecodeError) return false
@@ -125,16 +135,25 @@ export class ReportGossip {
   }
 
   #poll(): void {
-    const { members, isUp, pollMs, watermarks } = this.#options
+    const { members, isUp, watermarks } = this.#options
     // A sole replica concludes when the table changes, which a restart alone does not cause.
-    if (this.#polls === 0) watermarks.reevaluate()
-    if (this.#polls++ % Math.ceil(refreshEveryMs / pollMs) === 0) this.#fresh.clear()
+    if (this.#polls++ === 0) watermarks.reevaluate()
     this.#reportAndArchive()
-    for (const peer of members().others) {
-      if (!isUp(peer)) this.#fresh.delete(peer)
-      else if (!this.#fresh.has(peer)) void this.gossipWith(peer)
-    }
+    for (const peer of members().others) if (!isUp(peer)) this.#contacts.delete(peer)
+    for (const peer of this.#due(gossipEveryMs)) void this.gossipWith(peer)
     this.start()
+  }
+
+  /** The members whose last contact is at least this old. */
+  #due(ageMs: Record<'news' | 'rest', number>): string[] {
+    const { members, watermarks, clock, isUp } = this.#options
+    const { awaitsAnswers } = this.#reporter
+    return members().others.filter((peer) => {
+      const contact = this.#contacts.get(peer)
+      if (contact === undefined || !isUp(peer)) return true
+      const hasNews = awaitsAnswers || contact.table !== watermarks.reports.table
+      return clock.monotonic() - contact.atMs >= ageMs[hasNews ? 'news' : 'rest']
+    })
   }
 
   #reportAndArchive(): void {

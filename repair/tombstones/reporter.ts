@@ -59,6 +59,13 @@ export class Reporter {
     return found
   }
 
+  /** Whether answers of the other members could raise a report of this node. */
+  get awaitsAnswers(): boolean {
+    const { dotGenerator, remoteHints, members } = this.#options
+    const isEnded = (id: Incarnation) => id !== dotGenerator.incarnation
+    return this.unsettled().keys().some(isEnded) || remoteHints.least(members().others).size > 0
+  }
+
   report(): void {
     const { selfId, dotGenerator, members, hinted, remoteHints } = this.#options
     const { others } = members()

@@ -13,6 +13,8 @@ import type {
   ProofNote
 } from '../anti-entropy/session-replica.ts'
 import { makePair } from './pair-proofs.ts'
+import type { RegionStatement } from './region-chain.ts'
+import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
 import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
 import {
@@ -29,6 +31,8 @@ import {
 import type { Watermarks } from './watermarks.ts'
 
 const factsKeptMax = 64
+/** Under load, few partitions have the same statement. */
+const statementsKeptMax = 2048
 const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
 
 /**
@@ -43,9 +47,21 @@ export class WatermarkFacts {
   readonly #relayed = new Map<string, Uint8Array>()
   /** `damageCount` at the start of the latest session, by peer and partition. */
   readonly #damageAtStart = new Map<string, number>()
+  readonly #statements = new Map<string, { content: Uint8Array; statement: RegionStatement }>()
+  /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
+  readonly #offered = new Map<string, string>()
+  readonly #told = new Map<string, string>()
+  readonly #takesStatements: (peer: string) => boolean
 
-  constructor(watermarks: Watermarks) {
+  constructor(watermarks: Watermarks, takesStatements = (_peer: string) => true) {
     this.#watermarks = watermarks
+    this.#takesStatements = takesStatements
+  }
+
+  /** Whether this node's statement about the regions has grown since the peer took it over. */
+  hasNewsFor(peer: string, partition: number): boolean {
+    const statement = this.#statementFor(peer, partition)
+    return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
   }
 
   /** Returns this node's facts at the start of a session. */
@@ -67,7 +83,11 @@ export class WatermarkFacts {
       if (ahead.length > 0)
         offers.push({ kind: 'floor', name: nameOfWatermark(vector), partitions: ahead })
     }
-    return [...offers, ...this.#proofOffers(partitions, peer)]
+    return [
+      ...offers,
+      ...this.#proofOffers(partitions, peer),
+      ...this.#regionOffers(partitions, peer)
+    ]
   }
 
   /** Applies an offered fact if its content is known here, and returns whether it is. */
@@ -78,6 +98,7 @@ export class WatermarkFacts {
       if (known !== undefined) keep(this.#tables, name, known)
       return known !== undefined
     }
+    if (kind === 'regions') return this.#statements.has(name)
     const content = this.fact(kind, name)
     if (content !== null) this.learn({ kind, name, partitions }, content)
     return content !== null
@@ -85,6 +106,7 @@ export class WatermarkFacts {
 
   fact(kind: FactKind, name: string): Uint8Array | null {
     if (kind === 'proofs') return this.#relayed.get(name) ?? null
+    if (kind === 'regions') return this.#statements.get(name)?.content ?? null
     if (kind !== 'table') {
       const vector = this.#watermarks.vectorNamed(name)
       return vector && encodeWatermark(vector)
@@ -102,6 +124,9 @@ export class WatermarkFacts {
       if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
       watermarks.reports.learn(table)
       keep(this.#tables, name, table)
+    } else if (kind === 'regions') {
+      const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
+      keep(this.#statements, name, { content: ownBytes(content), statement }, statementsKeptMax)
     } else if (kind === 'floor') watermarks.remember(decodeWatermark(content))
     else if (kind === 'watermark') {
       const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
@@ -155,14 +180,42 @@ export class WatermarkFacts {
     if (table === undefined) return
     const equal = new Set(this.#undamaged(partitions, peer))
     this.#watermarks.noteProof([...equal], peer, table)
-    for (const offer of watermarks) {
-      const vector = this.#watermarks.vectorNamed(offer.name)
-      for (const partition of offer.partitions) {
-        if (vector === null || !equal.has(partition)) continue
-        if (offer.kind === 'floor') this.#watermarks.joinFloor(partition, vector, table)
-        else this.#watermarks.join(partition, vector, table)
+    for (const partition of equal) {
+      const offered = this.#offered.get(`${peer} ${partition}`)
+      if (offered !== undefined) this.#told.set(`${peer} ${partition}`, offered)
+    }
+    for (const { kind, name, partitions: offeredFor } of watermarks) {
+      const vector = this.#watermarks.vectorNamed(name)
+      const statement = this.#statements.get(name)?.statement
+      for (const partition of offeredFor.filter((one) => equal.has(one))) {
+        if (kind === 'regions' && statement)
+          this.#watermarks.adopt(partition, peer, statement, table)
+        else if (kind === 'floor' && vector) this.#watermarks.joinFloor(partition, vector, table)
+        else if (kind === 'watermark' && vector) this.#watermarks.join(partition, vector, table)
       }
     }
+  }
+
+  #statementFor(peer: string, partition: number): RegionStatement | null {
+    return this.#takesStatements(peer) ? this.#watermarks.statementFor(peer, partition) : null
+  }
+
+  /** One offer for each group of partitions with the same statement. */
+  #regionOffers(partitions: readonly number[], peer: string): FactOffer[] {
+    const offers = new Map<string, FactOffer & { partitions: number[] }>()
+    for (const partition of partitions) {
+      const statement = this.#statementFor(peer, partition)
+      if (statement === null) continue
+      const fingerprint = fingerprintOf(statement)
+      this.#offered.set(`${peer} ${partition}`, fingerprint)
+      if (!offers.has(fingerprint)) {
+        const content = encodeStatement(statement)
+        keep(this.#statements, nameOf(content), { content, statement }, statementsKeptMax)
+        offers.set(fingerprint, { kind: 'regions', name: nameOf(content), partitions: [] })
+      }
+      offers.get(fingerprint)?.partitions.push(partition)
+    }
+    return [...offers.values()]
   }
 
   /** The partitions in which no damage was found during the session. */
@@ -197,9 +250,9 @@ export class WatermarkFacts {
 }
 
 /** Stores a value and evicts the least recently stored one. */
-function keep<T>(map: Map<string, T>, name: string, value: T): void {
+function keep<T>(map: Map<string, T>, name: string, value: T, sizeMax = factsKeptMax): void {
   map.delete(name)
   map.set(name, value)
   const [oldest = name] = map.keys()
-  if (map.size > factsKeptMax) map.delete(oldest)
+  if (map.size > sizeMax) map.delete(oldest)
 }

@@ -4,6 +4,7 @@ import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
 import { includes, makePair, type Pair, type PairProof, PairProofs } from './pair-proofs.ts'
+import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
   coversVersion,
@@ -30,6 +31,10 @@ export interface WatermarksOptions {
    */
   readonly isChanging?: () => boolean
   readonly isFilled?: (partition: number) => boolean
+  /** Must be the same on all nodes of one ring epoch. */
+  readonly regionOf?: (id: string) => string
+  /** False while a crash may have lost rows that the partition's tree cannot reveal. */
+  readonly isConfirmed?: (partition: number) => boolean
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */
@@ -40,7 +45,7 @@ export interface WatermarksOptions {
 
 export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
 
-type VectorList = 'watermark' | 'doubt' | 'floor'
+type VectorList = 'watermark' | 'doubt' | 'floor' | 'stated'
 
 /** Values by list name and partition. */
 type Lists<T> = ReadonlyMap<string, Map<number, T>>
@@ -65,7 +70,15 @@ export class Watermarks {
   readonly #doubts = new Map<number, WatermarkVector>()
   /** The floors of earlier ring epochs, whose proofs are gone. */
   readonly #floors = new Map<number, WatermarkVector>()
-  readonly #lists = { watermark: this.#vectors, doubt: this.#doubts, floor: this.#floors }
+  /** The floors that this node has stated in a chain of proofs. */
+  readonly #stated = new Map<number, WatermarkVector>()
+  readonly #lists = {
+    watermark: this.#vectors,
+    doubt: this.#doubts,
+    floor: this.#floors,
+    stated: this.#stated
+  }
+  readonly #chain: RegionChain
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
   readonly #damageCount = new Map<number, number>()
@@ -83,8 +96,18 @@ export class Watermarks {
     this.#proofs = new PairProofs('proof', archives, onChange)
     this.#prepared = new PairProofs('prepared', archives, onChange)
     this.#voided = new PairProofs('kept', archives, onChange)
+    this.#chain = new RegionChain({
+      ...options,
+      regionOf: (id) => this.#regionOf(id),
+      provenWith: (peers, partition) => {
+        if (peers.length === 0) return this.reports.vectorAt(this.reports.table, partition)
+        const pairs = peers.map((peer) => makePair(options.selfId, peer))
+        return this.#provenBy(pairs, partition)
+      }
+    })
     this.reports = new KnownReports(archives, () => {
       onChange('table')
+      this.#chain.invalidate()
       this.#concludeAlone()
     })
   }
@@ -126,7 +149,11 @@ export class Watermarks {
    */
   floor(partition: number): WatermarkVector {
     const proven = this.#provenBy(this.#ownPairs(partition), partition, this.#prepared)
-    return joinWatermarks(joinWatermarks(this.vector(partition), proven), this.keptFloor(partition))
+    const stated = this.#stated.get(partition) ?? noWatermark
+    return [proven, this.keptFloor(partition), stated].reduce(
+      joinWatermarks,
+      this.vector(partition)
+    )
   }
 
   /** The part of the floor that dates from before the last change of the members. */
@@ -174,9 +201,41 @@ export class Watermarks {
 
   /** The proofs to relay to a peer: those of the pairs that it is not part of. */
   proofsFor(peer: string, partition: number): Omit<PairProof, 'partitions'>[] {
+    if (this.#chain.appliesTo(partition)) return []
     return this.#pairs(partition)
       .map((pair) => ({ pair, table: this.#proofs.tableOf(pair, partition) }))
       .filter(({ pair, table }) => table !== emptyTable && !includes(pair, peer))
+  }
+
+  /**
+   * This node's link in the partition's chain of proofs, or null. A node that may have lost rows states nothing: a
+   * whole region would take its word, and keep the value whose tombstone it has lost.
+   */
+  statementFor(peer: string, partition: number): RegionStatement | null {
+    const { selfId, isConfirmed = () => true } = this.#options
+    if (!this.#isChained(partition) || !isConfirmed(partition)) return null
+    const statement = this.#chain.statement(partition)
+    // Peers may conclude a watermark from it, which must not exceed this node's floor after a restart.
+    const stated = this.#stated.get(partition) ?? noWatermark
+    const floor = joinWatermarks(stated, leastOf(statement.gathered))
+    if (floor !== stated) this.#set('stated', partition, this.#intern(floor))
+    const region = this.#regionOf(selfId)
+    return this.#regionOf(peer) === region ? statement : about(region, statement)
+  }
+
+  /** Takes over the statement that a peer made before a session, as far as the session proved `table`. */
+  adopt(partition: number, peer: string, statement: RegionStatement, table: ReportTable): void {
+    if (!this.#isChained(partition)) return
+    this.#chain.adopt(partition, peer, statement, this.reports.vectorAt(table, partition))
+    this.#raise(partition, leastOf(this.#chain.statement(partition).complete))
+  }
+
+  /** Whether a session with the peer could bring the watermark closer to the reports. */
+  awaitsProof(peer: string, partition: number, isAllUp: boolean): boolean {
+    const isOutdated = (pair: Pair) =>
+      !this.reports.isCoveredBy(this.#proofs.tableOf(pair, partition))
+    if (isOutdated(makePair(this.#options.selfId, peer))) return true
+    return isAllUp && !this.#options.isChanging?.() && !this.#isAtReports(partition)
   }
 
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
@@ -194,8 +253,8 @@ export class Watermarks {
   }
 
   /** Makes a peer's vector available to `vectorNamed`. */
-  remember(vector: WatermarkVector): void {
-    this.#intern(vector)
+  remember(vector: WatermarkVector): WatermarkVector {
+    return this.#intern(vector)
   }
 
   /**
@@ -206,6 +265,7 @@ export class Watermarks {
     for (let partition = 0; partition < this.#options.partitions; partition++) {
       const floor = isKept(partition) ? this.#intern(this.floor(partition)) : noWatermark
       this.#set('floor', partition, floor.size === 0 ? null : floor)
+      this.#forgetChain(partition)
       if (isKept(partition)) continue
       this.#set('watermark', partition, null)
       this.#set('doubt', partition, null)
@@ -244,6 +304,7 @@ export class Watermarks {
     }
     this.#set('watermark', partition, null)
     this.#set('floor', partition, null)
+    this.#forgetChain(partition)
   }
 
   /** A session during which this number changes proves nothing. */
@@ -273,10 +334,15 @@ export class Watermarks {
   /** The pairs that keep the watermark below the reports. */
   holdup(partition: number): Record<'pairsWithoutProof' | 'pairsNotUpToDate', readonly Pair[]> {
     const reported = this.reports.vectorAt(this.reports.table, partition)
-    const { unproven = [], outdated = [] } = Object.groupBy(this.#pairs(partition), (pair) => {
-      if (this.#proofs.tableOf(pair, partition) === emptyTable) return 'unproven'
-      return descendsWatermark(this.#provenBy([pair], partition), reported) ? 'current' : 'outdated'
-    })
+    const { unproven = [], outdated = [] } = Object.groupBy(
+      this.#awaitedPairs(partition),
+      (pair) => {
+        if (this.#proofs.tableOf(pair, partition) === emptyTable) return 'unproven'
+        return descendsWatermark(this.#provenBy([pair], partition), reported)
+          ? 'current'
+          : 'outdated'
+      }
+    )
     return { pairsWithoutProof: unproven, pairsNotUpToDate: outdated }
   }
 
@@ -288,9 +354,36 @@ export class Watermarks {
 
   /** Applies the current ring. */
   reevaluate(): void {
+    this.#chain.invalidate()
     for (const partition of this.#deferredDamage) this.markDamaged(partition)
     for (const partition of this.#ahead.keys()) this.#catchUp(partition)
     this.#concludeAlone()
+  }
+
+  /** A chain has no fixed pairs, so this node's own stand for it. */
+  #awaitedPairs(partition: number): Pair[] {
+    if (!this.#chain.appliesTo(partition)) return this.#pairs(partition)
+    return this.#isAtReports(partition) ? [] : this.#ownPairs(partition)
+  }
+
+  #isAtReports(partition: number): boolean {
+    const reported = this.reports.vectorAt(this.reports.table, partition)
+    return descendsWatermark(this.vector(partition), reported)
+  }
+
+  #isChained(partition: number): boolean {
+    const { isChanging, isRingProvisional } = this.#options
+    if (isChanging?.() || isRingProvisional?.() || this.#doubts.has(partition)) return false
+    return this.#chain.appliesTo(partition) && this.#isReplica(partition)
+  }
+
+  #forgetChain(partition: number): void {
+    this.#chain.forget(partition)
+    this.#set('stated', partition, null)
+  }
+
+  #regionOf(id: string): string {
+    return this.#options.regionOf?.(id) ?? ''
   }
 
   #note({ pair, table, partitions }: PairProof): void {
@@ -298,8 +391,10 @@ export class Watermarks {
     const changed = this.#proofs.note({ pair, table, partitions: existing })
     if (changed.length > 0) this.reports.learn(table)
     for (const partition of changed) {
+      this.#chain.invalidate(partition)
       if (!this.#isReplica(partition)) continue
-      this.#raise(partition, this.#provenBy(this.#pairs(partition), partition))
+      const pairs = this.#chain.appliesTo(partition) ? [] : this.#pairs(partition)
+      this.#raise(partition, this.#provenBy(pairs, partition))
     }
   }
 
@@ -375,7 +470,11 @@ export class Watermarks {
     this.#byName.set(name, known)
     // Each partition may have two own vectors and those of two peers.
     if (this.#byName.size > 4 * this.#options.partitions + 2 * evictedAtOnce) {
-      const own = new Set([...this.#vectors.values(), ...this.#floors.values()])
+      const own = new Set([
+        ...this.#vectors.values(),
+        ...this.#floors.values(),
+        ...this.#stated.values()
+      ])
       const unused = [...this.#byName].filter(([, other]) => !own.has(other))
       for (const [oldest] of unused.slice(0, evictedAtOnce)) this.#byName.delete(oldest)
     }

@@ -2,6 +2,7 @@ import { describeReplication, replicationOf } from '../../config/replicas-settin
 import type { Config } from '../../config/schema.ts'
 import { toHex } from '../../core/bytes.ts'
 import type { Member } from '../../ring/cluster-metadata.ts'
+import { regionIn } from '../../ring/topology.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
@@ -63,6 +64,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     pollMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
+    regionOf: (id: string) => regionIn(cluster.ring, id),
+    changesIn: (partition: number) => storage.trees.of(partition).changes,
     modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket),
     beforeWrite: () => cluster.seal()
   }

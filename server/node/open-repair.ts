@@ -6,6 +6,7 @@ import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
 import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
+import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { Handover } from '../../repair/moves/handover.ts'
 import { Governor } from '../../repair/pacing/governor.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
@@ -46,6 +47,7 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
     latencyTargetMs: repair.latencyTargetMs,
     pendingBytesTarget: core.pendingBytesMax / 2,
     isFar: (peer) => core.cluster.isFar(peer),
+    onClients: () => core.peers.noteClient(),
     sample: () => ({
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,
@@ -61,6 +63,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const reports = createReportGossip({
     ...core,
     ...replica,
+    timers: core.peers.polls,
     hinted: (incarnations) => handoff.store.ownDotsByPartition(incarnations),
     remoteHints: handoff.remoteHints
   })
@@ -75,11 +78,21 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     handover,
     catchUp: service.catchUp
   })
+  const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     ...core,
-    tasks: { ...tasks, handover: handover.run, changeMembers: topology.driver.run }
+    timers: core.peers.polls,
+    tasks: {
+      ...tasks,
+      entropy: entropy.sample,
+      handover: handover.run,
+      changeMembers: topology.driver.run
+    }
   })
-  core.cluster.onChange(() => service.ringChanged())
+  core.cluster.onChange(() => {
+    service.ringChanged()
+    backgroundTasks.wake('handover')
+  })
   core.marks.connect({ service, watermarks: replica.watermarks })
   return {
     service,
@@ -87,6 +100,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     reports,
     collection,
     scrubbed,
+    entropy,
     handover,
     topology,
     requestFailures,
@@ -140,6 +154,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     ...config.repair,
     ...scheduleRows(core),
     ...repairEvents(parts.history),
+    timers: peers.polls,
     filled: replica.filled,
     newestLayout: () => core.cluster.metadata.layouts.at(-1),
     refusal: () => core.writesRefused('value')?.message ?? null,
@@ -155,7 +170,10 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(core.selfId) : 0)
     },
     createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),
-    refreshReports: () => reports.refresh(),
+    refreshReports: (isBackground) => reports.refresh(isBackground ? config.repair.intervalMs : 0),
+    upForMs: (peer) => peers.upForMs(peer),
+    awaitsProof: (...what) => replica.watermarks.awaitsProof(...what),
+    hasNewsFor: (peer, partition) => replica.facts.hasNewsFor(peer, partition),
     startSession: (request) =>
       initiator.start({
         ...request,
@@ -197,6 +215,22 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     healDamage: () => healDamage(core.store, readFromAll)
   })
   return { collection, scrubbed, tasks }
+}
+
+function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, service: RepairService) {
+  const { store: hints, delivery } = handoff
+  return new EntropyBudget({
+    clock,
+    regionOf: (id) => cluster.member(id)?.region ?? '',
+    *read() {
+      for (const { id: peer } of cluster.others) {
+        const converged = delivery.doneByTarget.get(peer) ?? 0
+        yield { peer, backlog: hints.countFor(peer), converged }
+      }
+      // The initiator counts a session for both sides.
+      for (const [peer, rows] of service.totals.initiated) yield { peer, ...rows }
+    }
+  })
 }
 
 function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Handover {

@@ -15,7 +15,7 @@ import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
-import { protobufRepairVersion } from '../peers/protocol-versions.ts'
+import { protobufRepairVersion, versionOfRelease03 } from '../peers/protocol-versions.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
 import type { NodeCore } from './open-core.ts'
 
@@ -63,7 +63,7 @@ export async function openReplica(core: NodeCore) {
   const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, roleIn: filled.roleIn }
   const checkRows = (key: ObjectKey) => core.keeper.check(key)
   const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
-  const facts = new WatermarkFacts(watermarks)
+  const facts = new WatermarkFacts(watermarks, (id) => peers.versionOf(id) >= versionOfRelease03)
   const local = new LocalReplica({ ...core, ingest })
   return { ...parts, filled, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
 }
@@ -79,6 +79,8 @@ function openNodeWatermarks(core: NodeCore, filled: FilledPartitions, ages: Wate
     isRingProvisional: () => cluster.isProvisional,
     isChanging: () => cluster.ring.phase !== 'settled',
     isFilled: (partition) => filled.has(partition),
+    isConfirmed: (partition) =>
+      core.keeper.isReady(partition) && core.trees.of(partition).unconfirmed.size === 0,
     store: new WatermarkStore(store, core.partitions),
     onWatermark: (partition) => ages.reset(partition),
     onInSync: (partition) => core.trees.confirm(partition),

@@ -4,12 +4,13 @@ import type { Pace } from '../../repair/pacing/rate-control.ts'
 import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
+import { fullRoundIntervals } from '../../repair/schedule/round-planner.ts'
 
 export type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
 export type PairReport = ReturnType<typeof pairReports>[number]
 
 /** After this many repair intervals, an equal pair counts as waiting again. */
-const staleIntervals = 2
+const staleIntervals = fullRoundIntervals + 2
 
 /** The body of `GET /admin/repair`. */
 export function repairReport(service: RepairService, governor: Governor, nowMs: number) {

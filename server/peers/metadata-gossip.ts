@@ -2,7 +2,7 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { type ClusterMetadata, metadataDigest } from '../../ring/cluster-metadata.ts'
 import type { Pong } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
+import { layoutsVersion, versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
 import type { RemoteNode } from './remote-node.ts'
 import { exchangeTokens } from './token-gossip.ts'
 
@@ -44,8 +44,8 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
         return finish()
       }
       cluster.announceSelf()
-      // Layouts make the metadata large, and each command of an operator gossips with all nodes.
-      if (cluster.hasLayouts && metadataDigest(pulled.metadata) === cluster.digest) {
+      // Every new link and each command of an operator starts a round, mostly with nothing to tell.
+      if (small.version >= layoutsVersion && metadataDigest(pulled.metadata) === cluster.digest) {
         return fetchRecords(finish)
       }
       const metadata = metadataFor(small.version, cluster)

@@ -13,6 +13,7 @@ import {
   type RefusalCode
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
+import { versionOfRelease03 } from './protocol-versions.ts'
 import { RecentIds } from './recent-ids.ts'
 
 export interface RequestOrigin {
@@ -102,6 +103,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       this.#peer = outcome
       this.#sender.route = this.#options.routeTo?.(outcome) ?? null
       this.connection.trust?.()
+      if (outcome.version >= versionOfRelease03) this.connection.allowRest?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)

@@ -12,6 +12,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
+import { versionOfRelease03 } from './protocol-versions.ts'
 import { type Cause, causeOf, type RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
@@ -206,6 +207,7 @@ export class PeerLink {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
       sender.route = this.#options.routeTo?.(outcome) ?? null
       this.#enter({ ...outcome, connection, sender })
+      if (outcome.version >= versionOfRelease03) connection.allowRest?.()
       this.#backoffMs = backoffMsMin
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)

@@ -1,9 +1,10 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
+import { PollTimers } from '../../core/poll-timers.ts'
 import type * as ports from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk, NodeCondition, Request } from '../../wire/frames.ts'
+import type { FullDisk, NodeCondition, Ping, Request } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
@@ -53,6 +54,8 @@ const clientRequests: ReadonlySet<Request['kind']> = new Set(['read', 'coordinat
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
 export class Peers {
   readonly traffic = new Traffic()
+  /** Timers that slow down while the links are at rest. */
+  readonly polls: PollTimers
   readonly #options: PeersOptions
   readonly #cluster: ClusterState
   readonly #handshake: AcceptorHandshakeOptions
@@ -93,6 +96,7 @@ export class Peers {
       return this.#handler.condition()
     }
     this.#heartbeats = new Heartbeats({ ...shared, linked: this.#linked, condition })
+    this.polls = new PollTimers(options.timers, () => this.#heartbeats.isAtRest)
     cluster.onChange(() => this.#onClusterChange())
   }
 
@@ -124,7 +128,13 @@ export class Peers {
       this.#cluster.admitNextMember((id) => this.isUp(id))
       this.#cluster.assignId((id) => this.#isUpgradedAndInSync(id))
       this.#discovery.refresh()
+      if (!this.#heartbeats.isAtRest) this.polls.release()
     })
+  }
+
+  /** Notes a client request. Reads need recent heartbeats from the whole region. */
+  noteClient(): void {
+    this.#heartbeats.wake('near')
   }
 
   async close(): Promise<void> {
@@ -144,6 +154,7 @@ export class Peers {
   ): void {
     const remote = this.#ifUp(id)
     if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
+    this.#heartbeats.wake(remote)
     const extraMs =
       clientRequests.has(body.kind) || !this.#cluster.isFar(id) ? 0 : this.roundTripTo(id).boundMs
     remote[channel].request(body, timeoutMs + extraMs, callback, options)
@@ -185,7 +196,8 @@ export class Peers {
   }
 
   /** Records a peer's ping. Pings back on a change, since an older pong may still be in transit. */
-  receivePing(id: string, { stopping, hints }: NodeCondition): void {
+  receivePing(id: string, { stopping, hints, alert }: Ping): void {
+    if (alert) this.#heartbeats.wake('all')
     const remote = this.#linked.get(id)
     if (remote === undefined) return
     remote.hints.announced(hints, this.#nowMs)

@@ -20,6 +20,11 @@ export class RemoteNode {
   nextGossip: (() => void)[] | null = null
   /** A connection attempt has failed, or a link was lost. */
   hasFailed = false
+  /** When the oldest unanswered ping was sent. */
+  awaitsPongSinceMs: number | null = null
+  /** By the count of `Heartbeats`. */
+  pingedAtBeat = 0
+  awakeUntilBeat = 0
 
   constructor(createLink: (channel: Channel) => PeerLink, silenceMs: number) {
     this.small = createLink('small')
@@ -43,6 +48,7 @@ export class RemoteNode {
   /** Forgets the state of the previous connection, which may have led to another process. */
   connected(nowMs: number): void {
     this.pong = null
+    this.awaitsPongSinceMs = null
     this.hints = new ReportedHints()
     this.hasGossiped = false
     this.detector.connected(nowMs)

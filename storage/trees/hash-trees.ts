@@ -70,6 +70,11 @@ export class HashTrees implements RowWatcher {
     return leafRange({ partition, first, end }, this.partitions, leavesPerPartition)
   }
 
+  /** Counts the changes of all partitions since the start. */
+  get changes(): number {
+    return this.#trees.reduce((sum, { changes }) => sum + changes, 0)
+  }
+
   keysIn(partition: number): number {
     return this.of(partition).keys
   }

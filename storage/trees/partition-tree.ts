@@ -35,6 +35,8 @@ export class PartitionTree {
   readonly unconfirmed = new LeafSet()
   /** The number of rows. */
   keys = 0
+  /** Counts the changes since the start. */
+  changes = 0
   /** Without a checkpoint the next start recounts all leaves, so no marks are written. */
   hasCheckpoint = true
   /** Shared by snapshots until the next change. Weak, because it is as large as the tree. */
@@ -49,6 +51,7 @@ export class PartitionTree {
   change(leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void {
     this.leaves.change(leaf, removed, added)
     this.keys += Number(added !== null) - Number(removed !== null)
+    this.changes++
     this.#levels = null
   }
 
@@ -57,6 +60,7 @@ export class PartitionTree {
     if (this.leaves.isEqual(leaf, sums, index)) return false
     this.keys += sums.count(index) - this.leaves.count(leaf)
     this.leaves.set(leaf, sums, index)
+    this.changes++
     this.#levels = null
     return true
   }

@@ -23,6 +23,8 @@ export interface TreeKeeperOptions {
 /** One partition per second, in groups: each batch of checkpoints is a write barrier. */
 const checkpointEveryMs = 5000
 const checkpointsPerRound = 5
+/** After this time without a change, the remaining checkpoints are written together, and the disk can rest. */
+const calmMs = 20_000
 /** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
 const firstCheckpointsEveryMs = 60_000
 
@@ -36,6 +38,7 @@ export class TreeKeeper {
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
   #checkpointDueMs = 0
+  #lastChange = { changes: -1, atMs: 0 }
   #firstCheckpointsDueMs: number
   #scrubAt = { partition: 0, leaf: 0 }
 
@@ -130,6 +133,9 @@ export class TreeKeeper {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs < this.#checkpointDueMs) return
     this.#checkpointDueMs = nowMs + checkpointEveryMs
+    const { changes } = this.#trees
+    if (changes !== this.#lastChange.changes) this.#lastChange = { changes, atMs: nowMs }
+    if (nowMs - this.#lastChange.atMs >= calmMs) return void (await this.checkpoints.write('all'))
     await this.checkpoints.write('later', checkpointsPerRound)
     if (nowMs < this.#firstCheckpointsDueMs) return
     this.#firstCheckpointsDueMs = nowMs + firstCheckpointsEveryMs

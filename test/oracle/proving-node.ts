@@ -317,6 +317,7 @@ function gossipOf(
     isUpgraded: () => true,
     request: async (peer, body) => life.nodeOf(peer).gossip.answer(body, id),
     timers,
+    clock: { monotonic: () => 0 },
     random: life.random,
     pollMs: 1000
   })

@@ -158,7 +158,7 @@ const tokens = fc.array(tokenRecords, { maxLength: 3 })
 
 /** The other bodies. */
 export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
-  fc.record({ kind: kind('ping'), ...heartbeat }, plain),
+  fc.record({ kind: kind('ping'), ...heartbeat, alert: bool }, plain),
   fc.record(
     {
       kind: kind('pong'),

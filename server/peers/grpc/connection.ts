@@ -1,6 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
+import { Keepalive, onEveryBeat } from './keepalive.ts'
 import type { GrpcTransportOptions } from './options.ts'
 
 interface MessageStream {
@@ -23,8 +24,6 @@ const sendWindowBytes = 1024 * 1024
 
 // Charged per message, so that many tiny messages fill the window too.
 const messageOverheadBytes = 256
-/** Several intervals, because the kernel may buffer megabytes before a write shows progress. */
-const silentBeatsMax = 4
 
 /**
  * Implements `Connection` on either end of a gRPC stream. Emits at most one `onOpen` and exactly one `onClose`, the
@@ -39,8 +38,8 @@ export class GrpcConnection implements Connection {
   events: ConnectionEvents | null = null
   #queuedBytes = 0
   #isFull = false
-  #heartbeat: NodeJS.Timeout | undefined
-  #silentBeats = 0
+  readonly #keepalive = new Keepalive()
+  #stopBeats = () => {}
 
   constructor(options: GrpcConnectionOptions) {
     this.channel = options.channel
@@ -62,6 +61,7 @@ export class GrpcConnection implements Connection {
     }
     const bytes = message.length + messageOverheadBytes
     this.#queuedBytes += bytes
+    this.#keepalive.sent()
     this.stream.write(message, () => {
       this.#queuedBytes -= bytes
       this.#drain()
@@ -74,10 +74,14 @@ export class GrpcConnection implements Connection {
     this.#options.widen?.()
   }
 
+  allowRest(): void {
+    this.#keepalive.mayRest = true
+  }
+
   close(reason: string): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
-    clearInterval(this.#heartbeat)
+    this.#stopBeats()
     this.#options.hangUp(reason)
     queueMicrotask(() => this.events?.onClose(reason))
   }
@@ -85,25 +89,22 @@ export class GrpcConnection implements Connection {
   opened(): void {
     if (this.#state !== 'connecting') return
     this.#state = 'open'
-    this.#heartbeat = setInterval(() => this.#beat(), this.#options.keepaliveMs).unref()
+    this.#stopBeats = onEveryBeat(this.#options.keepaliveMs, () => this.#beat())
     this.events?.onOpen()
     this.#drain()
   }
 
   received(message: Uint8Array): void {
+    this.#keepalive.received(message.length > 0)
     if (this.#state === 'open' && message.length > 0) this.events?.onMessage(message)
   }
 
-  /**
-   * Sends a one-way keepalive and checks for the peer's. The keepalive of gRPC needs a round trip, and so closes a slow
-   * connection on which its ping waits behind megabytes of data.
-   */
   #beat(): void {
     const { isHeard, keepaliveMs } = this.#options
-    this.#silentBeats = isHeard() ? 0 : this.#silentBeats + 1
-    if (this.#silentBeats >= silentBeatsMax) {
-      this.close(`nothing was heard for ${silentBeatsMax * keepaliveMs} ms`)
-    } else if (this.#queuedBytes === 0) this.stream?.write(noBytes, () => {})
+    const action = this.#keepalive.beat(isHeard())
+    if (action === 'close') {
+      this.close(`nothing was heard for ${this.#keepalive.silentBeats * keepaliveMs} ms`)
+    } else if (action === 'send' && this.#queuedBytes === 0) this.stream?.write(noBytes, () => {})
   }
 
   // Waits until half of the window is free, so that the sender refills it in large batches.

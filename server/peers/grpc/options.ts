@@ -5,7 +5,7 @@ import type { TlsEndpoint } from '../../../tls/endpoint.ts'
 export interface GrpcTransportOptions {
   /** A larger message, in either direction, ends its connection. */
   readonly messageBytesMax: number
-  /** The keepalive interval. A connection closes after four silent intervals. */
+  /** The interval between two beats of `Keepalive`. */
   readonly keepaliveMs: number
   readonly connectTimeoutMs?: number
   readonly tls?: TlsEndpoint | null

@@ -81,6 +81,12 @@ function setUp(options: { readonly answer?: Script } = {}) {
     refusal: () => null,
     flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
+    upForMs: () => time.nowMs,
+    regionOf: () => '',
+    // Clients write all the time.
+    changesIn: () => time.nowMs,
+    awaitsProof: () => false,
+    hasNewsFor: () => false,
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,

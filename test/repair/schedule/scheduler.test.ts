@@ -23,6 +23,8 @@ function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
     isFar: false,
     incompatibility: null,
     partitions: [0, 1, 2],
+    round: () => facts.partitions ?? [0, 1, 2],
+    stage: 0,
     priority: [],
     divergence: 0,
     isRunning: false,

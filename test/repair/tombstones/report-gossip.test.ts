@@ -42,6 +42,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     hinted: () => new Map(),
     remoteHints: new RemoteHints(),
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
+    clock: { monotonic: () => 0 },
     isShared: () => true,
     isUp: () => true,
     request: async (_peer, body) => {

@@ -3,6 +3,7 @@ import type { Mutant } from './mutant.ts'
 import { operatorMutants } from './operator-mutants.ts'
 import { regionMutants } from './region-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
+import { restMutants } from './rest-mutants.ts'
 import { restartMutants } from './restart-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
@@ -16,6 +17,7 @@ export const mutants: readonly Mutant[] = [
   ...serverMutants,
   ...repairMutants,
   ...restartMutants,
+  ...restMutants,
   ...identityMutants,
   ...operatorMutants,
   ...topologyMutants,

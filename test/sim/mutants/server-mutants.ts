@@ -423,8 +423,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/data-service.ts',
-        find: 'const found = await this.#read(bucket, key, request, null)',
-        replace: 'const found = await this.#read(bucket, key, { ...request, r: 1 }, null)'
+        find: 'const found = await this.#readBeforeWrite(bucket, key, request)',
+        replace: 'const found = await this.#readBeforeWrite(bucket, key, { ...request, r: 1 })'
       }
     ]
   }

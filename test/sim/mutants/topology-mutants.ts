@@ -362,8 +362,8 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermark-facts.ts',
-        find: "if (offer.kind === 'floor') this.#watermarks.joinFloor(partition, vector, table)",
-        replace: "if (offer.kind === 'floor') continue"
+        find: 'this.#watermarks.joinFloor(partition, vector, table)',
+        replace: 'continue'
       }
     ]
   }

@@ -1,0 +1,49 @@
+import type { TimerHandle, Timers } from './ports.ts'
+
+/** A shorter delay is work in progress, and no poll. */
+const pollMsMin = 500
+const restMs = 10_000
+
+class HeldPoll {
+  readonly callback: () => void
+
+  constructor(callback: () => void) {
+    this.callback = callback
+  }
+}
+
+/** Timers for work that polls. While the node is at rest, all polls run together, and only every ten seconds. */
+export class PollTimers implements Timers {
+  readonly atEndOfTick: Timers['atEndOfTick']
+  readonly #timers: Timers
+  readonly #isAtRest: () => boolean
+  readonly #held = new Set<HeldPoll>()
+  #timer: TimerHandle | null = null
+
+  constructor(timers: Timers, isAtRest: () => boolean) {
+    this.#timers = timers
+    this.#isAtRest = isAtRest
+    this.atEndOfTick = (callback) => timers.atEndOfTick(callback)
+  }
+
+  set(callback: () => void, delayMs: number): TimerHandle {
+    const isHeld = delayMs >= pollMsMin && delayMs < restMs && this.#isAtRest()
+    if (!isHeld) return this.#timers.set(callback, delayMs)
+    const poll = new HeldPoll(callback)
+    this.#held.add(poll)
+    this.#timer ??= this.#timers.set(() => this.release(), restMs)
+    return poll
+  }
+
+  clear(timer: TimerHandle): void {
+    if (!(timer instanceof HeldPoll)) this.#timers.clear(timer)
+    else if (this.#held.delete(timer) && this.#held.size === 0) this.release()
+  }
+
+  /** Runs the waiting polls now. */
+  release(): void {
+    if (this.#timer !== null) this.#timers.clear(this.#timer)
+    this.#timer = null
+    for (const poll of [...this.#held]) if (this.#held.delete(poll)) poll.callback()
+  }
+}

@@ -1,0 +1,76 @@
+import type { Clock } from '../core/ports.ts'
+
+/** The copies of rows that this node knows to be missing between itself and one peer. */
+export interface PeerEntropy {
+  readonly peer: string
+  /** Hints that wait, and rows that running sessions have yet to ship. */
+  readonly backlog: number
+  /** Hints delivered and rows shipped since the start. */
+  readonly converged: number
+}
+
+interface EntropyBudgetOptions {
+  readonly clock: Clock
+  readonly regionOf: (peer: string) => string
+  /** A peer may occur several times. */
+  readonly read: () => Iterable<PeerEntropy>
+}
+
+type Totals = Record<'backlog' | 'diverged' | 'converged', number>
+type Sample = { readonly atMs: number; readonly byRegion: ReadonlyMap<string, Totals> }
+
+const windowMs = 30_000
+const sampleEveryMs = 2000
+const nothing: Totals = { backlog: 0, diverged: 0, converged: 0 }
+
+/**
+ * Accounts how fast replicas diverge and converge, by the region of the peer. Every missing copy is in the backlog or
+ * has been delivered, so their sum counts the divergence. A write without a hint counts once a session finds it.
+ */
+export class EntropyBudget {
+  readonly #options: EntropyBudgetOptions
+  /** The oldest first. Only the first may be older than the window. */
+  #samples: Sample[] = []
+
+  constructor(options: EntropyBudgetOptions) {
+    this.#options = options
+  }
+
+  /** A background task. */
+  readonly sample = async (): Promise<number> => {
+    const now = this.#now()
+    const outdated = this.#samples.findLastIndex(({ atMs }) => now.atMs - atMs >= windowMs)
+    this.#samples = [...this.#samples.slice(Math.max(0, outdated)), now]
+    return sampleEveryMs
+  }
+
+  /** The totals since the start, and the rates of the last half minute. */
+  get byRegion() {
+    const now = this.#now()
+    const [first = now] = this.#samples
+    const seconds = Math.max(1, (now.atMs - first.atMs) / 1000)
+    return [...now.byRegion].map(([region, totals]) => {
+      const before = first.byRegion.get(region) ?? nothing
+      return {
+        region,
+        ...totals,
+        divergingPerSecond: (totals.diverged - before.diverged) / seconds,
+        convergingPerSecond: (totals.converged - before.converged) / seconds
+      }
+    })
+  }
+
+  #now(): Sample {
+    const { clock, regionOf, read } = this.#options
+    const byRegion = new Map<string, Totals>()
+    for (const [region, peers] of Map.groupBy(read(), ({ peer }) => regionOf(peer))) {
+      const sum = (field: 'backlog' | 'converged') => peers.reduce((n, peer) => n + peer[field], 0)
+      const last = this.#samples.at(-1)?.byRegion.get(region) ?? nothing
+      // A cancelled session takes its backlog with it, and a removed peer its totals. Counters must not fall.
+      const converged = Math.max(last.converged, sum('converged'))
+      const diverged = Math.max(last.diverged, converged + sum('backlog'))
+      byRegion.set(region, { backlog: sum('backlog'), diverged, converged })
+    }
+    return { atMs: clock.monotonic(), byRegion }
+  }
+}

@@ -1,0 +1,127 @@
+import type { Clock } from '../../core/ports.ts'
+import type { Ring } from '../../ring/ring.ts'
+import type { Ledger } from './ledger.ts'
+
+export interface RoundPlannerOptions {
+  readonly selfId: string
+  readonly intervalMs: number
+  readonly clock: Clock
+  readonly ring: () => Ring
+  readonly isUp: (peer: string) => boolean
+  readonly upForMs: (peer: string) => number
+  readonly regionOf: (id: string) => string
+  /** A number that grows with every change of the partition's rows. */
+  readonly changesIn: (partition: number) => number
+  /** See `Watermarks`. */
+  readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
+  /** See `WatermarkFacts`. */
+  readonly hasNewsFor: (peer: string, partition: number) => boolean
+}
+
+/** Every partition is compared with every replica once in this many intervals, changed or not. */
+export const fullRoundIntervals = 15
+/** When the rows stop changing, this many early rounds follow, `stagesPerInterval` in one interval. */
+const stagesMax = 8
+export const stagesPerInterval = 10
+/** Longer than the backoff of a link. */
+const returnMs = 5000
+
+/**
+ * Chooses the partitions of a background round (docs/decisions/0033-repair-between-regions.md).
+ *
+ * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
+ * - Between two regions, only the two *gateways* of a partition compare it. The other pairs do so once after the start
+ *   and in the full round, when the rows have spread, as a check that needs no word of a third node.
+ */
+export class RoundPlanner {
+  readonly #options: RoundPlannerOptions
+  readonly #ledger: Pick<Ledger, 'entry'>
+  /** By peer and partition: `changesIn` when they were last equal; -1 if the peer has been down since. */
+  readonly #equalAt = new Map<string, Map<number, number>>()
+  #lastChange = { changes: -1, atMs: 0 }
+  #repairedMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: RoundPlannerOptions, ledger: Pick<Ledger, 'entry'>) {
+    this.#options = options
+    this.#ledger = ledger
+  }
+
+  /** Call it before each step of the scheduler. */
+  observe(): void {
+    const { ring, changesIn, clock } = this.#options
+    let changes = 0
+    for (let partition = ring().partitions - 1; partition >= 0; partition--) {
+      changes += changesIn(partition)
+    }
+    if (changes !== this.#lastChange.changes)
+      this.#lastChange = { changes, atMs: clock.monotonic() }
+  }
+
+  /** How long neither the rows nor the link to the peer have changed, from 0 to `stagesMax`. */
+  stageWith(peer: string): number {
+    const { clock, intervalMs, upForMs } = this.#options
+    const calmMs = Math.min(clock.monotonic() - this.#lastChange.atMs, upForMs(peer))
+    return Math.min(stagesMax, Math.floor((calmMs * stagesPerInterval) / intervalMs))
+  }
+
+  foundEqual(peer: string, partition: number): void {
+    const equalAt = this.#equalAt.get(peer) ?? new Map<number, number>()
+    this.#equalAt.set(peer, equalAt.set(partition, this.#options.changesIn(partition)))
+  }
+
+  /** A session has shipped rows to or from this node. */
+  repaired(): void {
+    this.#repairedMs = this.#options.clock.monotonic()
+  }
+
+  /** Forgets what was equal: the peer may have another disk now. */
+  forget(peer: string): void {
+    const equalAt = this.#equalAt.get(peer)
+    for (const partition of equalAt?.keys() ?? []) equalAt?.set(partition, -1)
+  }
+
+  /** Whether this node and the peer are in one region, or are the partition's gateways between theirs. */
+  isRegular(peer: string, partition: number): boolean {
+    const { selfId, regionOf } = this.#options
+    if (regionOf(peer) === regionOf(selfId)) return true
+    // The links to a region return one by one. If the first to return stood in for the others, rows would cross twice.
+    const isReturning = this.#options.upForMs(peer) < returnMs
+    return (
+      this.#isGateway(selfId, partition, false) && this.#isGateway(peer, partition, isReturning)
+    )
+  }
+
+  /** The shared partitions that a round with the peer has to compare now. */
+  roundWith(peer: string, shared: readonly number[]): number[] {
+    const { clock, intervalMs, upForMs, changesIn } = this.#options
+    const fullRoundMs = fullRoundIntervals * intervalMs
+    const isRepairing = clock.monotonic() - this.#repairedMs < intervalMs / 2
+    // Gateways get time to bring the regions together, but cannot keep the other pairs waiting for ever.
+    const isHealed = upForMs(peer) >= (isRepairing ? fullRoundMs : intervalMs)
+    const stage = this.stageWith(peer)
+    const { selfId, ring, isUp, awaitsProof, hasNewsFor, regionOf } = this.#options
+    const isFar = regionOf(peer) !== regionOf(selfId)
+    return shared.filter((partition) => {
+      const equalAt = this.#equalAt.get(peer)?.get(partition)
+      const lastEqualMs = this.#ledger.entry(partition, peer).lastEqualMs ?? 0
+      const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
+      if (!this.isRegular(peer, partition))
+        return isStale && (isHealed || (stage >= 3 && !isRepairing))
+      if (isStale || equalAt !== changesIn(partition) || hasNewsFor(peer, partition)) return true
+      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as news.
+      const replicas = ring().replicas(partition)
+      const fetches =
+        (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))
+      return awaitsProof(peer, partition, fetches)
+    })
+  }
+
+  /** A region's gateway is one of its replicas that are up, by rotation over the partitions. */
+  #isGateway(id: string, partition: number, assumesUp: boolean): boolean {
+    const { selfId, ring, isUp, regionOf } = this.#options
+    const isCandidate = (other: string) =>
+      regionOf(other) === regionOf(id) && (assumesUp || other === selfId || isUp(other))
+    const candidates = ring().replicas(partition).filter(isCandidate)
+    return candidates.toSorted()[partition % candidates.length] === id
+  }
+}

@@ -1,0 +1,65 @@
+/** Several beats, because the kernel may buffer megabytes before a write shows progress. */
+const unansweredBeatsMax = 4
+/** Often enough for NAT gateways and load balancers, which drop a connection after four idle minutes or more. */
+const restingBeats = 60
+
+/**
+ * Decides when a connection sends a one-way keepalive, and when its peer is gone. The keepalive of gRPC needs a round
+ * trip, and so closes a slow connection on which its ping waits behind megabytes of data.
+ *
+ * A connection that may rest sends a keepalive only to acknowledge data, even part of a message, and rarely otherwise.
+ */
+export class Keepalive {
+  /** If false, the peer sends a keepalive at every beat and expects one too. */
+  mayRest = false
+  silentBeats = 0
+  /** Null if the peer was heard after the last message to it. */
+  #unansweredBeats: number | null = null
+  #beatsSinceSend = 0
+  #owesAnswer = false
+  #hasReceived = false
+
+  sent(): void {
+    this.#unansweredBeats ??= 0
+    this.#beatsSinceSend = 0
+    this.#owesAnswer = false
+  }
+
+  received(isData: boolean): void {
+    this.#hasReceived = true
+    this.#owesAnswer ||= isData
+  }
+
+  /** `isHeard`: the socket has shown activity of the peer since the last beat. */
+  beat(isHeard: boolean): 'send' | 'wait' | 'close' {
+    const isPartial = isHeard && !this.#hasReceived
+    this.#hasReceived = false
+    this.silentBeats = isHeard ? 0 : this.silentBeats + 1
+    if (isHeard) this.#unansweredBeats = null
+    else if (this.#unansweredBeats !== null) this.#unansweredBeats++
+    const waitedBeats = this.mayRest ? (this.#unansweredBeats ?? 0) : this.silentBeats
+    if (waitedBeats >= unansweredBeatsMax || this.silentBeats >= 3 * restingBeats) return 'close'
+    const isDue = ++this.#beatsSinceSend >= restingBeats || this.#owesAnswer || isPartial
+    if (this.mayRest && !isDue) return 'wait'
+    this.#beatsSinceSend = 0
+    this.#owesAnswer = false
+    return 'send'
+  }
+}
+
+const beats = new Map<number, { timer: NodeJS.Timeout; listeners: Set<() => void> }>()
+
+/** Calls the listener at every interval, until the result is called. All connections share one timer. */
+export function onEveryBeat(intervalMs: number, listener: () => void): () => void {
+  const listeners = beats.get(intervalMs)?.listeners ?? new Set()
+  const beat = () => {
+    for (const each of listeners) each()
+  }
+  const timer = beats.get(intervalMs)?.timer ?? setInterval(beat, intervalMs).unref()
+  beats.set(intervalMs, { timer, listeners: listeners.add(listener) })
+  return () => {
+    if (!listeners.delete(listener) || listeners.size > 0) return
+    clearInterval(timer)
+    beats.delete(intervalMs)
+  }
+}
