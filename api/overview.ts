@@ -67,6 +67,15 @@ const repair = Type.Object({
   bytes: Type.Integer()
 })
 
+const entropy = Type.Object({
+  regions: ids('Two regions, or the same one twice'),
+  backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
+  divergingPerSecond: Type.Number({ description: 'Over the last half minute' }),
+  convergingPerSecond: Type.Number(),
+  etaSeconds: figure('At these rates; null if the backlog does not shrink'),
+  summary: Type.String()
+})
+
 const wait = Type.Object({ what: Type.String(), waitsFor: Type.String() })
 
 const node = Type.Object({
@@ -121,6 +130,7 @@ export const overviewSchema = Type.Object(
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
     change: topologySchema.properties.change,
     waits: Type.Array(wait),
+    entropy: Type.Array(entropy, { description: 'The pairs of regions that have a backlog' }),
     nodes: Type.Array(node),
     history: Type.Array(event, { description: 'The newest first' })
   },

@@ -2,6 +2,7 @@ import type { Finding, Overview, PartitionMap } from '../api/overview.ts'
 import { historyOf, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
+import { entropyOf } from './assess/entropy.ts'
 import { Liveness } from './assess/liveness.ts'
 import { finding, nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
@@ -41,6 +42,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     repairs: runningRepairs(liveness),
     change: view.change,
     waits: waitsOf(view, liveness),
+    entropy: entropyOf(liveness),
     nodes: view.members.map((member, i) => ({
       ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
       partitionsOwned: owned.get(member.id)?.length ?? 0

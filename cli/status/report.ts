@@ -75,6 +75,6 @@ function overviewOfOlderNode({ node, cluster }: ClusterStatus): Overview {
       ...unknown,
       ...{ membership, waiting, state: up ? 'up' : 'down' }
     })),
-    ...{ repairs: [], change: null, waits: [], history: [] }
+    ...{ repairs: [], change: null, waits: [], entropy: [], history: [] }
   }
 }

@@ -46,11 +46,13 @@ export function showRepair(repair: Overview['repairs'][number]): string {
 export function activityLines({
   repairs,
   change,
-  waits
-}: Pick<Overview, 'repairs' | 'change' | 'waits'>) {
+  waits,
+  entropy
+}: Pick<Overview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showProgress(change)}`] : []),
     ...repairs.map((repair) => `running: ${showRepair(repair)}`),
+    ...entropy.map(({ summary }) => `entropy: ${summary}`),
     ...waits.map(({ what, waitsFor }) => `waiting: ${what}, for ${waitsFor}`)
   ].map(printable)
 }

@@ -2,6 +2,7 @@ import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
+import { entropyMetrics } from './metrics/entropy-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
 import { peerMetrics, trafficMetrics } from './metrics/peer-metrics.ts'
@@ -30,6 +31,7 @@ const metricTables = [
   clusterMetrics,
   tlsMetrics,
   hintMetrics,
+  entropyMetrics,
   sessionMetrics,
   ledgerMetrics,
   governorMetrics,

@@ -37,6 +37,9 @@ export class OwnStatus {
       nowMs: clock.now(),
       diskFreeBytes: disk?.space?.freeBytes ?? 0,
       diskBytes: disk?.space?.totalBytes ?? 0,
+      entropy: repair.entropy.byRegion.filter(
+        (each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0
+      ),
       hints: hintsReport(repair.hints).map((each) => ({
         ...each,
         oldestSeconds: each.oldestSeconds ?? 0

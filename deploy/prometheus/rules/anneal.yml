@@ -17,6 +17,11 @@ groups:
         expr: sum by (job, instance) (rate(anneal_repair_differences_total[5m]))
       - record: anneal:repair_rows:rate5m
         expr: sum by (job, instance) (rate(anneal_repair_rows_sent_total[5m]) + rate(anneal_repair_rows_received_total[5m]))
+      # The time until the known backlog between two regions is gone, at the present rates. Absent while it does not shrink.
+      - record: anneal:entropy_eta_seconds
+        expr: >-
+          sum by (job, from_region, to_region) (anneal_entropy_backlog_rows)
+          / (sum by (job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[2m]) - rate(anneal_entropy_diverged_rows_total[2m])) > 0)
       - record: anneal:disk_free:ratio
         expr: anneal_disk_free_bytes / anneal_disk_size_bytes
 
@@ -82,6 +87,18 @@ groups:
           summary: 'a partition of {{ $labels.instance }} has not been verified with {{ $labels.peer }} for a long time'
           description: 'Last verified {{ $value | humanizeDuration }} ago. Its tombstones cannot be collected until it is verified again.'
           runbook: docs/how-to/alerts.md#annealrepairage
+
+      - alert: AnnealEntropyGrowing
+        expr: >-
+          sum by (job, from_region, to_region) (rate(anneal_entropy_diverged_rows_total[5m]))
+          > 1.1 * sum by (job, from_region, to_region) (rate(anneal_entropy_converged_rows_total[5m]))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'replicas in {{ or $labels.to_region "the cluster" }} miss more writes than repair delivers'
+          description: '{{ $value | humanize }} copies of rows go missing per second.'
+          runbook: docs/how-to/alerts.md#annealentropygrowing
 
       - alert: AnnealDivergenceGrowing
         # Differences are found faster than rows are shipped.

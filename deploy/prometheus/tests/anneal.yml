@@ -120,6 +120,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'anneal_entropy_diverged_rows_total{job="anneal", instance="a", from_region="eu", to_region="us"}'
+        values: '0+600x60'
+      - series: 'anneal_entropy_converged_rows_total{job="anneal", instance="a", from_region="eu", to_region="us"}'
+        values: '0+60x60'
+      - series: 'anneal_entropy_diverged_rows_total{job="anneal", instance="a", from_region="eu", to_region="ap"}'
+        values: '0+600x60'
+      - series: 'anneal_entropy_converged_rows_total{job="anneal", instance="a", from_region="eu", to_region="ap"}'
+        values: '0+600x60'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AnnealEntropyGrowing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, from_region: eu, to_region: us }
+            exp_annotations:
+              summary: 'replicas in us miss more writes than repair delivers'
+              description: '10 copies of rows go missing per second.'
+              runbook: docs/how-to/alerts.md#annealentropygrowing
+
+  - interval: 1m
+    input_series:
       - series: 'anneal_repair_differences_total{job="anneal", instance="a", peer="b"}'
         values: '0+600x60'
       - series: 'anneal_repair_rows_sent_total{job="anneal", instance="a", peer="b"}'

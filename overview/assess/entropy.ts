@@ -1,0 +1,36 @@
+import type { Overview } from '../../api/overview.ts'
+import { amount, roughDuration } from '../wording.ts'
+import type { Liveness } from './liveness.ts'
+
+/** Adds up the entropy budgets of all nodes by pair of regions. Leaves out the pairs that have no backlog. */
+export function entropyOf({ answered }: Liveness): Overview['entropy'] {
+  const entries = answered.flatMap(({ region: own, answer }) =>
+    (answer.figures?.entropy ?? []).map((entry) => ({
+      ...entry,
+      regions: [own, entry.region].sort()
+    }))
+  )
+  const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
+  return pairs
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .flatMap(([, group]) => {
+      const sum = (field: 'backlog' | 'divergingPerSecond' | 'convergingPerSecond') =>
+        Number(group.reduce((total, entry) => total + entry[field], 0).toFixed(1))
+      const [backlog, diverging] = [sum('backlog'), sum('divergingPerSecond')]
+      const converging = sum('convergingPerSecond')
+      const etaSeconds =
+        converging > diverging ? Math.ceil(backlog / (converging - diverging)) : null
+      const regions = group[0]?.regions ?? []
+      const rates = `${diverging} a second diverge and ${converging} converge`
+      const outlook =
+        etaSeconds === null ? 'not shrinking' : `equal in ${roughDuration(etaSeconds)}`
+      const summary = `${placeOf(regions)}${amount(backlog, 'row')} behind; ${rates}; ${outlook}`
+      const figures = { backlog, divergingPerSecond: diverging, convergingPerSecond: converging }
+      return backlog === 0 ? [] : [{ regions, ...figures, etaSeconds, summary }]
+    })
+}
+
+function placeOf([a = '', b = '']: readonly string[]): string {
+  if (a !== b) return `between ${a || 'no region'} and ${b}: `
+  return a === '' ? '' : `within ${a}: `
+}
