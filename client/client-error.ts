@@ -13,6 +13,7 @@ export interface Problem {
  * - `aborted`: the caller's signal ended the call. A write may have been applied unless `sent` is false.
  * - `unexplained`: an error response without a body, as for HEAD.
  * - `unexpected_answer`: the response did not come from an Anneal node.
+ * - `wrong_type`: a counter, set or map was expected, and the key holds something else.
  * - `bad_parameter` or `bad_key` with status 0: an argument is invalid and nothing was sent.
  */
 export class AnnealClientError extends Error {
@@ -35,6 +36,11 @@ export class AnnealClientError extends Error {
     this.node = node
     this.problem = problem
     this.sent = sent
+  }
+
+  /** Whether the same call may succeed later. Check `mayBeApplied` before repeating a write. */
+  get isTransient(): boolean {
+    return this.code === 'unreachable' || [408, 429, 502, 503, 504].includes(this.status)
   }
 
   /** Converts an error response. A body that is not problem+json becomes `unexpected_answer`. */

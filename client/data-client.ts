@@ -5,8 +5,8 @@ import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
   BatchOperation,
+  BatchOptions,
   BatchResult,
-  CallOptions,
   Conditions,
   DeleteOptions,
   GetResult,
@@ -18,6 +18,7 @@ import type {
   ReadOptions,
   WriteResult
 } from './types.ts'
+import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
 import {
   asHeader,
   bytesOf,
@@ -50,6 +51,7 @@ export interface AnnealClientOptions {
 /** The calls that read and write keys. `AnnealClient` adds those of an operator. */
 export class DataClient {
   protected readonly caller: HttpCaller
+  readonly #updates = new Updates(this)
 
   /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable. */
   constructor(options: AnnealClientOptions) {
@@ -100,6 +102,19 @@ export class DataClient {
     )
   }
 
+  /**
+   * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
+   * never applies a change twice. Updates of one key by this client run in order.
+   */
+  update(
+    bucket: string,
+    key: string,
+    merge: Merge,
+    options: UpdateOptions = {}
+  ): Promise<UpdateResult> {
+    return this.#updates.run(bucket, key, merge, options)
+  }
+
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
   async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
     const headers = dataHeaders(options)
@@ -112,11 +127,11 @@ export class DataClient {
   /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
   async batch(
     operations: readonly BatchOperation[],
-    options: CallOptions = {}
+    options: BatchOptions = {}
   ): Promise<readonly BatchResult[]> {
     const ops = operations.map(operationAsJson)
     const isRead = operations.every((operation) => operation.op === 'get')
-    const path = withQuery('/kv/batch', callQuery(options))
+    const path = withQuery('/kv/batch', { ...callQuery(options), r: options.r, w: options.w })
     const call = {
       method: 'POST',
       path,

@@ -154,7 +154,12 @@ export interface NamedBucket extends BucketProperties {
   readonly bucket: string
 }
 
-export interface ListOptions extends Pick<CallOptions, 'signal'> {
+export interface BatchOptions extends CallOptions {
+  readonly r?: Quorum | undefined
+  readonly w?: Quorum | undefined
+}
+
+export interface ListOptions extends Pick<ReadOptions, 'signal' | 'r'> {
   readonly prefix?: string | undefined
   readonly limit?: number | undefined
   readonly cursor?: string | undefined

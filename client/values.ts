@@ -11,10 +11,22 @@ export function bytesOf(value: Uint8Array | string): Uint8Array {
   throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kind}`)
 }
 
+/** A call with many more arguments overflows the stack. */
+const argumentsMax = 8192
+
 export function toBase64(bytes: Uint8Array): string {
   let binary = ''
-  for (const byte of bytes) binary += String.fromCharCode(byte)
+  for (let at = 0; at < bytes.length; at += argumentsMax) {
+    binary += Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + argumentsMax))
+  }
   return btoa(binary)
+}
+
+function fromBase64(base64: string): Uint8Array {
+  const binary = atob(base64)
+  const bytes = new Uint8Array(binary.length)
+  for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i)
+  return bytes
 }
 
 /** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
@@ -77,7 +89,7 @@ export function siblingsOf(answer: Answer): readonly Sibling[] {
 
 export function siblingOf(sibling: SiblingJson): Sibling {
   return {
-    value: Uint8Array.from(atob(sibling.value), (character) => character.charCodeAt(0)),
+    value: fromBase64(sibling.value),
     contentType: sibling.contentType ?? 'application/octet-stream',
     meta: new Map(Object.entries(sibling.meta ?? {})),
     etag: unquoted(sibling.etag ?? ''),

@@ -107,6 +107,7 @@ test('setBucket sets lww and resets omitted properties', async () => {
 
 interface Shop {
   addToCart(customer: string, item: string): Promise<string[]>
+  countVisit(page: string): Promise<number>
   reserve(seat: string, customer: string): Promise<boolean>
 }
 
@@ -126,6 +127,7 @@ test('the application in the guide does what it says', async (t) => {
   await shop.addToCart('ada', 'tea')
   await clientOf(1).put('carts', 'ada', '["bread"]')
   assert.deepEqual((await shop.addToCart('ada', 'tea')).sort(), ['bread', 'tea'])
+  assert.deepEqual([await shop.countVisit('/'), await shop.countVisit('/')], [1, 2])
   assert.equal((await clientOf(2).get('carts', 'ada')).kind, 'value')
   assert.deepEqual(
     [await shop.reserve('1a', 'ada'), await shop.reserve('1a', 'bob')],

@@ -1,0 +1,136 @@
+/** Read, merge, write, and try again. Decision 0038 explains the rules. */
+import { AnnealClientError } from './client-error.ts'
+import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
+import { bytesOf } from './values.ts'
+
+/** A value alone, or with the content type and metadata to store it with. */
+export type Merged =
+  | Uint8Array
+  | string
+  | ({ readonly value: Uint8Array | string } & Pick<PutOptions, 'contentType' | 'meta'>)
+
+/**
+ * Computes the new value of a key from its values: none, one, or several after concurrent writes. It may be called
+ * again, but only if its earlier result was certainly not stored. If it throws, nothing is written.
+ */
+export type Merge = (values: readonly Sibling[]) => Merged | Promise<Merged>
+
+/** `context` applies to the read. */
+export interface UpdateOptions extends ReadOptions, Omit<PutOptions, 'ifMatch' | 'ifNoneMatch'> {
+  /** No further attempt starts after this time. Default: 10 seconds. */
+  readonly retryForMs?: number | undefined
+}
+
+export interface UpdateResult extends WriteResult {
+  readonly kind: 'value'
+  /** The value that was written. Concurrent writes may have added siblings. */
+  readonly value: Uint8Array
+}
+
+interface Keys {
+  get(bucket: string, key: string, options: ReadOptions): Promise<GetResult>
+  put(bucket: string, key: string, value: Uint8Array, options: PutOptions): Promise<WriteResult>
+}
+
+type Write = PutOptions & { readonly value: Uint8Array }
+
+const retryForMsDefault = 10_000
+const firstPauseMs = 50
+const longestPauseMs = 1000
+
+/** Runs the updates of one client. Those of one key take turns, so that they do not become each other's siblings. */
+export class Updates {
+  readonly #keys: Keys
+  readonly #lastByKey = new Map<string, Promise<unknown>>()
+
+  constructor(keys: Keys) {
+    this.#keys = keys
+  }
+
+  async run(
+    bucket: string,
+    key: string,
+    merge: Merge,
+    options: UpdateOptions
+  ): Promise<UpdateResult> {
+    const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
+    const id = JSON.stringify([bucket, key])
+    const start = () => update(this.#keys, { bucket, key, merge, options, deadlineMs })
+    const running = this.#lastByKey.get(id)?.then(start, start) ?? start()
+    this.#lastByKey.set(id, running)
+    try {
+      return await running
+    } finally {
+      if (this.#lastByKey.get(id) === running) this.#lastByKey.delete(id)
+    }
+  }
+}
+
+interface Update {
+  readonly bucket: string
+  readonly key: string
+  readonly merge: Merge
+  readonly options: UpdateOptions
+  readonly deadlineMs: number
+}
+
+/**
+ * A failed write is sent again with the same bytes and context, which at worst leaves two equal siblings. Merging again
+ * would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the next write stores 7.
+ */
+async function update(
+  keys: Keys,
+  { bucket, key, merge, options, deadlineMs }: Update
+): Promise<UpdateResult> {
+  let write: Write | null = null
+  let mayBeApplied = false
+  for (let attempt = 0; ; attempt++) {
+    let read: GetResult | null = null
+    try {
+      if (write === null) {
+        read = await keys.get(bucket, key, options)
+        write = writeOf(await merge(valuesOf(read)), { ...options, context: read.context })
+      }
+      const written = await keys.put(bucket, key, write.value, write)
+      return { ...written, kind: 'value', value: write.value }
+    } catch (thrown) {
+      const isFromMerge = read !== null && write === null
+      if (isFromMerge || !(thrown instanceof AnnealClientError)) throw thrown
+      mayBeApplied ||= thrown.mayBeApplied
+      thrown.mayBeApplied = mayBeApplied
+      const isFull = thrown.code === 'too_many_siblings'
+      if (!(isFull || thrown.isTransient) || performance.now() >= deadlineMs) throw thrown
+      // A newer context covers more siblings.
+      if (isFull && !mayBeApplied) write = null
+    }
+    await pause(
+      Math.random() * Math.min(longestPauseMs, firstPauseMs * 2 ** attempt),
+      options.signal
+    )
+  }
+}
+
+function valuesOf(read: GetResult): readonly Sibling[] {
+  if (read.kind === 'missing') return []
+  return read.kind === 'siblings' ? read.siblings : [read]
+}
+
+function writeOf(merged: Merged, options: PutOptions): Write {
+  const isBare = typeof merged !== 'object' || merged === null || merged instanceof Uint8Array
+  if (isBare) return { ...options, value: bytesOf(merged) }
+  const { contentType = options.contentType, meta = options.meta } = merged
+  return { ...options, contentType, meta, value: bytesOf(merged.value) }
+}
+
+/** Ends early on an abort, which the next call reports. */
+function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer)
+      signal?.removeEventListener('abort', end)
+      resolve()
+    }
+    const timer = setTimeout(end, ms)
+    signal?.addEventListener('abort', end)
+  })
+}

@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { AnnealClient, counter, map, set } from '../../client/index.ts'
+import { ClusterProcess } from '../support/cluster-process.ts'
+
+const writers = 12
+const rounds = 8
+
+test('concurrent writers lose and double nothing, although responses are lost and a node is killed', async (t) => {
+  const cluster = await ClusterProcess.start({ set: ['limits.maxSiblings=8'] })
+  t.after(() => cluster.stop())
+  const realFetch = fetch
+  let puts = 0
+  t.mock.method(globalThis, 'fetch', async (url: string, init?: RequestInit) => {
+    const response = await realFetch(url, init)
+    if (init?.method === 'PUT' && ++puts % 11 === 0) throw new Error('the response was lost')
+    return response
+  })
+  const write = async (writer: number) => {
+    const { urls } = cluster
+    const client = new AnnealClient({
+      nodes: [...urls.slice(writer % 3), ...urls.slice(0, writer % 3)]
+    })
+    const options = { retryForMs: 60_000 }
+    for (let round = 1; round <= rounds; round++) {
+      await client.update('b', 'counter', counter.add(1), options)
+      await client.update('b', 'set', set.add(`${writer} ${round}`), options)
+      await client.update('b', 'set', set.remove(`${writer} ${round - 1}`), options)
+      await client.update('b', 'map', map.set({ [writer]: round }), options)
+      if (writer === 0 && round === rounds / 4) await cluster.node(1).end('SIGKILL')
+    }
+  }
+  const all = Array.from({ length: writers }, (_, writer) => writer)
+  await Promise.all(all.map(write))
+  cluster.node(1).spawn()
+  await cluster.settled()
+  const client = new AnnealClient({ nodes: cluster.urls })
+  const read = (key: string) => client.get('b', key, { r: 'all' })
+  assert.equal(counter.read(await read('counter')), writers * rounds)
+  assert.deepEqual(set.read(await read('set')), new Set(all.map((writer) => `${writer} ${rounds}`)))
+  assert.deepEqual(map.read(await read('map')), new Map(all.map((writer) => [`${writer}`, rounds])))
+})

@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { AnnealClient, type Merge } from '../../client/index.ts'
+import { sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
+
+const statuses = { timeout: 504, too_many_siblings: 409, disk_full: 507, value_too_large: 413 }
+
+/** Each read finds a higher number. Writes fail as listed, and then succeed. */
+async function startNode(t: TestContext, failures: (keyof typeof statuses | 'reset')[]) {
+  let reads = 0
+  const node = await startFakeNode(t, ({ method }, response) => {
+    if (method === 'GET') return sendValue(response, String(10 * ++reads), `c${reads}`)
+    const failure = failures.shift()
+    if (failure === 'reset') return response.destroy()
+    if (failure !== undefined) return sendProblem(response, statuses[failure], failure)
+    response.writeHead(204, { 'causal-context': 'written' }).end()
+  })
+  const writes = () =>
+    node.requests
+      .filter(({ method }) => method === 'PUT')
+      .map(({ body, headers }) => `${body} ${headers['causal-context']}`)
+  return { client: new AnnealClient({ nodes: [node.url] }), writes, node }
+}
+
+const plusOne: Merge = ([first]) => String(Number(Buffer.from(first?.value ?? [])) + 1)
+
+test('after an unknown outcome, update repeats the same write and never merges again', async (t) => {
+  const { client, writes } = await startNode(t, ['timeout', 'reset', 'too_many_siblings'])
+  const { value, context } = await client.update('b', 'k', plusOne)
+  assert.deepEqual([Buffer.from(value).toString(), context], ['11', 'written'])
+  assert.deepEqual(writes(), ['11 c1', '11 c1', '11 c1', '11 c1'])
+})
+
+test('update reads again if the key had too many siblings', async (t) => {
+  const { client, writes } = await startNode(t, ['too_many_siblings'])
+  await client.update('b', 'k', plusOne)
+  assert.deepEqual(writes(), ['11 c1', '21 c2'])
+})
+
+test('an error says whether any attempt may have been applied', async (t) => {
+  const { client } = await startNode(t, [
+    'value_too_large',
+    'timeout',
+    'value_too_large',
+    'timeout'
+  ])
+  await assert.rejects(client.update('b', 'k', plusOne), {
+    code: 'value_too_large',
+    mayBeApplied: false
+  })
+  await assert.rejects(client.update('b', 'k', plusOne), {
+    code: 'value_too_large',
+    mayBeApplied: true
+  })
+  await assert.rejects(client.update('b', 'k', plusOne, { retryForMs: 0 }), {
+    code: 'timeout',
+    mayBeApplied: true
+  })
+})
+
+test('updates of one key take turns, and one that throws writes nothing', async (t) => {
+  const { client, node } = await startNode(t, [])
+  const failing = () => Promise.reject(new Error('no'))
+  const results = await Promise.allSettled(
+    [plusOne, failing, plusOne].map((merge) => client.update('b', 'k', merge))
+  )
+  assert.deepEqual(
+    results.map(({ status }) => status),
+    ['fulfilled', 'rejected', 'fulfilled']
+  )
+  assert.equal(node.requests.map(({ method }) => method).join(), 'GET,PUT,GET,GET,PUT')
+})
+
+test('a signal ends the retries', async (t) => {
+  const { client } = await startNode(t, Array(1000).fill('timeout'))
+  const options = { signal: AbortSignal.timeout(100), retryForMs: 60_000 }
+  await assert.rejects(client.update('b', 'k', plusOne, options), { code: 'aborted' })
+})
