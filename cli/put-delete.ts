@@ -1,3 +1,4 @@
+import { buffer } from 'node:stream/consumers'
 import type { Command } from 'commander'
 import type { Quorum, WriteResult } from '../client/index.ts'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from './common/command.ts'
@@ -87,7 +88,7 @@ async function readValue(given: string | undefined, terminal: Terminal): Promise
   if (given === undefined && terminal.stdinIsInteractive) {
     throw new CliExit(exitCodes.usage, 'no value: give one, or - to type it and end with Ctrl-D')
   }
-  return terminal.readStdin()
+  return buffer(terminal.stdin())
 }
 
 /** Obtains the causal context, passes it to `write`, and prints the result. */

@@ -204,12 +204,13 @@ function operationAsJson(operation: BatchOperation): object {
 
 interface BatchResultJson extends Partial<SiblingJson> {
   readonly status: number
-  readonly siblings?: readonly SiblingJson[]
+  /** A count in the error `too_many_siblings`. */
+  readonly siblings?: readonly SiblingJson[] | number
 }
 
 function batchResultOf({ value, meta, siblings, ...result }: BatchResultJson): BatchResult {
   if (value !== undefined) return { ...result, ...siblingOf({ ...result, value, meta }) }
-  if (siblings !== undefined) return { ...result, siblings: siblings.map(siblingOf) }
+  if (typeof siblings === 'object') return { ...result, siblings: siblings.map(siblingOf) }
   return result
 }
 

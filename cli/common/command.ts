@@ -48,29 +48,27 @@ export function clusterAction<Options>(
   command: Command,
   terminal: Terminal,
   action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>,
-  { isForOneNode = false } = {}
+  { isForOneNode = false, hasJson = true } = {}
 ): void {
-  command
-    .option('--node <url>', `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`)
-    .option('--json', 'print one JSON document')
-    .action(async () => {
-      const options = optionsWithParent<Options & ClusterOptions>(command)
-      checkTlsVariables(terminal)
-      const nodes = nodeUrls(options, terminal)
-      const connection = new Connection(
-        nodes,
-        options.node === undefined && !isForOneNode,
-        terminal
-      )
-      const client = await connection.open()
-      const print: Invocation['print'] = (document, text) =>
-        terminal.out(options.json ? json(document) : text(painter(terminal)))
-      try {
-        await action({ client, connection, options, terminal, print }, ...command.args)
-      } finally {
-        await connection.close()
-      }
-    })
+  command.option(
+    '--node <url>',
+    `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`
+  )
+  if (hasJson) command.option('--json', 'print one JSON document')
+  command.action(async () => {
+    const options = optionsWithParent<Options & ClusterOptions>(command)
+    checkTlsVariables(terminal)
+    const nodes = nodeUrls(options, terminal)
+    const connection = new Connection(nodes, options.node === undefined && !isForOneNode, terminal)
+    const client = await connection.open()
+    const print: Invocation['print'] = (document, text) =>
+      terminal.out(options.json ? json(document) : text(painter(terminal)))
+    try {
+      await action({ client, connection, options, terminal, print }, ...command.args)
+    } finally {
+      await connection.close()
+    }
+  })
 }
 
 /** Merges the options of a command and its parent, so that `repair --json status` equals `repair status --json`. */

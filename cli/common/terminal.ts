@@ -1,4 +1,3 @@
-import { buffer } from 'node:stream/consumers'
 import { styleText } from 'node:util'
 
 /** The environment and the standard streams of a command. Tests pass a fake. */
@@ -9,13 +8,16 @@ export interface Terminal {
   readonly stdinIsInteractive: boolean
   readonly columns: number
   out(data: string | Uint8Array): Promise<void>
+  /** Whether a write to stdout has failed, as after `| head` or on a full disk. */
+  isOutClosed(): boolean
   err(text: string): void
-  readStdin(): Promise<Uint8Array>
+  stdin(): AsyncIterable<Uint8Array>
 }
 
 export function processTerminal(): Terminal {
   const { stdin, stdout, stderr } = process
   let isReported = false
+  let isOutClosed = false
   // EPIPE is normal, as in `anneal ring | head`. Other errors fail the command but let a demo clean up.
   const onError = ({ code, message }: NodeJS.ErrnoException): void => {
     if (code === 'EPIPE' || isReported) return
@@ -30,9 +32,16 @@ export function processTerminal(): Terminal {
     stdinIsInteractive: stdin.isTTY === true,
     // Some terminals report 0 columns.
     columns: stdout.columns || 80,
-    out: (data) => new Promise((resolve) => stdout.write(data, () => resolve())),
+    out: (data) =>
+      new Promise((resolve) =>
+        stdout.write(data, (error) => {
+          isOutClosed ||= Boolean(error)
+          resolve()
+        })
+      ),
+    isOutClosed: () => isOutClosed,
     err: (text) => void stderr.write(text),
-    readStdin: () => buffer(stdin)
+    stdin: () => stdin
   }
 }
 

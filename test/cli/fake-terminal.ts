@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream'
 import type { ExitCode } from '../../cli/common/exit.ts'
 import type { Terminal } from '../../cli/common/terminal.ts'
 import { runCommand } from '../../cli/main.ts'
@@ -28,7 +29,8 @@ export async function run(args: readonly string[], around: Surroundings = {}): P
       return Promise.resolve()
     },
     err: (text) => err.push(text),
-    readStdin: () => Promise.resolve(Buffer.from(around.stdin ?? ''))
+    isOutClosed: () => false,
+    stdin: () => Readable.from([Buffer.from(around.stdin ?? '')])
   }
   const exitCode = await runCommand(args, terminal)
   return { exitCode, stdout: out.join(''), stderr: err.join('') }

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { after, before, test } from 'node:test'
+import { fileURLToPath } from 'node:url'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { runAnneal } from '../support/run-anneal.ts'
 
@@ -66,6 +67,8 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('backup create', `${cluster.directory}/backups`)
   await assertAsDocumented('backup list', `${cluster.directory}/backups`)
   await assertAsDocumented('backup cancel')
+  await assertAsDocumented('ls', 'shop')
+  await assertAsDocumented('import', fileURLToPath(reference))
   await assertAsDocumented('delete', 'shop', 'tea')
   for (const value of ['one', 'two']) {
     const body = { method: 'PUT', body: value }

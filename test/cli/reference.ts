@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream'
 import type { Command } from 'commander'
 import type { Terminal } from '../../cli/common/terminal.ts'
 import { createProgram } from '../../cli/program.ts'
@@ -10,7 +11,8 @@ export const blankTerminal: Terminal = {
   columns: 80,
   out: () => Promise.resolve(),
   err: () => {},
-  readStdin: () => Promise.resolve(new Uint8Array())
+  isOutClosed: () => false,
+  stdin: () => Readable.from([])
 }
 
 /** docs/how-to/benchmark.md describes `bench`. */

@@ -1,0 +1,170 @@
+import { createReadStream } from 'node:fs'
+import type { Command } from 'commander'
+import type { BatchResult, Quorum } from '../../client/index.ts'
+import { messageOf } from '../../core/errors.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { count, printable } from '../common/format.ts'
+import { quorumOption } from '../common/options.ts'
+import { isStyled, type Terminal } from '../common/terminal.ts'
+import { type KeyLine, KeyWriter } from './key-writer.ts'
+import { BadLine, parseLine } from './line-format.ts'
+import { splitLines } from './split-lines.ts'
+
+type Import = Invocation<{
+  readonly into?: string
+  readonly ifAbsent?: boolean
+  readonly partial?: boolean
+  readonly w?: Quorum
+}>
+
+/** Holds the largest key, 64 MiB of siblings, in base64. */
+const lineMebibytesMax = 96
+/** stderr names all bad lines, and the JSON document only the first. */
+const badLinesKeptMax = 100
+const linesPerProgress = 2000
+const clearLine = '\r\u001b[K'
+
+export function registerImport(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'import', {
+    summary: 'write keys from NDJSON, such as an export',
+    details:
+      'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
+      'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.',
+    examples: ['import users.ndjson', 'import --into people --if-absent < users.ndjson']
+  })
+    .argument('[file]', 'the file; read from stdin if it is - or omitted')
+    .option('--into <bucket>', 'write to this bucket instead of the one in each line')
+    .option('--if-absent', 'skip the keys that have a value')
+    .option('--partial', 'accept an empty input, or an export without its last line')
+    .addOption(quorumOption('w', 'the write quorum'))
+  clusterAction(command, terminal, importKeys)
+}
+
+/** What has become of the lines so far. */
+class Tally {
+  readonly counts = { lines: 0, written: 0, kept: 0, expired: 0, siblingsDropped: 0, bad: 0 }
+  readonly badLines: { line: number; detail: string }[] = []
+  /** For each bucket that an export has named, whether its last line has arrived. */
+  readonly #hasEnded = new Map<string | undefined, boolean>()
+  #isEmpty = true
+  readonly #terminal: Terminal
+
+  constructor(terminal: Terminal) {
+    this.#terminal = terminal
+  }
+
+  noteLine(bucket: string | undefined, more: boolean | undefined): void {
+    this.#isEmpty = false
+    if (more !== undefined) this.#hasEnded.set(bucket, !more || this.#hasEnded.get(bucket) === true)
+  }
+
+  noteResult(
+    { number, siblings }: KeyLine,
+    { outcome, written = 0, detail = '' }: BatchResult
+  ): void {
+    if (outcome === undefined) this.noteBadLine(number, detail)
+    else this.counts[outcome]++
+    if (outcome === 'written') this.counts.siblingsDropped += siblings.length - written
+  }
+
+  noteBadLine(line: number, detail: string): void {
+    this.#isEmpty = false
+    if (++this.counts.bad <= badLinesKeptMax) this.badLines.push({ line, detail })
+    this.#terminal.err(`anneal: line ${line}: ${printable(detail)}\n`)
+  }
+
+  /** An export that fails at once leaves an empty file, so that counts as cut short too. */
+  get whyCutShort(): string | null {
+    if (this.#isEmpty) return 'the input is empty'
+    const isCut = [...this.#hasEnded.values()].includes(false)
+    return isCut ? 'the export was cut short: its last line, with "more":false, is missing' : null
+  }
+
+  get summary(): string {
+    const { written, kept, expired, siblingsDropped, bad } = this.counts
+    const parts = [
+      `imported ${count(written, 'key')}`,
+      kept > 0 && `skipped ${kept} that had a value`,
+      expired > 0 && `skipped ${expired} that had expired`,
+      siblingsDropped > 0 &&
+        `left out ${count(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`,
+      bad > 0 && `skipped ${count(bad, 'bad line')}`
+    ]
+    return parts.filter(Boolean).join(', ')
+  }
+}
+
+async function importKeys(invocation: Import, file?: string): Promise<void> {
+  const { client, options, terminal, print } = invocation
+  if (file === undefined && terminal.stdinIsInteractive) {
+    throw new CliExit(exitCodes.usage, 'no input: name a file, or pipe NDJSON to the command')
+  }
+  // Writes are retried for a while, but a wrong address or quorum should fail at once.
+  await client.batch([], { w: options.w })
+  const tally = new Tally(terminal)
+  const hasProgress = isStyled(terminal) && !options.json
+  try {
+    await importLines(invocation, chunksOf(file ?? '-', terminal), tally, hasProgress)
+  } catch (thrown) {
+    if (tally.counts.lines === 0) throw thrown
+    const { exitCode, message } = exitFor(thrown)
+    const state = `the import stopped near line ${tally.counts.lines} and has ${tally.summary}`
+    throw new CliExit(exitCode, `${message}\n${state}; it is safe to run it again`)
+  } finally {
+    if (hasProgress) await terminal.out(clearLine)
+  }
+  const { counts, badLines, whyCutShort } = tally
+  await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${tally.summary}\n`)
+  if (whyCutShort !== null && !options.partial) {
+    throw new CliExit(exitCodes.failed, `${whyCutShort}; export again, or accept it with --partial`)
+  }
+  if (counts.bad > 0) throw new CliExit(exitCodes.failed)
+}
+
+async function importLines(
+  { client, options, terminal }: Import,
+  chunks: AsyncIterable<Uint8Array>,
+  tally: Tally,
+  hasProgress: boolean
+): Promise<void> {
+  const { into, ifAbsent = false, w } = options
+  const writer = new KeyWriter(client, {
+    ifAbsent,
+    w,
+    report: (line, result) => tally.noteResult(line, result)
+  })
+  for await (const bytes of splitLines(chunks, lineMebibytesMax * 1024 * 1024)) {
+    const number = ++tally.counts.lines
+    try {
+      if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
+      const line = parseLine(bytes)
+      if (line !== null) tally.noteLine(line.bucket, line.more)
+      if (line === null || line.entry === null) continue
+      const bucket = into ?? line.bucket
+      if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
+      await writer.add({ number, bucket, ...line.entry })
+    } catch (thrown) {
+      if (!(thrown instanceof BadLine)) throw thrown
+      tally.noteBadLine(number, thrown.message)
+    }
+    if (hasProgress && number % linesPerProgress === 0)
+      await terminal.out(`${clearLine}${tally.counts.written} keys imported\r`)
+  }
+  await writer.finish()
+}
+
+async function* chunksOf(file: string, terminal: Terminal): AsyncGenerator<Uint8Array> {
+  const name = file === '-' ? 'stdin' : printable(file)
+  let isFirst = true
+  try {
+    for await (const chunk of file === '-' ? terminal.stdin() : createReadStream(file)) {
+      if (isFirst && chunk[0] === 0x1f && chunk[1] === 0x8b)
+        throw new Error('it is compressed; pipe it through gunzip')
+      isFirst = false
+      yield chunk
+    }
+  } catch (thrown) {
+    throw new CliExit(exitCodes.failed, `cannot read ${name}: ${messageOf(thrown)}`)
+  }
+}

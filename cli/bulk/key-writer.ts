@@ -1,0 +1,174 @@
+/** Sends the keys of an import to the cluster, in a few concurrent batches. */
+import {
+  type AnnealClient,
+  AnnealClientError,
+  type BatchResult,
+  type Quorum,
+  type SetOperation
+} from '../../client/index.ts'
+import type { LineSibling } from './line-format.ts'
+import { errorOf, withRetries } from './retry.ts'
+
+export interface KeyLine {
+  /** Counted from 1. */
+  readonly number: number
+  readonly bucket: string
+  readonly key: string
+  readonly siblings: readonly LineSibling[]
+}
+
+export interface KeyWriterOptions {
+  readonly ifAbsent: boolean
+  readonly w: Quorum | undefined
+  /** Receives the outcome of each line, or a refusal that concerns only that line. */
+  report(line: KeyLine, result: BatchResult): void
+}
+
+const batchKeysMax = 250
+/** A node accepts a body of 1 MiB at the least. */
+const batchBytesMax = 1000 * 1024
+const batchesInFlightMax = 3
+const lineStatuses = [400, 409, 413]
+
+export class KeyWriter {
+  readonly #client: AnnealClient
+  readonly #options: KeyWriterOptions
+  #batch: KeyLine[] = []
+  #batchBytes = 0
+  /** Oldest first. A batch that has failed sets `#failure` and resolves. */
+  readonly #inFlight: Promise<void>[] = []
+  /** The keys of `#batch` and `#inFlight`. */
+  readonly #unfinished = new Set<string>()
+  #failure: unknown = null
+
+  constructor(client: AnnealClient, options: KeyWriterOptions) {
+    this.#client = client
+    this.#options = options
+  }
+
+  /** Resolves when there is room for the next line. Errors: as `finish`. */
+  async add(line: KeyLine): Promise<void> {
+    // Lines of one key must be applied in order, which retries and concurrent batches would not keep.
+    if (this.#unfinished.has(idOf(line))) await this.finish()
+    const bytes = requestBytesOf(line)
+    const isFull = this.#batch.length === batchKeysMax || this.#batchBytes + bytes > batchBytesMax
+    if (isFull) await this.#flush(batchesInFlightMax - 1)
+    this.#unfinished.add(idOf(line))
+    this.#batch.push(line)
+    this.#batchBytes += bytes
+    if (bytes > batchBytesMax) await this.finish()
+  }
+
+  /** Waits for all lines so far. Errors: AnnealClientError if the cluster cannot take them. */
+  finish(): Promise<void> {
+    return this.#flush(0)
+  }
+
+  async #flush(inFlightMax: number): Promise<void> {
+    const lines = this.#batch
+    this.#batch = []
+    this.#batchBytes = 0
+    if (lines.length > 0 && this.#failure === null) {
+      const writing = this.#write(lines).catch((thrown: unknown) => {
+        this.#failure ??= thrown
+      })
+      this.#inFlight.push(writing)
+    }
+    while (this.#inFlight.length > (this.#failure === null ? inFlightMax : 0))
+      await this.#inFlight.shift()
+    if (this.#failure !== null) throw this.#failure
+  }
+
+  async #write(lines: readonly KeyLine[]): Promise<void> {
+    const [first] = lines
+    const isTooLarge =
+      first !== undefined && first.siblings.length > 1 && requestBytesOf(first) > batchBytesMax
+    const ifPresent = this.#options.ifAbsent ? 'keep' : 'replace'
+    const results = isTooLarge
+      ? [await this.#setInParts(first)]
+      : await this.#set(
+          lines.map(({ bucket, key, siblings }) => ({
+            op: 'set',
+            bucket,
+            key,
+            siblings,
+            ifPresent
+          }))
+        )
+    for (const [index, line] of lines.entries()) {
+      this.#unfinished.delete(idOf(line))
+      this.#options.report(line, results[index] ?? { status: 0 })
+    }
+  }
+
+  /** Sends siblings that may not fit one request one by one. The latest goes last, so that it wins in an `lww` bucket. */
+  async #setInParts(line: KeyLine): Promise<BatchResult> {
+    const { bucket, key, siblings } = line
+    if (this.#options.ifAbsent && (await this.#hasOtherValue(line)))
+      return { status: 200, outcome: 'kept' }
+    const timeOf = ({ lastModified = '' }: LineSibling) => Date.parse(lastModified) || 0
+    let whole: BatchResult = { status: 200, outcome: 'expired', written: 0 }
+    for (const sibling of siblings.toSorted((a, b) => timeOf(a) - timeOf(b))) {
+      const ifPresent = whole.outcome === 'expired' && !this.#options.ifAbsent ? 'replace' : 'add'
+      const [part = { status: 0 }] = await this.#set([
+        { op: 'set', bucket, key, siblings: [sibling], ifPresent }
+      ])
+      if (part.outcome === undefined) return part
+      const written = (whole.written ?? 0) + (part.written ?? 0)
+      if (part.outcome !== 'expired')
+        whole = { ...part, written, outcome: written > 0 ? 'written' : 'kept' }
+    }
+    return whole
+  }
+
+  /** A key with some of these siblings and no other is what an interrupted import leaves. */
+  async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
+    return withRetries(async () => {
+      const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
+      if (read.status >= 500) throw errorOf(read, this.#client)
+      const held = read.siblings?.map(({ value }) => value) ?? (read.value ? [read.value] : [])
+      return held.some((value) =>
+        siblings.every((given) => Buffer.compare(value, given.value) !== 0)
+      )
+    })
+  }
+
+  /** Repeats the operations that fail for a transient reason. Returns a success or a refusal for each. */
+  async #set(operations: readonly SetOperation[]): Promise<BatchResult[]> {
+    const results = new Map<SetOperation, BatchResult>()
+    await withRetries(async () => {
+      const open = operations.filter((operation) => !results.has(operation))
+      const answers = await this.#client
+        .batch(open, { w: this.#options.w })
+        .catch((thrown: unknown) => {
+          const isOneTooLarge =
+            thrown instanceof AnnealClientError && thrown.status === 413 && open.length === 1
+          if (isOneTooLarge) return [thrown.problem]
+          throw thrown
+        })
+      let failure: BatchResult | null = null
+      for (const [index, operation] of open.entries()) {
+        const answer = answers[index] ?? { status: 0 }
+        if (answer.status === 200 || lineStatuses.includes(answer.status))
+          results.set(operation, answer)
+        else failure ??= answer
+      }
+      if (failure !== null) throw errorOf(failure, this.#client)
+    })
+    return operations.flatMap((operation) => results.get(operation) ?? [])
+  }
+}
+
+/** An upper bound. In JSON, a character takes at most six bytes. */
+function requestBytesOf({ bucket, key, siblings }: KeyLine): number {
+  let bytes = 100 + 6 * (bucket.length + key.length)
+  for (const { value, meta, contentType, expires, lastModified } of siblings) {
+    const texts = [contentType, expires, lastModified, ...meta].join()
+    bytes += 100 + Math.ceil((value.length * 4) / 3) + 6 * texts.length
+  }
+  return bytes
+}
+
+function idOf({ bucket, key }: KeyLine): string {
+  return `${bucket.length} ${bucket}${key}`
+}

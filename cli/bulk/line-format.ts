@@ -1,0 +1,123 @@
+/** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
+import type { NewSibling, Sibling } from '../../client/index.ts'
+import { messageOf } from '../../core/errors.ts'
+import { siblingsCeiling } from '../../core/limits.ts'
+
+export interface LineSibling extends NewSibling {
+  readonly value: Uint8Array
+  readonly meta: ReadonlyMap<string, string>
+}
+
+export interface Line {
+  readonly bucket: string | undefined
+  /** Null for a line that only ends an export. */
+  readonly entry: { readonly key: string; readonly siblings: readonly LineSibling[] } | null
+  /** False in the last line of an export, and true in its other lines. */
+  readonly more: boolean | undefined
+}
+
+/** Says what is wrong with one line. */
+export class BadLine extends Error {}
+
+type Fields = Readonly<Record<string, unknown>>
+
+export function formatLine(
+  bucket: string,
+  entry: { readonly key: string; readonly siblings: readonly Sibling[] } | null,
+  more: boolean
+): string {
+  const siblings = entry?.siblings.map(({ value, contentType, meta, expires, lastModified }) => ({
+    value: Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64'),
+    contentType,
+    meta: Object.fromEntries(meta),
+    expires,
+    lastModified
+  }))
+  return `${JSON.stringify({ bucket, key: entry?.key, siblings, more })}\n`
+}
+
+// A lenient decoder would map different invalid keys to the same text.
+const utf8 = new TextDecoder('utf-8', { fatal: true })
+
+/** Returns null for a blank line. Also takes the fields of `anneal get --json`. Errors: BadLine. */
+export function parseLine(bytes: Uint8Array): Line | null {
+  const parsed = parseJson(bytes)
+  if (parsed === undefined) return null
+  const { bucket, key, siblings, more, found: _, context: __, ...single } = fieldsOf(parsed, 'it')
+  if (more !== undefined && typeof more !== 'boolean')
+    throw new BadLine('more must be true or false')
+  const place = { bucket: optionalText('bucket', bucket), more }
+  const [stray] = Object.keys(single)
+  if (more === false && key === undefined && siblings === undefined && stray === undefined) {
+    return { ...place, entry: null }
+  }
+  if (typeof key !== 'string') throw new BadLine('it needs a key, which is a string')
+  if (siblings === undefined) return { ...place, entry: { key, siblings: [siblingOf(single)] } }
+  if (stray !== undefined) throw new BadLine(`a line with siblings has no field ${quoted(stray)}`)
+  if (!Array.isArray(siblings) || siblings.length === 0 || siblings.length > siblingsCeiling) {
+    throw new BadLine(`siblings must be a list of 1 to ${siblingsCeiling} entries`)
+  }
+  return {
+    ...place,
+    entry: { key, siblings: siblings.map((one) => siblingOf(fieldsOf(one, 'a sibling'))) }
+  }
+}
+
+function parseJson(bytes: Uint8Array): unknown {
+  try {
+    const text = utf8.decode(bytes)
+    return text.trim() === '' ? undefined : JSON.parse(text)
+  } catch (thrown) {
+    throw new BadLine(
+      thrown instanceof SyntaxError ? `it is not JSON: ${messageOf(thrown)}` : 'it is not UTF-8'
+    )
+  }
+}
+
+/** Checks the types. The node checks the limits, the times and the characters. */
+function siblingOf(fields: Fields): LineSibling {
+  const { value, text, contentType, meta = {}, expires, lastModified, etag: _, ...others } = fields
+  const [unknown] = Object.keys(others)
+  if (unknown !== undefined) {
+    throw new BadLine(
+      `${quoted(unknown)} is not a field of a value, which has value or text, contentType, meta and expires`
+    )
+  }
+  const entries = Object.entries(fieldsOf(meta, 'meta'))
+  return {
+    value: bytesOf(optionalText('value', value), optionalText('text', text)),
+    contentType:
+      optionalText('contentType', contentType) ??
+      (text === undefined ? undefined : 'text/plain; charset=utf-8'),
+    meta: new Map(
+      entries.map(([name, entry]) => [name, optionalText(`meta ${quoted(name)}`, entry) ?? ''])
+    ),
+    expires: expires === null ? null : optionalText('expires', expires),
+    lastModified: optionalText('lastModified', lastModified)
+  }
+}
+
+function bytesOf(base64: string | undefined, text: string | undefined): Uint8Array {
+  if (base64 === undefined && text?.isWellFormed()) return Buffer.from(text)
+  if (base64 === undefined || text !== undefined) {
+    throw new BadLine('it needs either a value, in base64, or a text, in well-formed Unicode')
+  }
+  const bytes = Buffer.from(base64, 'base64')
+  const padded = base64.padEnd(Math.ceil(base64.length / 4) * 4, '=')
+  if (bytes.toString('base64') === padded) return bytes
+  throw new BadLine('the value is not base64; give plain text in the field text')
+}
+
+function fieldsOf(value: unknown, what: string): Fields {
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value }
+  throw new BadLine(`${what} must be a JSON object`)
+}
+
+function optionalText(field: string, value: unknown): string | undefined {
+  if (value === undefined || typeof value === 'string') return value
+  throw new BadLine(`${field} must be a string`)
+}
+
+function quoted(name: string): string {
+  return JSON.stringify(name.slice(0, 64))
+}

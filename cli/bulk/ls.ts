@@ -1,0 +1,47 @@
+import type { Command } from 'commander'
+import type { ListOptions } from '../../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { printable } from '../common/format.ts'
+import { quorumOption, wholeNumber } from '../common/options.ts'
+import { json, type Terminal } from '../common/terminal.ts'
+import { pagesOfKeys } from './retry.ts'
+
+const pageKeysMax = 5000
+
+export function registerLs(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'ls', {
+    summary: 'list the keys of a bucket',
+    details:
+      'The keys come in no particular order. The command scans the whole cluster, so it is slow on a large one.',
+    examples: ['ls users', 'ls users --prefix ada --limit 20']
+  })
+    .argument('<bucket>', 'the bucket name')
+    .option('--prefix <text>', 'only keys that start with this')
+    .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
+    .addOption(quorumOption('r', 'the read quorum'))
+  clusterAction(command, terminal, list)
+}
+
+async function list({ client, options, terminal }: Invocation<ListOptions>, bucket: string) {
+  const { prefix, r, limit = Number.POSITIVE_INFINITY } = options
+  // A document is printed only when it is complete.
+  const pages: (readonly string[])[] = []
+  let found = 0
+  // One key beyond the limit shows whether there are more.
+  for await (const page of pagesOfKeys(client, bucket, {
+    prefix,
+    r,
+    limit: Math.min(limit + 1, pageKeysMax)
+  })) {
+    const keys = page.slice(0, limit - found)
+    found += page.length
+    if (options.json) pages.push(keys)
+    else await terminal.out(keys.map((key) => `${printable(key)}\n`).join(''))
+    if (found > limit || terminal.isOutClosed()) break
+  }
+  const more = found > limit
+  if (options.json) return terminal.out(json({ bucket, keys: pages.flat(), more }))
+  if (more) terminal.err(`anneal: there are more keys than --limit ${limit}\n`)
+  const which = prefix ? ` that start with ${prefix}` : ''
+  if (found === 0) terminal.err(`anneal: ${printable(`${bucket} has no keys${which}`)}\n`)
+}

@@ -1,0 +1,165 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { after, before, test } from 'node:test'
+import { AnnealClient, type NewSibling } from '../../../client/index.ts'
+import { ClusterProcess } from '../../support/cluster-process.ts'
+import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
+
+let cluster: ClusterProcess
+let client: AnnealClient
+let env: Record<string, string>
+
+before(async () => {
+  cluster = await ClusterProcess.start()
+  client = new AnnealClient({ nodes: cluster.urls })
+  env = { ANNEAL_NODE: cluster.urls.join() }
+})
+
+after(() => cluster?.stop())
+
+async function anneal(line: string, stdin: Buffer | string = '') {
+  const run = await runAnneal(line.split(' '), { env, stdin: Buffer.from(stdin) })
+  return { ...run, stdout: run.stdout.toString() }
+}
+
+/** The keys of an export, without what an import changes. */
+function contentOf(exported: string): Map<string, string[]> {
+  const lines: { key: string; siblings: { lastModified: string }[] }[] = exported
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line))
+  return new Map(
+    lines.map(({ key, siblings }) => [
+      key,
+      siblings.map(({ lastModified, ...rest }) => JSON.stringify(rest)).sort()
+    ])
+  )
+}
+
+const numbered = (bucket: string, length: number) =>
+  Array.from(
+    { length },
+    (_, i) => `{"bucket":"${bucket}","key":"k${i}","siblings":[{"text":"a"},{"text":"b"}]}\n`
+  )
+
+test('an export and two imports copy every key, sibling, header and expiry', async () => {
+  const keys = [
+    '.',
+    '..',
+    'a/b?c#%',
+    'line\nfeed\r',
+    '\0',
+    '\ufeffbom',
+    '\u2028🦕',
+    '__proto__',
+    'k'.repeat(1024)
+  ]
+  const siblings: NewSibling[] = [
+    {
+      value: randomBytes(256),
+      contentType: 'image/png',
+      meta: { place: 'Zürich' },
+      expires: '2099-01-31T12:00:00.123Z'
+    },
+    { value: '' },
+    { value: '' }
+  ]
+  await client.batch(keys.map((key) => ({ op: 'set', bucket: 'from', key, siblings })))
+  for (const _ of siblings) await client.put('from', 'large', randomBytes(1024 * 1024))
+  await client.put('from', 'deleted', 'x')
+  await client.delete('from', 'deleted')
+  await client.setBucket('to', { ttl: 3600 })
+  const { stdout: exported, stderr } = await anneal('export from')
+  assert.equal(stderr, 'anneal: exported 10 keys of from\n')
+  assert.deepEqual(
+    [...contentOf(exported).values()].map(({ length }) => length),
+    Array(10).fill(3)
+  )
+  const imported = { exitCode: 0, stdout: 'imported 10 keys\n', stderr: '' }
+  for (const _ of [1, 2]) assert.deepEqual(await anneal('import --into to', exported), imported)
+  await client.put('to', 'large', 'newer', { context: (await client.head('to', 'large')).context })
+  assert.match(
+    (await anneal('import --into to --if-absent', exported)).stdout,
+    /imported 0 keys, skipped 10 /
+  )
+  await client.delete('to', 'large')
+  assert.match(
+    (await anneal('import --into to --if-absent', exported)).stdout,
+    /imported 1 key, skipped 9 /
+  )
+  assert.deepEqual(contentOf((await anneal('export to')).stdout), contentOf(exported))
+  assert.deepEqual(
+    JSON.parse((await anneal('ls to --json')).stdout).keys.sort(),
+    [...keys, 'large'].sort()
+  )
+  assert.deepEqual((await anneal('ls to --prefix line')).stdout, 'line\\u{a}feed\\u{d}\n')
+  assert.equal(JSON.parse((await anneal('ls to --limit 9 --json')).stdout).more, true)
+})
+
+test('an export that is cut short anywhere fails the import, and that of an empty bucket does not', async () => {
+  await anneal('import', numbered('cut', 3).join(''))
+  const { stdout } = await anneal('export cut')
+  for (const length of [
+    0,
+    10,
+    stdout.indexOf('\n'),
+    stdout.lastIndexOf('{"bucket"'),
+    stdout.length - 2
+  ]) {
+    assert.equal((await anneal('import', stdout.slice(0, length))).exitCode, 1, `${length} bytes`)
+  }
+  assert.equal(
+    (await anneal('import --partial', stdout.slice(0, stdout.indexOf('\n')))).exitCode,
+    0
+  )
+  assert.equal((await anneal('import', (await anneal('export empty')).stdout)).exitCode, 0)
+})
+
+test('bad lines are named by number, and the others are imported in order', async () => {
+  const lines = [
+    '{"key":"k","text":"first"}\r',
+    '',
+    '{"key":"k",',
+    '{"key":"k","value":"not base64!"}',
+    '{"key":"k","text":"x","ttl":5}',
+    '{"key":"","text":"x"}',
+    '{"key":"\xff","text":"x"}',
+    '{"key":"k","text":"x","expires":"tomorrow"}',
+    `{"key":"k","text":"${'x'.repeat(5_000_000)}"}`,
+    JSON.stringify({ key: 'k', siblings: Array(65).fill({ text: '' }) }),
+    '{"key":"k","text":"last"}',
+    '{"key":"k","text":"old","expires":"2001-01-01T00:00:00Z"}'
+  ]
+  const { exitCode, stdout, stderr } = await anneal(
+    'import --into bad',
+    Buffer.from(lines.join('\n'), 'latin1')
+  )
+  assert.deepEqual(
+    [exitCode, stdout],
+    [1, 'imported 2 keys, skipped 1 that had expired, skipped 8 bad lines\n'], stderr
+  )
+  const named = [...stderr.matchAll(/^anneal: line (\d+): /gm)].map(([, number]) => Number(number))
+  assert.deepEqual(
+    named.sort((a, b) => a - b),
+    [3, 4, 5, 6, 7, 8, 9, 10]
+  )
+  assert.equal((await anneal('get bad k')).stdout, 'last')
+})
+
+test('an import goes on when its node is killed', async () => {
+  const lines = numbered('killed', 3000)
+  const child = spawnAnneal(['import'], env)
+  const closed = once(child, 'close')
+  child.stdin.write(lines.slice(0, 2000).join(''))
+  await cluster
+    .node(2)
+    .until('has a key', async () => (await client.get('killed', 'k1')).kind !== 'missing')
+  await cluster.node(1).end('SIGKILL')
+  child.stdin.end(lines.slice(2000).join(''))
+  assert.deepEqual(await closed, [0, null])
+  const counts = [...contentOf((await anneal('export killed')).stdout).values()].map(
+    ({ length }) => length
+  )
+  assert.deepEqual(counts, Array(3000).fill(2))
+})
