@@ -104,79 +104,82 @@ const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout']
 const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as const
 const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 
-export function getSchema() {
-  const responses = {
-    200: oneValue,
-    300: siblings,
-    304: empty('Not modified', { ...keyHeaders, ...expires })
-  }
-  return {
-    ...operation('data', 'Read a key', responses, ...keyErrors, 'not_found', 'stale'),
-    params: keyParams,
-    querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
-    headers: optionalFields({
-      ...requestHeaders,
-      'If-None-Match': text('304 if the key still has this ETag'),
-      Accept: text('multipart/mixed: one part per sibling')
-    })
-  }
+const getResponses = {
+  200: oneValue,
+  300: siblings,
+  304: empty('Not modified', { ...keyHeaders, ...expires })
 }
 
-export function putSchema() {
-  const headers = { ...oneValue.headers, ...hinted }
-  const responses = {
-    200: { ...oneValue, headers, description: 'With ?return=body: the current value' },
-    204: empty('Written', { ...keyHeaders, ...expires, ...hinted }),
-    300: { ...siblings, description: 'With ?return=body: the current siblings' }
-  }
-  const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
-  return {
-    ...operation('data', 'Write a key', responses, ...writeErrors, 'value_too_large'),
-    params: keyParams,
-    querystring: optionalFields({ ...dataQuery, ttl, return: returnBody }),
-    headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
-    consumes: ['*/*'],
-    body: bytes
-  }
+export const getSchema = {
+  ...operation('data', 'Read a key', getResponses, ...keyErrors, 'not_found', 'stale'),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
+  headers: optionalFields({
+    ...requestHeaders,
+    'If-None-Match': text('304 if the key still has this ETag'),
+    Accept: text('multipart/mixed: one part per sibling')
+  })
 }
 
-export function deleteSchema() {
-  const deleted = empty('Deleted, or the key had no value', { ...keyHeaders, ...hinted })
-  return {
-    ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
-    params: keyParams,
-    querystring: optionalFields(dataQuery),
-    headers: optionalFields(writeConditions)
-  }
+const putResponses = {
+  200: {
+    ...oneValue,
+    headers: { ...oneValue.headers, ...hinted },
+    description: 'With ?return=body: the current value'
+  },
+  204: empty('Written', { ...keyHeaders, ...expires, ...hinted }),
+  300: { ...siblings, description: 'With ?return=body: the current siblings' }
+}
+const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
+
+export const putSchema = {
+  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl, return: returnBody }),
+  headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
+  consumes: ['*/*'],
+  body: bytes
+}
+
+const deleted = empty('Deleted, or the key had no value', { ...keyHeaders, ...hinted })
+
+export const deleteSchema = {
+  ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
+  params: keyParams,
+  querystring: optionalFields(dataQuery),
+  headers: optionalFields(writeConditions)
 }
 
 export const listLimitDefault = 1000
 
-export function listSchema() {
-  const cursor = nullable(Type.String(), { description: 'null on the last page' })
-  const page = {
-    description: 'Keys in no particular order',
-    headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
-    content: {
-      'application/json': { schema: Type.Object({ keys: Type.Array(Type.String()), cursor }) },
-      'application/x-ndjson': { schema: text('One {"key":…} per line') }
-    }
+const cursor = nullable(Type.String(), { description: 'null on the last page' })
+const page = {
+  description: 'Keys in no particular order',
+  headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
+  content: {
+    'application/json': { schema: Type.Object({ keys: Type.Array(Type.String()), cursor }) },
+    'application/x-ndjson': { schema: text('One {"key":…} per line') }
   }
-  const summary = 'List the keys of a bucket by scanning all partitions'
-  return {
-    ...operation('data', summary, { 200: page }, ...quorumErrors),
-    querystring: optionalFields({
-      ...dataQuery,
-      prefix: text('Only keys with this prefix'),
-      limit: Type.Integer({
-        minimum: 1,
-        maximum: 10_000,
-        default: listLimitDefault,
-        description: 'Keys per page'
-      }),
-      cursor: text('From the previous page; empty for the first page')
-    })
-  }
+}
+
+export const listSchema = {
+  ...operation(
+    'data',
+    'List the keys of a bucket by scanning all partitions',
+    { 200: page },
+    ...quorumErrors
+  ),
+  querystring: optionalFields({
+    ...dataQuery,
+    prefix: text('Only keys with this prefix'),
+    limit: Type.Integer({
+      minimum: 1,
+      maximum: 10_000,
+      default: listLimitDefault,
+      description: 'Keys per page'
+    }),
+    cursor: text('From the previous page; empty for the first page')
+  })
 }
 
 const givenSibling = Type.Object(
@@ -220,14 +223,19 @@ const batchResult = Type.Object(
   }
 )
 
-export function batchSchema() {
-  const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
-  const responses = { 200: json('One result per operation, in order', results) }
-  const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
-  const summary = 'Run several operations in one request; not atomic'
-  return {
-    ...operation('data', summary, responses, 'bad_body', 'value_too_large', ...dataErrors),
-    querystring: optionalFields(dataQuery),
-    body: Type.Object({ ops }, { additionalProperties: false })
-  }
+const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
+const batchResponses = { 200: json('One result per operation, in order', results) }
+const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
+
+export const batchSchema = {
+  ...operation(
+    'data',
+    'Run several operations in one request; not atomic',
+    batchResponses,
+    'bad_body',
+    'value_too_large',
+    ...dataErrors
+  ),
+  querystring: optionalFields(dataQuery),
+  body: Type.Object({ ops }, { additionalProperties: false })
 }

@@ -15,7 +15,7 @@ import { joinBatch, requestsPerTick } from '../tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
 export function registerBatchRoute(app: App, { node, admission, audit }: HttpContext): void {
-  const route = { schema: batchSchema(), onRequest: requireReady(node) }
+  const route = { schema: batchSchema, onRequest: requireReady(node) }
   app.post('/kv/batch', route, ({ raw, query, body, grant }, reply) =>
     admission.admit(async () => {
       const stillWanted = () => checkStillWanted(node, raw, true)

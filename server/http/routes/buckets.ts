@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { Type } from 'typebox'
-import { empty, json, nullable, operation, optionalFields, text } from '../../../api/common.ts'
-import { bucketParams as params, quorumMark } from '../../../api/data.ts'
+import { bucketSchemas } from '../../../api/buckets.ts'
+import { bucketParams as params } from '../../../api/data.ts'
 import { hasBucket } from '../../../ring/access/grant.ts'
-import { type BucketProperties, ttlSecondsMax } from '../../../ring/bucket-record.ts'
+import type { BucketProperties } from '../../../ring/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket, resetBucket } from '../../requests/change-bucket.ts'
@@ -14,7 +13,7 @@ import type { App } from '../response.ts'
 /** `/buckets`: bucket properties, which every node holds. */
 export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
-  const { list, get, put, reset, body } = bucketSchemas()
+  const { list, get, put, reset, body } = bucketSchemas
 
   app.get('/buckets', { schema: list }, ({ grant }) => ({
     buckets: [...cluster.metadata.buckets]
@@ -57,30 +56,4 @@ export function registerBucketRoutes(app: App, node: Node): void {
 
 function describe(bucket: string, { conflict, ttlSeconds, r, w }: BucketProperties) {
   return { bucket, conflict, ttl: ttlSeconds, r, w }
-}
-
-function bucketSchemas() {
-  const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
-  const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
-  const fields = {
-    bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
-    conflict: Type.Enum(['siblings', 'lww']),
-    ttl: nullable(Type.Integer({ minimum: 0, maximum: ttlSecondsMax }), {
-      description: 'Seconds until a value without its own ttl expires; null or 0: never'
-    }),
-    r: quorum,
-    w: quorum
-  }
-  const bucket = Type.Object(fields)
-  const one = { 200: json('The properties', bucket) }
-  const all = { 200: json('The buckets', Type.Object({ buckets: Type.Array(bucket) })) }
-  const errors = ['bad_key', 'not_ready', 'overloaded', 'quorum_unavailable', 'disk_full'] as const
-  const putErrors = [...errors, 'bad_body', 'value_too_large'] as const
-  return {
-    list: operation('buckets', 'List the buckets with non-default properties', all),
-    get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),
-    put: operation('buckets', 'Set the properties of a bucket', one, ...putErrors),
-    reset: operation('buckets', 'Restore the defaults', { 204: empty('Restored') }, ...errors),
-    body: optionalFields({ ...fields, conflict: nullable(fields.conflict) })
-  }
 }

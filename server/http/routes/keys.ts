@@ -19,7 +19,7 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
   keepBodiesAsBytes(app)
 
   const config = { swagger: { exposeHeadRoute: true } }
-  app.get(path, { schema: getSchema(), config }, ({ raw, params, query }, reply) =>
+  app.get(path, { schema: getSchema, config }, ({ raw, params, query }, reply) =>
     admission.admit(async () => {
       const call = callOf(reply)
       await joinBatch()
@@ -29,7 +29,7 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
     })
   )
 
-  const putOptions = { schema: putSchema(), bodyLimit: node.config.limits.maxValueBytes }
+  const putOptions = { schema: putSchema, bodyLimit: node.config.limits.maxValueBytes }
   app.put(path, putOptions, ({ raw, params, query, body }, reply) =>
     admission.admit(async () => {
       const call = callOf(reply)
@@ -41,7 +41,7 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
     })
   )
 
-  app.delete(path, { schema: deleteSchema() }, ({ raw, params, query }, reply) =>
+  app.delete(path, { schema: deleteSchema }, ({ raw, params, query }, reply) =>
     admission.admit(async () => {
       const call = callOf(reply)
       const receipt = await node.data.delete(params.bucket, params.key, {

@@ -11,7 +11,7 @@ import { optionsOf } from '../kv/request-options.ts'
 import { requireReady } from '../request-checks.ts'
 import type { App } from '../response.ts'
 
-type ListQuery = Static<ReturnType<typeof listSchema>['querystring']>
+type ListQuery = Static<typeof listSchema.querystring>
 
 /** A cursor contains a key. A longer cursor is sent only in the body. */
 const cursorHeaderMax = answerHeadBytesMax - 1024
@@ -20,14 +20,13 @@ const ndjson = 'application/x-ndjson'
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
 export function registerListRoutes(app: App, node: Node, admission: Admission): void {
   const onRequest = requireReady(node)
-  const common = listSchema()
-  const schema = { ...common, params: bucketParams }
+  const schema = { ...listSchema, params: bucketParams }
   app.get('/kv/:bucket', { schema, onRequest }, ({ params, query }, reply) =>
     admission.admit(() => listKeys(node, params.bucket, query, reply))
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
-  app.get('/kv/batch', { schema: { ...common, summary }, onRequest }, ({ query }, reply) =>
+  app.get('/kv/batch', { schema: { ...listSchema, summary }, onRequest }, ({ query }, reply) =>
     admission.admit(() => listKeys(node, 'batch', query, reply))
   )
 }
