@@ -18,6 +18,7 @@ interface Schema {
   readonly maximum?: number
   readonly minItems?: number
   readonly maxItems?: number
+  readonly maxProperties?: number
   /** The allowed values, in words. */
   readonly 'x-takes'?: string
 }
@@ -113,8 +114,18 @@ function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
   const field = isUnknown ? path : path || 'the body'
   const problem = isUnknown
     ? `not a field of this call: ${takes(schema)}`
-    : `${show(value)}: it must be ${allowed(schema)}`
+    : (excess(value, schema) ?? `${show(value)}: it must be ${allowed(schema)}`)
   return new AnnealError('bad_body', `${field || '""'} is ${problem}`, { field })
+}
+
+function excess(
+  value: unknown,
+  { maxProperties = Number.POSITIVE_INFINITY }: Schema
+): string | null {
+  const entries = typeof value === 'object' && value !== null ? Object.keys(value).length : 0
+  return entries > maxProperties
+    ? `a JSON object of ${entries} entries: it may have ${maxProperties}`
+    : null
 }
 
 function takes({ properties = {} }: Schema): string {
