@@ -6,14 +6,12 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
 import {
-  contextOf,
   isLive,
   latestTimeOf,
   type Meta,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
-import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { type ClientContext, decodeContext, encodeContext } from './context-token.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
@@ -30,6 +28,7 @@ import {
 } from './write/set-siblings.ts'
 import type { WriteCoordinator } from './write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from './write/write-errors.ts'
+import { superseding, tombstone, writeOf } from './write/write-of.ts'
 import type { WriteResult } from './write/write-operation.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. */
@@ -310,29 +309,6 @@ export class DataService {
     const expiryMs = this.#context.expiryMsOf(key)
     return versions.filter((version) => !hasExpired(version) || !isLive(version, expiryMs))
   }
-}
-
-type Content = Pick<Write, 'value' | 'contentType' | 'meta'>
-
-const tombstone: Content = { value: null, contentType: '', meta: [] }
-
-function writeOf({ value, contentType, meta }: Content, ttlMs: number, seen: ClientContext | null) {
-  return {
-    value,
-    contentType,
-    meta,
-    ttlMs,
-    context: seen?.context ?? emptyVector,
-    headsOnly: seen?.headsOnly ?? false,
-    contextTimeMs: seen?.timeMs ?? 0,
-    coversAllHeld: value === null && seen === null
-  }
-}
-
-/** Gives the write the full causal context of `versions`, which may be too large for a token. */
-function superseding(write: Write, versions: Versions): Write {
-  if (versions.length === 0) return write
-  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
 }
 
 // Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.
