@@ -74,6 +74,17 @@ test('the program runs as a process, with its version and its exit codes', async
   assert.match(start.stderr, /ANNEAL_REPAIR__INTERVALMS.*did you mean ANNEAL_REPAIR__INTERVAL_MS/)
 })
 
+test('a command that talks to a cluster loads no library but Commander, so that it starts fast', async () => {
+  const hook = `import { registerHooks } from 'node:module'
+    registerHooks({ load: (url, context, next) => (console.error(url), next(url, context)) })`
+  const preload = `--import=data:text/javascript,${encodeURIComponent(hook)}`
+  for (const command of ['get', 'status']) {
+    const { stderr } = await runProcess(process.execPath, [preload, program, command, '--help'])
+    const libraries = [...stderr.matchAll(/node_modules\/([^/]+)/g)].map(([, name]) => name)
+    assert.deepEqual([...new Set(libraries)], ['commander'], command)
+  }
+})
+
 test('an unsupported Node.js gets a one-line error', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'anneal-old-node-'))
   t.after(() => rm(folder, { recursive: true }))
