@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ChangeRequest } from '../../client/index.ts'
+import type { ChangeRequest, ChangeStep } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { wholeNumber } from '../common/options.ts'
@@ -101,6 +101,13 @@ async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequ
     throw new CliExit(exitCodes.usage, `--force applies to a commit; ${advice}`)
   }
   const staged = await client.stageChange(request)
+  const isOwn = (step: ChangeStep) =>
+    step.action === 'set'
+      ? (step.node ?? '') in (request.set ?? {})
+      : step.action === 'replicas' && 'replicas' in request
+  if ((request.set ?? request.replicas) !== undefined && !staged.some(isOwn)) {
+    invocation.terminal.err('anneal: the cluster already has this setting\n')
+  }
   const steps = `staged: ${showSteps(staged) || 'nothing'}\n`
   if (!request.force) {
     const next = `next: ${nodeCommand('plan', options)}, then ${nodeCommand('commit', options)}\n`

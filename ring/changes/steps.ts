@@ -79,6 +79,19 @@ export function applySteps(
   return { members: sorted, replication, dead }
 }
 
+/** Whether a step only repeats a zone, a weight or a number of replicas that the layout has. */
+export function restatesLayout(step: Step, { members, replication }: Placement): boolean {
+  if (step.action === 'replicas') {
+    const counts = 'n' in replication ? [replication.n] : [...replication.regions.values()]
+    return counts.every((copies) => copies === step.replicas)
+  }
+  if (step.action !== 'set') return false
+  const member = members.find(({ id }) => id === step.node)
+  if (member === undefined) return false
+  const { zone = member.zone, weight = member.weight } = step
+  return zone === member.zone && weight === member.weight
+}
+
 export function holdsData(replication: Replication, { region }: Claimant): boolean {
   return 'n' in replication || replication.regions.has(region)
 }

@@ -2,7 +2,7 @@ import type { Static } from 'typebox'
 import type { stageSchema } from '../../api/topology.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
-import { addSteps } from '../../ring/changes/steps.ts'
+import { addSteps, restatesLayout } from '../../ring/changes/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/changes/transitions.ts'
 import type { Step } from '../../ring/layout.ts'
 import { targetOf } from '../../ring/topology.ts'
@@ -46,12 +46,17 @@ export class TopologyAdmin {
     }
   }
 
-  /** Adds steps and resolves with all that are staged. Errors: `impossible_change` if they are impossible. */
+  /**
+   * Adds steps and resolves with all that are staged. Restating an attribute or the number of replicas stages nothing,
+   * and withdraws the staged step about it. Errors: `impossible_change` if the steps are impossible.
+   */
   async stage(request: StageRequest): Promise<readonly Step[]> {
     await this.#prepare()
     const { selfId, cluster } = this.#parts
     for (let attempt = 1; ; attempt++) {
-      const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request))
+      const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request)).filter(
+        (step) => !restatesLayout(step, targetOf(cluster.ring))
+      )
       if (steps.length > 2 * membersMax)
         throw new AnnealError('impossible_change', 'too many steps are staged')
       this.#propose(steps)

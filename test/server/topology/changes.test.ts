@@ -47,3 +47,11 @@ test('a replacement gets exactly the partitions of the dead node, which cannot r
   assert.deepEqual([cluster.node('n3').isReady, cluster.rowsOn('n3')], [false, rows])
   await assert.rejects(cluster.plan({ join: ['n3'] }), /n3 was removed and cannot return/)
 })
+
+test('a step that restates the layout is not staged, and withdraws an earlier one', async () => {
+  const cluster = await OperatedCluster.start()
+  await cluster.plan({ set: { n1: { weight: 2 }, n2: { weight: 1 } }, replicas: 3 })
+  assert.deepEqual((await cluster.status()).staged, [{ action: 'set', node: 'n1', weight: 2 }])
+  await cluster.plan({ set: { n1: { weight: 1 } } })
+  assert.deepEqual((await cluster.status()).staged, [])
+})
