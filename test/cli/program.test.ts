@@ -33,6 +33,7 @@ const commands = [
   'quarantine',
   'token',
   'cert',
+  'backup',
   'doctor',
   'completion'
 ]
