@@ -1,4 +1,4 @@
-const perSecond = 50
+const perSecond = 20
 const burst = 50
 const addressesMax = 4096
 

@@ -54,7 +54,7 @@ test('a flood of handshakes from one address does not delay another', () => {
   const pacer = new HandshakePacer()
   const waits = Array.from({ length: 1000 }, () => pacer.reserve('flood', 0, 3000))
   assert.equal(waits.filter((waitMs) => waitMs === 0).length, 50)
-  assert.equal(waits.filter((waitMs) => waitMs !== null).length, 200)
+  assert.equal(waits.filter((waitMs) => waitMs !== null).length, 110)
   assert.equal(pacer.reserve('peer', 0, 3000), 0)
   assert.equal(pacer.reserve('flood', 4000, 3000), 0)
 })
