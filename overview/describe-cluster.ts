@@ -122,6 +122,9 @@ function describeNode(
     dataBytes: figures?.dataBytes || null,
     diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
     diskBytes: figures?.diskBytes || null,
+    certificateSeconds: facts?.tls.length
+      ? secondsBetween(nowMs, Math.min(...facts.tls.map(({ expiresMs }) => expiresMs)))
+      : null,
     memoryBytes: figures?.memoryBytes || null,
     cpu: figures ? Number(figures.cpu.toFixed(3)) : null,
     requestsPerSecond: figures ? Number(figures.requestsPerSecond.toFixed(1)) : null,

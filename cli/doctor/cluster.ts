@@ -28,7 +28,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   files: ['open files of nodes', () => 'enough on every node'],
   damage: ['damage', () => 'none was found since the nodes started'],
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
-  certificates: ['certificates', () => 'none expires soon'],
+  certificates: ['certificates', showExpiry],
   transitions: ['transitions', () => 'no change of TLS or of the secret is unfinished'],
   differences: ['replicas', ({ replicas }) => showReplicas(replicas)],
   verification: [
@@ -79,4 +79,10 @@ function showAnswers({ members }: StatusReport): string {
 function showFreeSpace({ members }: StatusReport): string {
   const least = Math.min(...members.flatMap(({ diskFreeBytes }) => diskFreeBytes ?? []))
   return Number.isFinite(least) ? `${showSize(least)} or more free on every node` : 'not reported'
+}
+
+function showExpiry({ members }: StatusReport): string {
+  const least = Math.min(...members.flatMap(({ certificateSeconds }) => certificateSeconds ?? []))
+  if (!Number.isFinite(least)) return 'TLS is off'
+  return `the first expires in ${Math.floor(least / 86_400)} days`
 }

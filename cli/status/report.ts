@@ -52,6 +52,7 @@ function overviewOfOlderNode({ node, cluster }: ClusterStatus): Overview {
   const unknown = {
     ...{ version: null, epoch: null, uptimeSeconds: null, keys: null, dataBytes: null, cpu: null },
     ...{ diskFreeBytes: null, diskBytes: null, memoryBytes: null, requestsPerSecond: null },
+    certificateSeconds: null,
     ...{ hints: null, repair: null, partitionsOwned: 0, partitionsHeld: 0, downAsSeenBy: [] }
   }
   const state = findings.length > 0 ? 'degraded' : 'healthy'

@@ -13,10 +13,26 @@ const oldHints = {
   figures: { hints: [{ target: 'n3', count: 7, bytes: 700, oldestSeconds: 5000 }] }
 }
 const paused = { facts: { repairState: 'paused', repairReason: 'paused by an operator' } }
+const inDays = (days: number) => Date.now() + days * 86_400_000
+const tls = (more = {}) => {
+  const sound = { expiresMs: inDays(90), caExpiresMs: 0, allowPlain: false, reloadFailure: '' }
+  return { facts: { tls: [1, 2].map(() => ({ ...sound, ...more })) } }
+}
 const three = (node: FakeNode) => [node, node, node]
 
 const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegExp[]][] = [
   ['a sound cluster', three({}), 'healthy'],
+  ['a cluster with TLS', three(tls()), 'healthy'],
+  ['an expired certificate', [tls({ expiresMs: 1 })], 'degraded', /certificate of n1 has expired/],
+  ['an old CA', [tls({ caExpiresMs: inDays(20) })], 'healthy', /CA of n1 expires within 20 days/],
+  [
+    'an unfinished move to TLS',
+    [tls({ allowPlain: true }), { facts: { isChangingSecret: true } }],
+    'healthy',
+    /TLS is missing on n2/,
+    /without TLS are still allowed on n1/,
+    /secret is unfinished on n2/
+  ],
   ['a dead node', [{}, {}, down], 'degraded', /^problem reachability n3 is down$/],
   ['a doubted node', [{}, { facts: { down: ['n1'] } }, {}], 'degraded', /n2 cannot reach n1$/],
   [

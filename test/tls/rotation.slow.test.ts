@@ -3,7 +3,6 @@ import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { type ConnectionOptions, connect } from 'node:tls'
-import { fetchWith } from '../../client/tls.ts'
 import { parseAddress } from '../../config/address.ts'
 import { runAnneal } from '../support/run-anneal.ts'
 import {
@@ -61,10 +60,11 @@ async function shows({ settings }: SecureNode, texts: { cert: string; key: strin
   return visits.every(({ serial }) => serial === new X509Certificate(texts.cert).serialNumber)
 }
 
-/** Resolves once another node reports this to operators. */
+/** Resolves once `anneal doctor` on another node reports this. */
 async function reported(pattern: RegExp): Promise<void> {
-  const status = async () => (await fetchWith(access.tls)(`${n3?.url}/admin/status`)).text()
-  await n3?.until(`reports ${pattern}`, async () => pattern.test(await status()))
+  const doctor = ['doctor', '--data', directory, '--node', `${n3?.url}`]
+  const says = async () => pattern.test(`${(await runAnneal(doctor, { env })).stdout}`)
+  await n3?.until(`reports ${pattern}`, says)
 }
 
 test('a stranger gets nothing from the peer port, and old protocols are refused', async () => {
@@ -109,7 +109,7 @@ test('expired, half-written and wrong files leave the old ones in force, and the
     assert.ok(await shows(n1, good))
     await load.progress()
   }
-  await reported(/n1 keeps its earlier files: [^"]*incomplete/)
+  await reported(/n1 keeps its earlier files: .*incomplete/)
   await writeTexts(n1.paths, good)
   await n1.until('recovered', async () => (await n1.metric('anneal_tls_reload_failed')) === 0)
 })
