@@ -1,3 +1,4 @@
+import { tlsFromEnvironment } from '../client/tls.ts'
 import { type Durability, prepareBucket, type Watcher, withCluster } from './cluster/cluster.ts'
 import type { NodeProcess } from './cluster/node-process.ts'
 import { readCpuMicros } from './cluster/process-cpu.ts'
@@ -71,16 +72,21 @@ async function measure(
   ownNodes: readonly NodeProcess[] = []
 ): Promise<WorkloadReport[]> {
   const { workloads, keys, connections, valueBytes } = options
+  const access = { tls: tlsFromEnvironment() }
   // Filling first lets reads find a value and keeps the database from growing between runs.
   for (const { bucket, conflict, fillWith } of new Set(workloads.map((name) => buckets[name]))) {
     progress(`writing ${keys} keys to bucket ${bucket}`)
     await prepareBucket(urls, bucket, conflict, signal)
-    await generator.fill({ urls, bucket, operation: fillWith, connections, valueBytes }, keys)
+    await generator.fill(
+      { urls, access, bucket, operation: fillWith, connections, valueBytes },
+      keys
+    )
   }
   const reports: WorkloadReport[] = []
   for (const workload of workloads) {
     const plan = (run: number, seconds: number): LoadPlan => ({
       urls: options.spread ? urls : urls.slice(0, 1),
+      access,
       operation: workload,
       bucket: buckets[workload].bucket,
       connections,
@@ -103,7 +109,11 @@ async function measure(
   return reports
 }
 
-async function measureRun(generator: GeneratorPool, plan: LoadPlan, nodes: readonly NodeProcess[]) {
+export async function measureRun(
+  generator: GeneratorPool,
+  plan: LoadPlan,
+  nodes: readonly NodeProcess[]
+) {
   const pids = nodes.map(({ pid }) => pid)
   const before = await readCpuMicros(pids)
   const ownBefore = process.cpuUsage()

@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealClient, type BucketProperties } from '../../client/index.ts'
 import { withAnyPorts } from '../../server/process/any-port.ts'
+import type { Access } from '../generator/run-load.ts'
 import { NodeProcess } from './node-process.ts'
 import { waitFor } from './wait.ts'
 
@@ -21,6 +22,8 @@ export interface ClusterOptions {
   readonly directory: string
   /** Settings that override the caller's environment. */
   readonly environment?: NodeJS.ProcessEnv
+  /** The credentials that those settings call for. */
+  readonly access?: Access
 }
 
 export interface Watcher {
@@ -49,7 +52,8 @@ export async function withCluster<T>(
   const nodes: NodeProcess[] = []
   const create = (id: string, [http = '', peer = '']: readonly string[]) => {
     const flags = { id, data: join(data, id), http, peer, seeds }
-    const node = new NodeProcess({ program: options.program, flags, env: environmentOf(options) })
+    const { program, access } = options
+    const node = new NodeProcess({ program, access, flags, env: environmentOf(options) })
     nodes.push(node)
     return node
   }
@@ -94,11 +98,12 @@ export async function prepareBucket(
   urls: readonly string[],
   bucket: string,
   conflict: BucketProperties['conflict'],
-  signal: AbortSignal
+  signal: AbortSignal,
+  access: Access = {}
 ): Promise<void> {
-  await new AnnealClient({ nodes: urls }).setBucket(bucket, { conflict })
+  await new AnnealClient({ nodes: urls, ...access }).setBucket(bucket, { conflict })
   for (const url of urls) {
-    const client = new AnnealClient({ nodes: [url] })
+    const client = new AnnealClient({ nodes: [url], ...access })
     const isKnown = async () => (await client.bucket(bucket)).conflict === conflict
     await waitFor(`${url} to learn that bucket ${bucket} is ${conflict}`, signal, isKnown)
   }

@@ -2,8 +2,10 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/index.ts'
+import { fetchWith } from '../../client/tls.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
+import type { Access } from '../generator/run-load.ts'
 import { waitFor } from './wait.ts'
 
 export const annealProgram = join(packageRoot, 'bin', 'anneal.js')
@@ -18,6 +20,8 @@ export interface NodeProcessOptions {
   /** The flags of `anneal start`, by name. */
   readonly flags: Readonly<Record<'id' | 'data' | 'http' | 'peer' | 'seeds', string>>
   readonly env: NodeJS.ProcessEnv
+  /** For a node whose `env` turns on TLS or tokens. */
+  readonly access?: Access | undefined
   /** A command that replaces itself with the command in its further arguments. */
   readonly launcher?: readonly string[]
   /** Receives each line of output. Without it, errors quote the last lines. */
@@ -40,8 +44,8 @@ export class NodeProcess {
 
   constructor(options: NodeProcessOptions) {
     this.id = options.flags.id
-    this.url = `http://${options.flags.http}`
-    this.client = new AnnealClient({ nodes: [this.url] })
+    this.url = `${options.access?.tls ? 'https' : 'http'}://${options.flags.http}`
+    this.client = new AnnealClient({ nodes: [this.url], ...options.access })
     this.options = options
   }
 
@@ -57,6 +61,7 @@ export class NodeProcess {
   async start(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     this.#spawn()
+    const fetch = fetchWith(this.options.access?.tls ?? {})
     await waitFor(`node ${this.id} to become ready`, signal, async () => {
       this.assertRunning()
       const timeout = { signal: AbortSignal.timeout(1000) }

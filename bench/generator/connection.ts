@@ -1,4 +1,6 @@
 import { connect, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import type { TlsOptions } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { ResponseReader } from './response-reader.ts'
 
@@ -17,20 +19,27 @@ export class Connection {
   #pending: PromiseWithResolvers<ResponseReader> | null = null
 
   /** `timeoutMs` limits how long the server may stay silent while connecting or responding. */
-  constructor(url: URL, timeoutMs: number) {
-    const socket = connect({
+  constructor(url: URL, timeoutMs: number, tls: TlsOptions = {}) {
+    const isSecure = url.protocol === 'https:'
+    const options = {
       host: url.hostname.replace(/^\[|\]$/g, ''),
-      port: Number(url.port || 80),
-      noDelay: true,
+      port: Number(url.port || (isSecure ? 443 : 80)),
       timeout: timeoutMs,
-      onread: { buffer: this.#buffer, callback: (length) => this.#receive(length) }
+      onread: { buffer: this.#buffer, callback: (length: number) => this.#receive(length) }
+    }
+    const socket: Socket = isSecure ? connectTls({ ...options, ...tls }) : connect(options)
+    socket.setNoDelay()
+    const connected = isSecure ? 'secureConnect' : 'connect'
+    let isConnected = false
+    socket.once(connected, () => {
+      isConnected = true
     })
     socket.on('error', () => this.close()).on('close', () => this.close())
     socket.on('timeout', () => {
-      if (socket.connecting || this.#pending !== null) this.close('timeout')
+      if (!isConnected || this.#pending !== null) this.close('timeout')
     })
     this.#socket = socket
-    this.ready = new Promise((resolve) => socket.once('connect', resolve).once('close', resolve))
+    this.ready = new Promise((resolve) => socket.once(connected, resolve).once('close', resolve))
   }
 
   get isOpen(): boolean {

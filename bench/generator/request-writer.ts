@@ -10,9 +10,9 @@ export class RequestWriter {
   readonly #valueAt: number
   #writes = 0
 
-  constructor(host: string, bucket: string, valueBytes: number, seed: number) {
+  constructor(host: string, bucket: string, valueBytes: number, seed: number, token?: string) {
     const path = `/kv/${encodeURIComponent(bucket)}/`
-    const target = `${path}${keyName(0)} HTTP/1.1\r\nHost: ${host}\r\n${authorization()}`
+    const target = `${path}${keyName(0)} HTTP/1.1\r\nHost: ${host}\r\n${authorization(token)}`
     const head = `PUT ${target}Content-Type: application/octet-stream\r\nContent-Length: ${valueBytes}\r\n\r\n`
     // LevelDB compresses its blocks, so a value of zeros would cost it almost nothing.
     const random = createRandom(seed)
@@ -49,8 +49,7 @@ export class RequestWriter {
   }
 }
 
-function authorization(): string {
-  const token = tokenFromEnvironment()
+function authorization(token = tokenFromEnvironment()): string {
   if (token === null) return ''
   return `Authorization: Bearer ${typeof token === 'string' ? token : token()}\r\n`
 }

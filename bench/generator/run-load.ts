@@ -1,5 +1,6 @@
 import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { TlsOptions } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { Connection } from './connection.ts'
 import { createKeySources, type KeySelection, type KeySource, seedOf } from './keys.ts'
@@ -10,7 +11,14 @@ const pollMs = 100
 /** A client gives up after this many failed attempts in a row, about five seconds. */
 const connectAttemptsMax = 50
 
+/** The credentials for a secured cluster. */
+export interface Access {
+  readonly token?: string
+  readonly tls?: TlsOptions
+}
+
 export interface LoadPlan {
+  readonly access?: Access
   /** Connections are assigned to these nodes round-robin. */
   readonly urls: readonly string[]
   /** `put` is blind. `update` reads, then writes with the context. `create` is an update that accepts any or no value. */
@@ -84,8 +92,14 @@ export async function runLoad(plan: LoadPlan, control = new LoadControl()): Prom
   const clients = createKeySources(keys, { first, count }).map((nextKey, index): Client => {
     const url = new URL(urls[(first + index) % urls.length] ?? '')
     const seed = seedOf(keys.kind === 'random' ? keys.seed : 0, first + index)
-    const requests = new RequestWriter(url.host, plan.bucket, plan.valueBytes, seed)
-    const connect = () => new Connection(url, timeoutMs)
+    const requests = new RequestWriter(
+      url.host,
+      plan.bucket,
+      plan.valueBytes,
+      seed,
+      plan.access?.token
+    )
+    const connect = () => new Connection(url, timeoutMs, plan.access?.tls)
     return { connect, nextKey, requests, connection: connect() }
   })
   await Promise.all(clients.map(({ connection }) => connection.ready))

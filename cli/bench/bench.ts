@@ -7,6 +7,7 @@ import { registerLoadBench } from './load.ts'
 import { registerMembersBench } from './members.ts'
 import { registerRegionsBench } from './regions.ts'
 import { registerRepairBench } from './repair.ts'
+import { registerSecurityBench } from './security.ts'
 
 export function registerBench(program: Command, terminal: Terminal): void {
   const bench = addCommand(program, 'bench', {
@@ -19,4 +20,5 @@ export function registerBench(program: Command, terminal: Terminal): void {
   registerMembersBench(bench, terminal)
   registerRegionsBench(bench, terminal)
   registerBackupBench(bench, terminal)
+  registerSecurityBench(bench, terminal)
 }

@@ -69,7 +69,8 @@ function parseWorkloads(text: string): Workload[] {
 function parseUrls(text: string): string[] {
   return text.split(',').map((part) => {
     const url = URL.parse(part.trim())
-    if (url?.protocol === 'http:' && url.pathname === '/' && url.search === '') return url.origin
-    throw new InvalidArgumentError('It takes URLs like http://127.0.0.1:8801: plain http, no path.')
+    if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)
+      return url.origin
+    throw new InvalidArgumentError('It takes URLs like http://127.0.0.1:8801, without a path.')
   })
 }

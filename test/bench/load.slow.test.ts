@@ -95,7 +95,7 @@ test('invalid options are rejected with the allowed values', async () => {
     [['--runs', '0'], /from 1 to 100/],
     [['--connections', '2.5'], /whole number/],
     [['--workloads', 'put,delete'], /It takes put, get, update, not: delete/],
-    [['--node', 'https://127.0.0.1:1'], /plain http/],
+    [['--node', 'http://127.0.0.1:1/kv'], /without a path/],
     [['--node', 'http://127.0.0.1:1', '--durability', 'os'], /cannot be used with/]
   ]
   const results = await Promise.all(cases.map(([args]) => bench(...args)))
