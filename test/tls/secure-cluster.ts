@@ -13,6 +13,7 @@ import { pathsIn } from './certificates.ts'
 export interface Access {
   scheme: 'http' | 'https'
   tls: TlsOptions
+  token?: string
 }
 
 /** A node with TLS files of its own. */
@@ -36,7 +37,8 @@ export class SecureNode extends ServerProcess {
 
   /** A new client, and so a new connection. */
   get client(): AnnealClient {
-    return new AnnealClient({ nodes: [this.url], tls: this.#access.tls, timeoutMs: 60_000 })
+    const { tls, token } = this.#access
+    return new AnnealClient({ nodes: [this.url], tls, token, timeoutMs: 60_000 })
   }
 
   override async readiness(): Promise<number> {

@@ -1,16 +1,22 @@
 import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { after, before, test } from 'node:test'
+import { fetchWith } from '../../client/tls.ts'
 import { newAuthority, nodeTexts, writeTexts } from './certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from './secure-cluster.ts'
 
 const authority = newAuthority()
 const access: Access = { scheme: 'http', tls: { ca: authority.cert } }
-const { nodes, settled, stop } = await threeNodes(access)
+const { nodes, directory, settled, stop } = await threeNodes(access)
 const [n1, n2] = nodes
 assert.ok(n1 !== undefined && n2 !== undefined)
+const rootTokenFile = join(directory, 'root-token')
+const tokens = `http.auth.rootTokenFile=${rootTokenFile}`
 let load: Load
 
 before(async () => {
+  await writeFile(rootTokenFile, 'the-root-token-of-this-test')
   for (const node of nodes) {
     await writeTexts(node.paths, nodeTexts(authority))
     node.spawn()
@@ -41,7 +47,7 @@ async function repair({ client }: SecureNode) {
   return client.repairRun(id)
 }
 
-test('an open cluster gets a secret and TLS under load without a failed request', async () => {
+test('an open cluster gets a secret, TLS and tokens under load without a failed request', async () => {
   const first = ['cluster.secret=old', 'cluster.acceptNoSecret=true', 'tls.allowPlain=true']
   await restart(n1, first)
   assert.equal(await n1.metric('anneal_tls_plain_connections{listener="peer"}'), 4)
@@ -49,10 +55,12 @@ test('an open cluster gets a secret and TLS under load without a failed request'
   for (const node of nodes) {
     assert.equal(await node.metric('anneal_tls_plain_connections{listener="peer"}'), 0)
   }
-  access.scheme = 'https'
-  for (const node of nodes) await restart(node, ['cluster.secret=old'])
-  for (const { settings } of nodes) {
+  const { token } = await n1.client.createToken('load', { role: 'admin' })
+  Object.assign(access, { scheme: 'https', token })
+  for (const node of nodes) await restart(node, [tokens, 'cluster.secret=old'])
+  for (const { settings, url } of nodes) {
     assert.equal((await fetch(`http://${settings.http}/kv/load/k0`)).status, 400)
+    assert.equal((await fetchWith(access.tls)(`${url}/kv/load/k0`)).status, 401)
   }
 })
 
@@ -61,13 +69,13 @@ test('the secret is changed under load, and contexts stay valid as documented', 
   const useOn = (node: SecureNode, key: string, context: string) =>
     node.client.get('held', key, { context })
   const early = await contextOf('early')
-  const both = ['cluster.secret=new', 'cluster.previousSecret=old']
+  const both = [tokens, 'cluster.secret=new', 'cluster.previousSecret=old']
   await restart(n1, both)
   const during = await contextOf('during')
   assert.match(JSON.stringify(await repair(n1)), /n2 has another cluster\.secret/)
   for (const node of nodes.slice(1)) await restart(node, both)
   await useOn(n2, 'early', early)
-  for (const node of nodes) await restart(node, ['cluster.secret=new'])
+  for (const node of nodes) await restart(node, [tokens, 'cluster.secret=new'])
   await useOn(n2, 'during', during)
   await assert.rejects(useOn(n2, 'early', early), { code: 'bad_context' })
   t.diagnostic(`${await load.stop()} requests`)
