@@ -35,13 +35,13 @@ const client = find('Service', 'anneal')
 const podNames = Array.from({ length: set.at('replicas').number }, (_, index) => `anneal-${index}`)
 
 /** Parses the settings of a pod in this zone. Throws on unknown settings. */
-function configOf(podName: string, zone: string): Config {
+function configOf(podName: string, zone: string, patched: readonly YamlNode[] = []): Config {
   const fields: Readonly<Record<string, string>> = {
     'metadata.name': podName,
     "metadata.labels['topology.kubernetes.io/zone']": zone
   }
   const { NODE_ENV, NODE_OPTIONS, ...env } = { ...imageEnvironment }
-  for (const variable of container.at('env').list) {
+  for (const variable of [...container.at('env').list, ...patched]) {
     const field = variable.at('valueFrom', 'fieldRef', 'fieldPath').value
     const written = typeof field === 'string' ? fields[field] : variable.at('value').text
     assert.ok(written !== undefined, `${variable.path} refers to a known field`)
@@ -203,4 +203,30 @@ test('the monitor scrapes every pod once', () => {
   assert.deepEqual(scraped, [client])
   const port = monitor.at('endpoints', 0, 'port').text
   assert.ok(client.at('spec', 'ports').list.some((each) => each.at('name').text === port))
+})
+
+test('the secure component uses the secret of cert-manager, whose certificate names every pod', () => {
+  const components = 'deploy/kubernetes/components'
+  const patch = readOnlyYaml(`${components}/secure/statefulset.yaml`).at('spec', 'template', 'spec')
+  const own = patch.at('containers', 0)
+  const certificate = readOnlyYaml(`${components}/cert-manager/certificate.yaml`).at('spec')
+  assert.equal(
+    patch.at('volumes', 0, 'secret', 'secretName').text,
+    certificate.at('secretName').text
+  )
+  const mount = own.at('volumeMounts', 0, 'mountPath').text
+  const files = { cert: `${mount}/tls.crt`, key: `${mount}/tls.key`, ca: `${mount}/ca.crt` }
+  for (const podName of podNames) {
+    const { tls, node, http } = configOf(podName, '', own.at('env').list)
+    assert.deepEqual(tls, { ...files, allowPlain: false })
+    assert.equal(dirname(http.auth.rootTokenFile ?? ''), '/run/secrets/anneal')
+    const { host } = parseAddress(node.advertisePeer ?? '')
+    assert.ok(certificate.at('dnsNames').texts.includes(host), host)
+  }
+  for (const usage of ['server auth', 'client auth']) {
+    assert.ok(certificate.at('usages').texts.includes(usage), usage)
+  }
+  for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe']) {
+    assert.equal(own.at(probe, 'httpGet', 'scheme').text, 'HTTPS')
+  }
 })

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { ClusterProcess } from '../support/cluster-process.ts'
+import { newAuthority, nodeTexts, pathsIn, writeTexts } from '../tls/certificates.ts'
 import { PrometheusProcess } from './prometheus/prometheus-process.ts'
 import { alerts, hurriedRules, metricsOf, rules, rulesPath } from './prometheus/rules.ts'
 
@@ -78,6 +80,7 @@ describe('rules and dashboards', () => {
   it('pass the checks and the rule tests of promtool', { skip }, () => {
     for (const args of [
       ['check', 'config', join(root, 'deploy/prometheus/prometheus.yml')],
+      ['check', 'config', '--syntax-only', join(root, 'deploy/prometheus/prometheus.secure.yml')],
       ['check', 'rules', rulesPath],
       ['test', 'rules', join(root, 'deploy/prometheus/tests/anneal.yml')]
     ]) {
@@ -90,10 +93,16 @@ describe('rules and dashboards', () => {
 describe('a real Prometheus that watches a real cluster', { skip }, () => {
   let cluster: ClusterProcess
   let prometheus: PrometheusProcess
+  let certificates = ''
 
   before(async () => {
+    // With TLS between the nodes, its metrics exist too.
+    certificates = mkdtempSync(join(tmpdir(), 'anneal-tls-'))
+    const files = pathsIn(certificates, 'node')
+    await writeTexts(files, nodeTexts(newAuthority()))
+    const tls = Object.entries(files).map(([name, path]) => `peer.tls.${name}=${path}`)
     cluster = await ClusterProcess.start({
-      set: ['repair.intervalMs=1000', 'repair.scrubRowsPerSecond=1000']
+      set: ['repair.intervalMs=1000', 'repair.scrubRowsPerSecond=1000', ...tls]
     })
     const targets = cluster.nodes.map(({ settings }) => settings.http)
     prometheus = await PrometheusProcess.start(targets, hurriedRules())
@@ -102,6 +111,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
   after(async () => {
     await prometheus?.stop()
     await cluster?.stop()
+    rmSync(certificates, { recursive: true })
   })
 
   const write = (key: string, query = '') =>

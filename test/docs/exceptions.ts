@@ -11,6 +11,7 @@ const container = 'needs a container engine; `npm run test:deploy` does it'
 const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
 const packs = 'builds and packs the project'
+const rotate = 'docs/how-to/rotate-certificates-and-secrets.md'
 const service = 'needs root and a node that systemd runs'
 
 export const notRun: readonly NotRun[] = [
@@ -25,6 +26,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench backup', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
   { page: 'docs/how-to/back-up.md', command: 'anneal backup create s3:', why: 'needs an S3 store' },
+  { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench security', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'ANNEAL_', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'sudo', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'wrk', why: 'needs wrk' },
@@ -32,6 +34,8 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/operate.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/operate.md', command: 'anneal --version', why: 'needs the package' },
+  { page: rotate, command: 'anneal cert', why: 'needs the package' },
+  { page: rotate, command: 'cat', why: 'needs the package' },
   { page: 'docs/how-to/operate.md', command: 'sudo', why: service },
   { page: 'docs/how-to/operate.md', command: 'journalctl', why: service },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Redis or Riak KV' },

@@ -134,7 +134,8 @@ async function runPage({ name, commands }: Page): Promise<number> {
   if (todo.length === 0) return 0
   const directory = workingCopy()
   const isByHand = name === 'docs/how-to/start-a-cluster.md'
-  const demo = isByHand ? null : await startDemo(directory)
+  const demo =
+    isByHand || name === 'docs/how-to/secure-a-cluster.md' ? null : await startDemo(directory)
   const shell = new Shell(directory)
   const met = new Map<string, number>()
   let wrong = 0

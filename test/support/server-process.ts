@@ -25,6 +25,7 @@ export interface ServerSettings {
   readonly seeds: readonly string[]
   /** As after `--set`: `limits.maxInFlightRequests=8`. */
   readonly set?: readonly string[]
+  readonly env?: Readonly<Record<string, string>>
   /** How many files and connections the process may have open. */
   readonly openFilesMax?: number
 }
@@ -81,7 +82,12 @@ export class ServerProcess {
     // The pipe stops the node if the test dies. The long timeout allows for a busy machine.
     const env = { ANNEAL_PARENT_PIPE: '1', ANNEAL_HTTP__DEFAULT_TIMEOUT_MS: '30000' }
     const command = ['start', ...args, ...sets]
-    const child = spawnAnneal(command, env, this.program, this.settings.openFilesMax)
+    const child = spawnAnneal(
+      command,
+      { ...env, ...this.settings.env },
+      this.program,
+      this.settings.openFilesMax
+    )
     this.#child = child
     this.#ending = null
     child.stdin.on('error', () => {})

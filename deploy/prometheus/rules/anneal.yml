@@ -218,3 +218,33 @@ groups:
           summary: 'the cluster has no recent backup'
           description: 'A backup is overdue by half of backup.intervalMs or more. Newer writes would be lost with the cluster.'
           runbook: docs/how-to/alerts.md#annealbackupold
+
+      - alert: AnnealCertificateExpiring
+        expr: min by (job, instance) (anneal_tls_certificate_expiry_seconds) < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the certificate of {{ $labels.instance }} expires soon'
+          description: 'Less than 14 days are left. Once it has expired, clients and peers cannot connect.'
+          runbook: docs/how-to/alerts.md#annealcertificateexpiring
+
+      - alert: AnnealCaExpiring
+        expr: min by (job) (anneal_tls_ca_expiry_seconds) < 30 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the CA of the cluster expires soon'
+          description: 'Less than 30 days are left. All its certificates end with it.'
+          runbook: docs/how-to/alerts.md#annealcaexpiring
+
+      - alert: AnnealTlsReloadFailed
+        expr: anneal_tls_reload_failed == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot use its TLS files'
+          description: 'It serves with the earlier ones, but would not start again. "anneal doctor" gives the reason.'
+          runbook: docs/how-to/alerts.md#annealtlsreloadfailed

@@ -371,3 +371,44 @@ tests:
               description: 'A backup is overdue by half of backup.intervalMs or more. Newer writes would be lost with the cluster.'
               runbook: docs/how-to/alerts.md#annealbackupold
       - { eval_time: 130m, alertname: AnnealBackupOld, exp_alerts: [] }
+
+  - name: certificates that expire soon, and files that cannot be reloaded
+    interval: 1m
+    input_series:
+      - series: 'anneal_tls_certificate_expiry_seconds{job="anneal", instance="a", listener="http"}'
+        values: '1210000-60x30 7000000x30'
+      - series: 'anneal_tls_certificate_expiry_seconds{job="anneal", instance="a", listener="peer"}'
+        values: '1210000-60x30 7000000x30'
+      - series: 'anneal_tls_ca_expiry_seconds{job="anneal", instance="a", listener="peer"}'
+        values: '2593000-60x60'
+      - series: 'anneal_tls_reload_failed{job="anneal", instance="a"}'
+        values: '0 1 0x10 1x18 0x30'
+    alert_rule_test:
+      - { eval_time: 10m, alertname: AnnealCertificateExpiring, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: AnnealCertificateExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'the certificate of a expires soon'
+              description: 'Less than 14 days are left. Once it has expired, clients and peers cannot connect.'
+              runbook: docs/how-to/alerts.md#annealcertificateexpiring
+      - { eval_time: 35m, alertname: AnnealCertificateExpiring, exp_alerts: [] }
+      - { eval_time: 20m, alertname: AnnealCaExpiring, exp_alerts: [] }
+      - eval_time: 30m
+        alertname: AnnealCaExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal }
+            exp_annotations:
+              summary: 'the CA of the cluster expires soon'
+              description: 'Less than 30 days are left. All its certificates end with it.'
+              runbook: docs/how-to/alerts.md#annealcaexpiring
+      - { eval_time: 7m, alertname: AnnealTlsReloadFailed, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: AnnealTlsReloadFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'a cannot use its TLS files'
+              description: 'It serves with the earlier ones, but would not start again. "anneal doctor" gives the reason.'
+              runbook: docs/how-to/alerts.md#annealtlsreloadfailed
