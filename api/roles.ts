@@ -34,6 +34,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /buckets': 'read',
   'GET /buckets/{bucket}': 'read',
 
+  'GET /admin/buckets': 'read',
   'GET /admin/events': 'read',
   'GET /admin/hints': 'read',
   'GET /admin/keys/{bucket}/{key}': 'read',

@@ -13,8 +13,8 @@ export interface EventSink {
 export type EventTexts = ReadonlyMap<string, string>
 
 interface EventFeedOptions {
-  /** Called when the first listener connects. Returns the reader that all listeners share. */
-  readonly open: () => () => EventTexts
+  /** Called when the first listener connects. Returns the reader that all listeners share. `publish` sends events ahead of the next reading. */
+  readonly open: (publish: (events: EventTexts) => void) => () => EventTexts
   readonly isStopping: () => boolean
   readonly listenersMax: number
 }
@@ -63,7 +63,7 @@ export class EventFeed {
   add(sink: EventSink, isAllowed = () => true): void {
     this.checkRoom()
     if (this.listenerCount === 0) {
-      const read = this.#options.open()
+      const read = this.#options.open((events) => this.#publish(events, 0))
       this.#latest = read()
       this.#timer = setInterval(() => this.#publish(read()), intervalMs)
     }
@@ -81,14 +81,15 @@ export class EventFeed {
     }
   }
 
-  #publish(events: EventTexts): void {
+  #publish(events: EventTexts, intervals = 1): void {
     this.#latest = events
     for (const [sink, listener] of this.#listeners) {
       if (!listener.isAllowed()) {
         sink.end()
         this.#remove(sink)
       } else if (sink.writableLength === 0) this.#send(sink, listener)
-      else if (++listener.skipped >= skippedMax) {
+      else if (listener.skipped + intervals < skippedMax) listener.skipped += intervals
+      else {
         sink.destroy()
         this.#remove(sink)
       }

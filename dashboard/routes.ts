@@ -10,11 +10,10 @@ export const eventListenersMax = 32
 
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
 export const registerDashboard: ExtraRoutes = (app, http) => {
-  const { node, admission, authenticator, requestMetrics } = http
+  const { node, admission, authenticator } = http
   const feed = new EventFeed({
-    open: () => {
-      const state = new DashboardState(node)
-      requestMetrics.onRequest = state.rates.observe
+    open: (publish) => {
+      const state = new DashboardState(node, publish)
       return () => state.read()
     },
     isStopping: () => node.isStopping,
@@ -22,7 +21,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
   })
   app.addHook('preClose', async () => feed.close())
   const schema = {
-    summary: 'Stream the state of the node as server-sent events',
+    summary: 'Stream the state of the cluster as server-sent events',
     tags: ['admin'],
     response: eventResponses
   }

@@ -31,6 +31,7 @@ export type Request =
   | ReportRequest
   | Body<'survey'>
   | OverviewRequest
+  | Body<'countBuckets'>
   | Body<'fetchBuckets'>
   | ExchangeTokensRequest
   | Body<'askProgress'>
@@ -54,6 +55,7 @@ export type Response =
   | NodeStatusReply
   | HistoryShared
   | Body<'load'>
+  | BucketsCounted
   | Progress
   | Body<'leavesCompared'>
   | SourceResponse
@@ -99,6 +101,7 @@ export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type Surveyed = Body<'surveyed'>
 export type OverviewRequest = Body<'askStatus'> | ShareHistory | Body<'askLoad'>
+export type BucketsCounted = Body<'bucketsCounted'>
 export type NodeStatusReply = Body<'nodeStatus'>
 export type ShareHistory = Body<'shareHistory'>
 export type HistoryShared = Body<'historyShared'>

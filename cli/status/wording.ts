@@ -58,11 +58,11 @@ export function activityLines({
 }
 
 export function historyTable(history: Overview['history'], paint: Paint): string {
-  const rows = history.map(({ kind, node, subject, outcome, detail, startedAt }) => [
+  const rows = history.map(({ kind, subject, outcome, detail, startedAt }) => [
     ago(startedAt),
     kind,
     paint(outcomeTones.get(outcome) ?? 'warning', printable(outcome)),
-    printable(subject + (node && kind !== 'alarm' ? ` on ${node}` : '') + (detail && `: ${detail}`))
+    printable(subject + (detail && `: ${detail}`))
   ])
   return rows.length === 0 ? '' : table(['history', '', '', ''], rows)
 }

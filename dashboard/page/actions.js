@@ -63,7 +63,7 @@ export const messageOf = (thrown) => (thrown instanceof Error ? thrown.message :
 let toastTimer
 
 /** @param {string} text */
-function toast(text) {
+export function toast(text) {
   show('toast', text)
   clearTimeout(toastTimer)
   toastTimer = setTimeout(() => show('toast'), 6000)
@@ -75,11 +75,21 @@ function toast(text) {
  * @param {string} path
  * @param {unknown} [body]
  */
-export async function call(method, path, body) {
-  const init =
-    body === undefined
-      ? { method }
-      : { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+export function call(method, path, body) {
+  if (body === undefined) return send(path, { method })
+  return send(path, {
+    method,
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body)
+  })
+}
+
+/**
+ * Like `call`, with any headers and body.
+ * @param {string} path
+ * @param {Parameters<typeof authorizedFetch>[1]} init
+ */
+export async function send(path, init) {
   const answer = await authorizedFetch(path, init).catch(() => {
     throw new Error('The node did not answer. Check that it is running, then try again.')
   })
@@ -91,12 +101,12 @@ export async function call(method, path, body) {
 }
 
 /**
- * @import { StateEvent } from '../event-schemas.ts'
- * @param {() => StateEvent | null} current
+ * @import { Snapshot } from '../event-schemas.ts'
+ * @param {() => Snapshot | null} current
  */
 export function connectButtons(current) {
   byId('open-repair').addEventListener('click', () => {
-    const id = current()?.node.id ?? 'this node'
+    const id = current()?.state.node ?? 'this node'
     confirm({
       title: 'Repair now?',
       text: `${id} compares its partitions with all reachable replicas. Repair keeps to the rate limits and yields to client requests.`,
@@ -110,9 +120,8 @@ export function connectButtons(current) {
     })
   })
   byId('open-pause').addEventListener('click', () => {
-    const state = current()
-    const id = state?.node.id ?? 'this node'
-    const isPaused = state?.repair.isPaused === true
+    const id = current()?.state.node ?? 'this node'
+    const isPaused = current()?.nodes.find((node) => node.id === id)?.repair?.isPaused === true
     confirm({
       title: isPaused ? 'Resume background repair?' : 'Pause background repair?',
       text: isPaused

@@ -1,58 +1,46 @@
-/**
- * @import { RingEvent, PartitionsEvent, StateEvent, Topology } from '../event-schemas.ts'
- * @typedef {{ readonly state: StateEvent, readonly ring: RingEvent, readonly partitions: PartitionsEvent['partitions'], readonly topology: Topology | null }} Snapshot
- */
+/** @import { Snapshot } from '../event-schemas.ts' */
 
 import { byId } from './elements.js'
 import { readEvents } from './event-stream.js'
 
 const silentMs = 5000
 const retryMs = 1500
+const eventNames = ['summary', 'nodes', 'history', 'map', 'topology', 'state']
 
 /**
  * Follows the node's events and shows whether the page is live. Reopens a lost or silent
  * connection, after which the node sends all events again.
- * @param {{ onSnapshot: (snapshot: Snapshot) => void, onLost: () => void }} listener
+ * @param {(snapshot: Snapshot) => void} onSnapshot
  */
-export function follow({ onSnapshot, onLost }) {
+export function follow(onSnapshot) {
   let stream = new AbortController()
-  /** @type {RingEvent | null} */
-  let ring = null
-  /** @type {PartitionsEvent['partitions']} */
-  let partitions = []
-  /** @type {Topology | null} */
-  let topology = null
+  /** @type {Record<string, unknown>} */
+  let latest = {}
   let heardMs = performance.now()
-  let isLost = false
 
   /** @type {(name: string, data: string) => void} */
   const onEvent = (name, data) => {
-    if (name === 'ring') ring = JSON.parse(data)
-    if (name === 'partitions') partitions = JSON.parse(data).partitions
-    if (name === 'topology') topology = JSON.parse(data)
+    latest[name] = JSON.parse(data)
+    // Every update ends with this event.
     if (name !== 'state') return
     heardMs = performance.now()
-    isLost = false
-    if (ring === null) return
+    if (!eventNames.every((each) => each in latest)) return
     showStatus('live', 'Live')
-    onSnapshot({ state: JSON.parse(data), ring, partitions, topology })
+    onSnapshot(/** @type {Snapshot} */ ({ ...latest }))
   }
+
+  const lost = () => showStatus('lost', 'Connection lost')
 
   const open = () => {
     stream.abort()
     const own = new AbortController()
     stream = own
+    latest = {}
     heardMs = performance.now()
     void readEvents('/admin/events', own.signal, onEvent).finally(() => {
       if (!own.signal.aborted) lost()
       own.abort()
     })
-  }
-
-  const lost = () => {
-    if (!isLost) onLost()
-    isLost = true
-    showStatus('lost', 'Connection lost. Showing old data while reconnecting…')
   }
 
   open()
@@ -74,5 +62,6 @@ function showStatus(state, text) {
   if (pill.dataset['state'] === state) return
   pill.dataset['state'] = state
   byId('connection-text').textContent = text
+  byId('lost').hidden = state === 'live'
   document.body.classList.toggle('stale', state !== 'live')
 }

@@ -58,7 +58,7 @@ export function table(head, rows) {
   return element('table', {}, element('thead', {}, headings), element('tbody', {}, ...body))
 }
 
-const glyphs = { good: '✓', bad: '✕', warn: '!', idle: '·' }
+const glyphs = { good: '✓', bad: '✕', warn: '!', busy: '↻', idle: '·' }
 
 /**
  * A status with a glyph, so that it does not depend on colour alone.

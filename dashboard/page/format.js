@@ -17,7 +17,7 @@ export function size(bytes) {
     value /= 1024
     unit++
   }
-  return `${unit === 0 ? value : value.toFixed(1)} ${units[unit]}`
+  return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${units[unit]}`
 }
 
 /** @param {number} seconds */
@@ -28,6 +28,25 @@ export function duration(seconds) {
   if (seconds < 172_800) return `${Math.round(seconds / 3600)} h`
   return `${Math.round(seconds / 86_400)} days`
 }
+
+/** @type {(time: string | number | null, nowMs: number) => string} */
+export function age(time, nowMs) {
+  return duration(Math.max(1, (nowMs - new Date(time ?? 0).getTime()) / 1000))
+}
+
+/**
+ * Ends a message of the node with a full stop. It may start with a node's id, which keeps its case.
+ * @param {string} text
+ */
+export function sentence(text) {
+  const words = /^(all|no|one|two|three|four|five|the|a|stored|mixed|ring) /
+  return `${text.replace(words, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`
+}
+
+const collator = new Intl.Collator('en', { numeric: true })
+
+/** @type {(a: { id: string }, b: { id: string }) => number} */
+export const byName = (a, b) => collator.compare(a.id, b.id)
 
 /** @param {number} ms */
 export function millis(ms) {

@@ -1,5 +1,5 @@
 import { call, confirm, messageOf } from './actions.js'
-import { bold, byId, element, mark, paragraph, show, table } from './elements.js'
+import { byId, element, mark, note, paragraph, show, table } from './elements.js'
 import { plural, size } from './format.js'
 
 /**
@@ -8,19 +8,10 @@ import { plural, size } from './format.js'
  * @typedef {{ partition: number, leaf: number, replicas: readonly Replica[] }} Inspected
  */
 
-const form = /** @type {HTMLFormElement} */ (byId('inspect'))
-const bucketInput = /** @type {HTMLInputElement} */ (byId('inspect-bucket'))
-const keyInput = /** @type {HTMLInputElement} */ (byId('inspect-key'))
 const repairButton = /** @type {HTMLButtonElement} */ (byId('repair-key'))
 
 /** The key that was inspected last. The repair button acts on it. */
 let shown = { bucket: '', key: '' }
-
-form.addEventListener('submit', (event) => {
-  event.preventDefault()
-  shown = { bucket: bucketInput.value, key: keyInput.value }
-  void inspect(shown)
-})
 
 repairButton.addEventListener('click', () => {
   const name = shown
@@ -29,25 +20,30 @@ repairButton.addEventListener('click', () => {
     text: `This copies all versions of ${name.bucket}/${name.key} to every reachable replica. Siblings are kept.`,
     go: 'Repair',
     run: async () => {
-      showInspected(name, await call('POST', `${pathOf(name)}/repair`))
+      showInspected(name, await call('POST', `/admin/keys/${pathOf(name)}/repair`))
       return 'The key was repaired.'
     }
   })
 })
 
 /** @param {{ bucket: string, key: string }} name */
-function pathOf({ bucket, key }) {
+export function pathOf({ bucket, key }) {
   const unaddressable = [bucket, key].find((part) => part === '.' || part === '..')
   if (unaddressable !== undefined) {
     throw new Error(`A URL cannot address "${unaddressable}". Use a batch request for this key.`)
   }
-  return `/admin/keys/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`
+  return `${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`
 }
 
-/** @param {{ bucket: string, key: string }} name */
-async function inspect(name) {
+/**
+ * Shows what each replica holds for the key.
+ * @param {{ bucket: string, key: string }} name
+ */
+export async function showReplicas(name) {
+  shown = name
+  show('inspected')
   try {
-    showInspected(name, await call('GET', pathOf(name)))
+    showInspected(name, await call('GET', `/admin/keys/${pathOf(name)}`))
     if (name === shown) repairButton.disabled = false
   } catch (thrown) {
     if (name !== shown) return
@@ -72,9 +68,11 @@ function showInspected(name, { partition, leaf, replicas }) {
   const region = { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': 'Replicas' }
   show(
     'inspected',
-    paragraph(bold(`${name.bucket}/${name.key}`), ` · partition ${partition}, leaf ${leaf}`),
     verdict(replicas),
-    element('div', region, table(head, [['State', ...replicas.map(stateMark)], ...rows]))
+    element('div', region, table(head, [['State', ...replicas.map(stateMark)], ...rows])),
+    note(
+      `Partition ${partition}, leaf ${leaf}. As found before the value was read: a read may repair the replicas.`
+    )
   )
 }
 
@@ -100,8 +98,8 @@ function versionCell({ state, versions }, etag) {
     'span',
     { title: dot },
     tombstone ? 'deleted' : size(bytes),
-    element('small', {}, ` ${lastModified.replace('T', ' ').replace('Z', '')}`),
-    expires === null ? null : element('small', {}, ` expires ${expires}`)
+    element('small', {}, ` ${new Date(lastModified).toLocaleString()}`),
+    expires === null ? null : element('small', {}, ` expires ${new Date(expires).toLocaleString()}`)
   )
 }
 

@@ -1,39 +1,50 @@
-/** @import { StateEvent } from '../event-schemas.ts' */
+/** @import { Snapshot } from '../event-schemas.ts' */
 
 import { connectButtons } from './actions.js'
-import { showChange } from './change.js'
+import { showActivity } from './activity.js'
+import { openBrowser } from './browser.js'
 import { assignColours } from './colours.js'
 import { follow } from './connection.js'
-import { showHealth } from './health.js'
-import './inspector.js'
-import { showMembers } from './members.js'
-import { breakPlots, showRequests } from './plots.js'
-import { showRepair } from './repair.js'
-import { showRing } from './ring.js'
+import { byId } from './elements.js'
+import { showHistory } from './history.js'
+import { showMap } from './map.js'
+import { showNodes } from './nodes.js'
+import { showLoad } from './plots.js'
 import { signIn } from './session.js'
 import { showStaging } from './staging.js'
 import { showSummary } from './summary.js'
 
-/** @type {StateEvent | null} */
+const views = ['overview', 'data', 'members']
+
+/** @type {Snapshot | null} */
 let current = null
 
-connectButtons(() => current)
+function showView() {
+  const name = views.find((view) => location.hash === `#${view}`) ?? 'overview'
+  for (const view of views) {
+    byId(`${view}-view`).hidden = view !== name
+    byId(`${view}-tab`).ariaCurrent = view === name ? 'page' : null
+  }
+  document.body.dataset['view'] = name
+  if (name === 'data') void openBrowser()
+}
 
 await signIn()
 
-follow({
-  onSnapshot: (snapshot) => {
-    const { state, ring, topology } = snapshot
-    current = state
-    assignColours(ring.nodes)
-    showSummary(state)
-    showRing(snapshot)
-    showMembers(state)
-    showStaging(snapshot)
-    if (topology !== null) showChange(topology, state.at)
-    showRequests(state)
-    showRepair(state)
-    showHealth(state, topology)
-  },
-  onLost: breakPlots
+connectButtons(() => current)
+window.addEventListener('hashchange', showView)
+showView()
+// A link to #main would also change the view.
+byId('skip').addEventListener('click', () => byId('main').focus())
+
+follow((snapshot) => {
+  current = snapshot
+  assignColours(snapshot.nodes.map(({ id }) => id))
+  showSummary(snapshot)
+  showActivity(snapshot)
+  showMap(snapshot)
+  showNodes(snapshot)
+  showHistory(snapshot)
+  showStaging(snapshot)
+  if (!byId('overview-view').hidden) void showLoad(snapshot)
 })

@@ -1,6 +1,5 @@
 /**
- * @import { Plan, Step } from '../event-schemas.ts'
- * @import { Snapshot } from './connection.js'
+ * @import { Plan, Snapshot, Step } from '../event-schemas.ts'
  */
 
 import { call, confirm } from './actions.js'
@@ -32,13 +31,13 @@ export async function reviewPlan(snapshot) {
   const force = plan.warnings.length > 0
   confirm({
     title: `Plan: ${describeSteps(plan.changes)}`,
-    text: summary(plan, snapshot),
+    text: describePlan(plan, snapshot),
     details: picture(plan, snapshot),
     acknowledgement: force ? 'I have read the dangers and accept them' : '',
     go: force ? 'Commit anyway' : 'Commit',
     run: async () => {
       if (await commit(plan)) {
-        window.scrollTo(0, 0)
+        location.hash = 'overview'
         return 'The change has started.'
       }
       await reviewPlan(snapshot)
@@ -74,27 +73,27 @@ async function commit({ digest, warnings }) {
 }
 
 /** @type {(plan: Plan, snapshot: Snapshot) => string} */
-function summary({ changes, moves, etaSeconds }, { state, topology }) {
+function describePlan({ changes, moves, etaSeconds }, { summary, topology }) {
   const rows = moves.reduce((sum, move) => sum + move.rows, 0)
   const bytes = moves.reduce((sum, move) => sum + move.bytes, 0)
   const time = duration(Math.max(1, etaSeconds))
   const work = rows
     ? `Copies ${plural(rows, 'row')} (${size(bytes)}) in about ${time}.`
     : 'Copies no rows.'
-  const isDown = (/** @type {string} */ id) => state.members.some((m) => m.id === id && !m.up)
+  const isDown = (/** @type {string} */ id) => topology.members.some((m) => m.id === id && !m.up)
   const dead = changes.flatMap(({ action, node = '' }) =>
     action === 'remove' || (action === 'replace' && isDown(node)) ? node : []
   )
   const sentences = [
     work,
     dead.length > 0 && `Declares ${list(...dead)} dead: a dead node's id can never be used again.`,
-    topology?.change && 'Supersedes the running change.'
+    summary.change && 'Supersedes the running change.'
   ]
   return sentences.filter(Boolean).join(' ')
 }
 
 /** @type {(plan: Plan, snapshot: Snapshot) => Element} */
-function picture(plan, { ring }) {
+function picture(plan, { map }) {
   const dangers = plan.warnings.map((text) =>
     element('li', { class: 'problem' }, mark('bad', 'Danger'), ' ', ...withCode(text))
   )
@@ -113,7 +112,7 @@ function picture(plan, { ring }) {
     'div',
     { class: 'plan' },
     element('div', { class: 'alarms' }, element('ul', {}, ...dangers)),
-    movingRing(plan, ring.replicas.length),
+    movingRing(plan, map.partitions),
     element(
       'div',
       {},

@@ -1,83 +1,128 @@
-/** @import { StateEvent } from '../event-schemas.ts' */
+/**
+ * @import { ClusterLoad } from '../../api/overview.ts'
+ * @import { Snapshot } from '../event-schemas.ts'
+ * @typedef {ClusterLoad['samples'][number]} Sample
+ */
 
 import uPlot from '/dashboard/uplot.js'
+import { call } from './actions.js'
 import { byId, show } from './elements.js'
-import { count, millis } from './format.js'
+import { list, millis } from './format.js'
 
-const secondsShown = 300
-const height = 180
-const lineColours = /** @type {const} */ (['--accent', '--second-line'])
+const height = 150
+const pointsMax = 180
+const secondsMin = 300
+/** Every node answers each refresh, so a large cluster is asked less often. */
+const refreshMs = { min: 4000, perNode: 300 }
+const lineColours = ['--accent', '--second-line', '--bad']
+const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
+  .format
 
-/** @type {[seconds: number, ...values: (number | null)[]][]} Values: reads, writes, p50, p99. */
-let samples = []
-
+const range = /** @type {HTMLSelectElement} */ (byId('range'))
 const plots = [
-  createPlot('rate-plot', ['reads per second', 'writes per second'], count, 5),
-  createPlot('latency-plot', ['p50', 'p99'], millis, 1)
+  createPlot(
+    'requests-plot',
+    { reads: 'reads', writes: 'writes, batches', errors: 'errors' },
+    compact
+  ),
+  createPlot('latency-plot', { p50Ms: 'median', p99Ms: '99th percentile' }, millis),
+  createPlot('repair-plot', { rowsRepaired: 'rows' }, compact),
+  createPlot('hints-plot', { hints: 'hints' }, compact)
 ]
 
-/** @param {StateEvent} state */
-export function showRequests({ requests: { perSecond, p50Ms, p99Ms }, at }) {
-  const { get = 0, head = 0, put = 0, post = 0, delete: deletes = 0 } = perSecond
-  const reads = get + head
-  const writes = put + post + deletes
-  show('rate-now', `${count(reads)} reads, ${count(writes)} writes`)
-  show('latency-now', p50Ms && p99Ms ? `p50 ${millis(p50Ms)}, p99 ${millis(p99Ms)}` : 'no requests')
-  const scale = { min: at / 1000 - secondsShown, max: at / 1000 }
-  samples = samples.filter(([seconds]) => seconds >= scale.min && seconds < scale.max)
-  samples.push([scale.max, reads, writes, p50Ms, p99Ms])
-  for (const [index, plot] of plots.entries()) {
-    const lines = [1, 2].map((line) => samples.map((sample) => sample[2 * index + line] ?? null))
-    plot.setData([samples.map(([seconds]) => seconds), ...lines], false)
-    plot.setScale('x', scale)
-  }
-}
+/** @type {Sample[]} */
+let samples = []
+let stepShown = 0
+let dueMs = 0
 
-/** Leaves a gap in the lines for the time without a connection. */
-export function breakPlots() {
-  const last = samples.at(-1)
-  if (last !== undefined) samples.push([last[0] + 0.5])
+range.addEventListener('change', () => {
+  stepShown = 0
+  dueMs = 0
+})
+
+/**
+ * Fetches the load of the whole cluster if it is due: first all of it, then only the new steps.
+ * @param {Snapshot} snapshot
+ */
+export async function showLoad({ nodes, state }) {
+  if (performance.now() < dueMs || document.hidden) return
+  dueMs = performance.now() + Math.max(refreshMs.min, refreshMs.perNode * nodes.length)
+  const uptime = Math.max(secondsMin, ...nodes.map(({ uptimeSeconds }) => uptimeSeconds ?? 0))
+  const span = Math.min(Number(range.value), uptime)
+  const step = Math.ceil(span / pointsMax / 10) * 10
+  const now = state.at / 1000
+  const since = step === stepShown ? (samples.at(-1)?.at ?? 0) - 10 : 0
+  const seconds = Math.max(1, Math.ceil(Math.min(span, now - since)))
+  /** @type {ClusterLoad | null} */
+  const load = await call('GET', `/admin/load?seconds=${seconds}&step=${step}`).catch(() => null)
+  if (load === null) return
+  const from = load.samples[0]?.at ?? now
+  const kept =
+    step === stepShown ? samples.filter(({ at }) => at < from && at >= now - span - step) : []
+  samples = [...kept, ...load.samples]
+  stepShown = step
+  for (const draw of plots) draw()
+  const missing = load.missing.length > 6 ? `${load.missing.length} nodes` : list(...load.missing)
+  show('load-note', `Averages over ${step} s.`, missing && ` Without ${missing}.`)
 }
 
 /**
+ * Returns the function that draws the samples.
  * @param {string} id
- * @param {[string, string]} labels
+ * @param {Partial<Record<keyof Sample, string>>} labels
  * @param {(value: number) => string} format
- * @param {number} axisMin The y axis extends at least to this value.
  */
-function createPlot(id, labels, format, axisMin) {
+function createPlot(id, labels, format) {
   const target = byId(id)
+  const fields = /** @type {(keyof Sample)[]} */ (Object.keys(labels))
   // A canvas cannot use CSS variables. Resolving them on each draw follows the colour scheme.
-  const colour = (/** @type {string} */ name) => () => {
-    target.style.outlineColor = `var(${name})`
-    return getComputedStyle(target).outlineColor
-  }
+  const colour =
+    (name = '') =>
+    () => {
+      target.style.outlineColor = `var(${name})`
+      return getComputedStyle(target).outlineColor
+    }
   const grid = { stroke: colour('--line'), width: 1 }
-  const axis = { stroke: colour('--muted'), grid, ticks: grid }
-  const line = { width: 2, points: { show: false } }
+  const axis = { stroke: colour('--muted'), grid, ticks: { show: false } }
   /** @type {uPlot.Options} */
   const options = {
     width: target.clientWidth,
     height,
-    legend: {
-      live: false,
-      markers: { stroke: (_plot, index) => `var(${lineColours[index - 1]})` }
-    },
+    legend: { markers: { stroke: (_plot, index) => `var(${lineColours[index - 1]})` } },
     cursor: { drag: { x: false, y: false } },
-    scales: { y: { range: (_plot, _min, max) => [0, Math.max(axisMin, (max ?? 0) * 1.1)] } },
+    scales: { y: { range: (_plot, _min, max) => [0, Math.max(4, (max ?? 0) * 1.1)] } },
     axes: [
-      { ...axis, values: (_plot, ticks) => ticks.map(timeOfDay) },
-      { ...axis, size: 64, values: (_plot, ticks) => ticks.map(format) }
+      {
+        ...axis,
+        size: 28,
+        incrs: [60, 120, 300, 600, 1800, 3600, 7200],
+        values: (_plot, ticks) => ticks.map(timeOfDay)
+      },
+      { ...axis, size: 54, values: (_plot, ticks) => ticks.map(format) }
     ],
     series: [
       {},
-      { ...line, label: labels[0], stroke: colour(lineColours[0]) },
-      { ...line, label: labels[1], stroke: colour(lineColours[1]), dash: [6, 4] }
+      ...fields.map((field, i) => ({
+        label: labels[field] ?? '',
+        stroke: colour(lineColours[i]),
+        width: 2,
+        dash: i === 0 ? [] : [6 / i, 3],
+        points: { show: false },
+        value: (/** @type {uPlot} */ _plot, /** @type {number | null} */ value) =>
+          value === null ? '' : format(value)
+      }))
     ]
   }
-  const plot = new uPlot(options, [[], [], []], target)
+  const plot = new uPlot(options, [[], ...fields.map(() => [])], target)
   new ResizeObserver(() => plot.setSize({ width: target.clientWidth, height })).observe(target)
-  return plot
+  return () => {
+    const lines = fields.map((field) => samples.map((sample) => sample[field]))
+    plot.setData([samples.map(({ at }) => at), ...lines])
+    const peaks = fields.map(
+      (field, i) => `${labels[field]} up to ${format(Math.max(0, ...(lines[i] ?? []).map(Number)))}`
+    )
+    target.ariaLabel = list(...peaks)
+  }
 }
 
 /** @param {number} seconds */

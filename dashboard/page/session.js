@@ -14,7 +14,7 @@ const input = /** @type {HTMLInputElement} */ (byId('token'))
 /**
  * `fetch` with the token. Signs out if the node no longer accepts it.
  * @param {string} path
- * @param {{ method?: string, headers?: Record<string, string>, body?: string, signal?: AbortSignal }} [init]
+ * @param {{ method?: string, headers?: Record<string, string>, body?: BodyInit, signal?: AbortSignal }} [init]
  */
 export async function authorizedFetch(path, init = {}) {
   const headers = { ...init.headers, ...headersFor(sessionStorage.getItem(storageKey)) }

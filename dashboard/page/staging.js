@@ -1,6 +1,5 @@
 /**
- * @import { Step, Topology } from '../event-schemas.ts'
- * @import { Snapshot } from './connection.js'
+ * @import { Snapshot, Step, Topology } from '../event-schemas.ts'
  * @typedef {Topology['members'][number]} Member
  */
 
@@ -83,7 +82,7 @@ async function attempt(work) {
 
 function draw() {
   const action = actions[entered('action')]
-  if (!latest?.topology || action === undefined) return
+  if (latest === null || action === undefined) return
   const { members, replicas } = latest.topology
   const staged = performance.now() < answered.untilMs ? answered.staged : latest.topology.staged
   const waiting = members.filter(isWaiting)

@@ -24,6 +24,7 @@ interface Pair {
   readonly differsMs: number
   /** From a running session. */
   now: 'differs' | 'repairing' | 'copied' | null
+  receiver?: string
 }
 
 /** Combines the ledgers and the running sessions of all members into the state of each copy. */
@@ -41,7 +42,10 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
       const own = known.filter(({ a, b }) => a === node || b === node)
       const verifiedMs = Math.max(0, ...own.map(({ equalMs }) => equalMs))
       const isCopied = own.some(({ now }) => now === 'copied')
-      let state = suspects.get(node) ?? (verifiedMs === 0 ? 'unverified' : 'verified')
+      let state =
+        suspects.get(node) ??
+        afterRestart(liveness, ring.replicas(partition), partition, { node, verifiedMs }) ??
+        (verifiedMs === 0 ? 'unverified' : 'verified')
       if (holders.length === 1) state = 'verified'
       if (behind.get(node)?.has(partition)) state = isCopied ? 'copied' : 'repairing'
       if (unfilled.get(node)?.has(partition)) state = isCopied ? 'copied' : 'filling'
@@ -60,16 +64,36 @@ function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered): void {
     }
   }
   for (const { kind, sessions } of answer.repairs) {
-    for (const { peer: b, differing, copied } of sessions) {
+    for (const { peer: b, differing, copied, receiver } of sessions) {
       const mark = (partition: number, now: Pair['now']) => {
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
-        if (pair !== undefined) pair.now = now
-        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now })
+        if (pair !== undefined) Object.assign(pair, { now, receiver })
+        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver })
       }
       for (const id of differing) mark(id, kind === 'dry run' ? 'differs' : 'repairing')
       for (const id of copied) mark(id, 'copied')
     }
   }
+}
+
+/** A replica that has come back with fewer keys than another has missed writes, even if no session has shown it yet. */
+function afterRestart(
+  liveness: Liveness,
+  replicas: readonly string[],
+  partition: number,
+  { node, verifiedMs }: Omit<Copy, 'state'>
+): CopyState | null {
+  const own = liveness.member(node)?.answer
+  const keys = own?.keys.counts[partition]
+  if (!own || keys === undefined || verifiedMs >= own.facts.startedMs || !replicas.includes(node))
+    return null
+  const answers = replicas.flatMap((id) => liveness.member(id)?.answer ?? [])
+  if (answers.every((answer) => (answer.keys.counts[partition] ?? 0) <= keys)) return null
+  const isIdle = answers.every(
+    ({ facts, repairs }) =>
+      facts.repairState === 'paused' && repairs.every(({ kind }) => kind === 'dry run')
+  )
+  return isIdle ? 'differs' : 'repairing'
 }
 
 /** Drops a verification that `b` has forgotten at its last start: it may have another disk now. */
@@ -93,7 +117,7 @@ function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
   return best.get(to) ?? 0
 }
 
-/** Finds the copies that probably lack something. Of two that differ, that is the one with fewer keys or more disputes. */
+/** Finds the copies that probably lack something. Of two that differ, that is the one that gets the rows, has fewer keys, or differs from more replicas. */
 function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Liveness) {
   const suspects = new Map<string, CopyState>()
   const disputes = pairs.filter(
@@ -104,7 +128,7 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
   const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
   const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
   // Running sessions come last, because they know best.
-  for (const { a, b, now, differsMs } of disputes.toSorted(
+  for (const { a, b, now, differsMs, receiver } of disputes.toSorted(
     (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
   )) {
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
@@ -113,7 +137,8 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
       suspects.set(a, 'copied')
       continue
     }
-    const lead = keysOn(b) - keysOn(a) || count(a) - count(b)
+    const received = Number(receiver === a) - Number(receiver === b)
+    const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b)
     const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
     if (lead >= 0) suspects.set(a, state)
     if (lead <= 0) suspects.set(b, state)

@@ -3,6 +3,7 @@ import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.
 import { ProgressEstimate, workOf } from '../../repair/schedule/progress-estimate.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
+import type { Ring } from '../../ring/ring.ts'
 import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
 
 type Session = RepairService['outgoing']['inFlight'][number]
@@ -21,32 +22,33 @@ export function trafficOf(counters: SessionCounters) {
 
 /** Describes this node's ledger and running repairs for its status. */
 export class OwnRepairs {
+  readonly #selfId: string
   readonly #service: RepairService
   readonly #clock: Clock
   /** For the sessions that belong to no run. They are sampled only when a status is wanted. */
   readonly #estimates = new WeakMap<Session['request'], ProgressEstimate>()
 
-  constructor(service: RepairService, clock: Clock) {
+  constructor(selfId: string, service: RepairService, clock: Clock) {
+    this.#selfId = selfId
     this.#service = service
     this.#clock = clock
   }
 
-  get ledger(): PeerLedger[] {
-    const { peers, ledger } = this.#service
-    return peers
-      .filter(({ partitions }) => partitions.length > 0)
-      .map(({ id: peer, partitions }) => {
-        const entries = partitions.map((partition) => ledger.entry(partition, peer))
-        return {
-          peer,
-          partitions,
-          equalMs: entries.map(({ lastEqualMs }) => lastEqualMs ?? 0),
-          differsMs: entries.map(({ last, lastDiffersMs }) =>
-            last === 'differs' ? lastDiffersMs : 0
-          ),
-          reason: entries.find(({ last }) => last === 'differs')?.reason ?? ''
-        }
-      })
+  /** Includes the new replicas of a change of the members, with which no background session runs yet. */
+  ledger(ring: Ring): PeerLedger[] {
+    const held = [...Array(ring.partitions).keys()].filter((id) => ring.holds(id, this.#selfId))
+    const entries = held.flatMap((partition) =>
+      [...ring.replicas(partition), ...ring.pending(partition)]
+        .filter((peer) => peer !== this.#selfId)
+        .map((peer) => ({ peer, entry: this.#service.ledger.entry(partition, peer) }))
+    )
+    return [...Map.groupBy(entries, ({ peer }) => peer)].map(([peer, group]) => ({
+      peer,
+      partitions: group.map(({ entry }) => entry.partition),
+      equalMs: group.map(({ entry }) => entry.lastEqualMs ?? 0),
+      differsMs: group.map(({ entry }) => (entry.last === 'differs' ? entry.lastDiffersMs : 0)),
+      reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? ''
+    }))
   }
 
   /** `pauseReason` is why the governor lets no session work; empty if it does. */
@@ -57,6 +59,7 @@ export class OwnRepairs {
     const repairs = [
       ...runs.map((run) =>
         describeRun(
+          this.#selfId,
           run,
           inFlight.filter((session) => session.run === run.id)
         )
@@ -86,12 +89,12 @@ export class OwnRepairs {
       etaSeconds: estimate.etaSeconds(nowMs) ?? 0,
       ...trafficOf(counters),
       reason: '',
-      sessions: [partitionsOf(session)]
+      sessions: [partitionsOf(this.#selfId, session)]
     }
   }
 }
 
-function describeRun(run: RunStatus, sessions: readonly Session[]): RunningRepair {
+function describeRun(selfId: string, run: RunStatus, sessions: readonly Session[]): RunningRepair {
   return {
     id: run.id,
     kind: kindOfRun(run),
@@ -103,15 +106,22 @@ function describeRun(run: RunStatus, sessions: readonly Session[]): RunningRepai
     etaSeconds: run.etaSeconds ?? 0,
     ...trafficOf(run.counters),
     reason: sessions.length > 0 ? '' : run.reason.replace(/^waiting for /, ''),
-    sessions: sessions.map(partitionsOf)
+    sessions: sessions.map((session) => partitionsOf(selfId, session))
   }
 }
 
 /** Trees also differ by writes that are still on their way, so they count only once a key is found to differ. */
-function partitionsOf({ peer, request, counters, unfinished, progress }: Session) {
+function partitionsOf(selfId: string, { peer, request, counters, unfinished, progress }: Session) {
   const { differing, handled } = progress()
   const isReal = counters.differences + counters.rowsToShip > 0
   const open = isReal ? [...differing.intersection(unfinished)] : []
   const isCopied = (partition: number) => !request.dryRun && handled.has(partition)
-  return { peer, differing: open.filter((id) => !isCopied(id)), copied: open.filter(isCopied) }
+  const { rowsSent, rowsReceived } = counters
+  const receiver = rowsSent > 10 * rowsReceived ? peer : rowsReceived > 10 * rowsSent ? selfId : ''
+  return {
+    peer,
+    receiver,
+    differing: open.filter((id) => !isCopied(id)),
+    copied: open.filter(isCopied)
+  }
 }

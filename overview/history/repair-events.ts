@@ -7,20 +7,20 @@ import { amount, names, repairName } from '../wording.ts'
 import type { History } from './history.ts'
 
 /** Listeners that record the requested repairs, and the background sessions that have shipped rows. */
-export function repairEvents(history: History) {
+export function repairEvents(selfId: string, history: History) {
   return {
     onRun(run: RunStatus): void {
       const { id, state: outcome, counters, reason, skipped, startedAtMs: startedMs } = run
       const missed = skipped.length > 0 ? `not reached: ${names(skipped)}` : ''
       const detail = outcome === 'running' ? '' : describe(counters, reason, missed)
-      const subject = repairName(kindOfRun(run))
+      const subject = `${repairName(kindOfRun(run))} on ${selfId}`
       history.record({ kind: 'repair', id, subject, outcome, detail, startedMs })
     },
     onSessionEnd({ run, request, counters, end, reason, startedAtMs }: EndedSession): void {
       if (run !== null || trafficOf(counters).rows <= counters.refused) return
       history.record({
         kind: 'background',
-        subject: `background repair with ${request.peer}`,
+        subject: `background repair on ${selfId} with ${request.peer}`,
         outcome: end === 'busy' ? 'failed' : end,
         detail: describe(counters, reason),
         startedMs: startedAtMs

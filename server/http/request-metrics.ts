@@ -11,8 +11,6 @@ const operations = new Map(
 
 /** Counts responses and measures the latency of data requests, up to the start of the response. */
 export class RequestMetrics {
-  /** Set by the dashboard once it has been opened. */
-  onRequest: ((operation: string, durationMs: number) => void) | null = null
   readonly #durations: Histogram<'operation'>
   /** Durations that the histogram has not seen yet. Recording many in a row is cheaper than one per request. */
   readonly #unrecorded: { operation: string; durationMs: number }[] = []
@@ -43,7 +41,6 @@ export class RequestMetrics {
     if (operation === undefined || status === 401 || status === 403) return
     const durationMs = performance.now() - arrivedMs
     if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
-    this.onRequest?.(operation, durationMs)
     overview.load.observe(operation === 'get' || operation === 'head', durationMs, status)
     // The latency of a listing or a batch depends on its size, so it must not slow repair down.
     const isOneKey = url.includes('/', dataPrefix.length)

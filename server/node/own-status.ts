@@ -19,7 +19,7 @@ export class OwnStatus {
 
   constructor(node: Omit<Node, 'overview' | 'backup'>) {
     this.#node = node
-    this.#repairs = new OwnRepairs(node.repair.service, node.clock)
+    this.#repairs = new OwnRepairs(node.id, node.repair.service, node.clock)
     this.#startedMs = node.clock.now()
   }
 
@@ -48,7 +48,7 @@ export class OwnStatus {
     const repairs = this.#repairs.running(state === 'paused' ? `less load: ${reason}` : '')
     return {
       facts: this.#facts,
-      ledger: { peers: this.#repairs.ledger },
+      ledger: { peers: this.#repairs.ledger(this.#node.cluster.ring) },
       keys: { counts },
       figures,
       repairs

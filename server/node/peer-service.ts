@@ -166,6 +166,8 @@ export class PeerService implements PeerHandler {
       case 'readLeaves':
       case 'listHints':
         return this.#node.backup.leaves.answer(request, origin.nodeId)
+      case 'countBuckets':
+        return requests.countBuckets(request.partitions)
       case 'askProgress':
         return repair.topology.progress(request.wantsSizes)
       case 'compareLeaves':

@@ -305,6 +305,7 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'askStatus',
   'shareHistory',
   'askLoad',
+  'countBuckets',
   'fetchBuckets',
   'exchangeTokens',
   'askProgress',

@@ -28,6 +28,7 @@ export interface RequestParts {
   readonly peers: Peers
   readonly relays: Relays
   readonly store: Store
+  readonly trees: { keysIn(partition: number): number }
   readonly local: LocalReplica
   readonly ingest: Ingest
   readonly peerCheck: PeerCheck

@@ -1,4 +1,5 @@
 import { contextEntriesMax } from '../../core/limits.ts'
+import { sharedResult } from '../../overview/collect/shared-result.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -6,6 +7,7 @@ import { knowsHeads } from './context-token.ts'
 import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
+import { countBuckets, takeCensus } from './list/bucket-census.ts'
 import { KeyScan } from './list/key-scan.ts'
 import { resolveQuorum } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
@@ -36,6 +38,12 @@ export function openRequests(parts: RequestParts) {
     writes,
     data: new DataService(context, reads, writes),
     keyScan: new KeyScan(context, reads),
+    census: sharedResult(
+      parts.clock,
+      () => 0,
+      () => takeCensus(context)
+    ),
+    countBuckets: (partitions: readonly number[]) => countBuckets(context, partitions),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
     defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
       const [{ ring }, spec] = [cluster, config.replication[name]]

@@ -36,6 +36,12 @@ export class TopologyAdmin {
     return ownProgress(this.#parts, wantsSizes)
   }
 
+  /** The members and the staged steps. Unlike `status`, it asks no peer. */
+  describe() {
+    const { change: _, history: __, ...described } = describeTopology(this.#parts, null)
+    return described
+  }
+
   async status() {
     const { cluster } = this.#parts
     for (let attempt = 1; ; attempt++) {

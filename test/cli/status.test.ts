@@ -25,7 +25,7 @@ const repair = {
     rows: 900,
     bytes: 1
   },
-  sessions: [{ peer: 'n1', differing: [2, 3], copied: [] }]
+  sessions: [{ peer: 'n1', differing: [2, 3], copied: [], receiver: 'n3' }]
 }
 
 test('status says what the health means, and lists the members and the history', async (t) => {
@@ -38,7 +38,7 @@ test('status says what the health means, and lists the members and the history',
   )
   assert.match(stdout, /\nNo difference is known; last verified 4\ds ago\.\n/)
   assert.match(stdout, /\nn1 +ready +1m 1s +20 +2\.0 KiB +0 +4\ds ago +127\.0\.0\.1:/)
-  assert.match(stdout, /\n1h 0m ago +backup +done +backup to \/b\\u\{1b\}\[2J on n2\n/)
+  assert.match(stdout, /\n1h 0m ago +backup +done +backup to \/b\\u\{1b\}\[2J\n/)
 })
 
 test('status and doctor say the same about two dead nodes, within one screen', async (t) => {

@@ -43,6 +43,7 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
     jsonOf<{ layout: number }>(await send(cluster.node(1).url, 'GET', '/admin/topology'))
 
   async function stageJoin(): Promise<void> {
+    await page.click('#members-tab')
     await untilText(page, '#waiting', /Waiting to join: n4$/)
     await press('Stage')
     await untilText(page, '#staged', /Staged: join n4$/)
@@ -50,11 +51,12 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
 
   test('a waiting node is no member and no problem, and a staged step can be discarded', async () => {
     await stageJoin()
-    await untilText(page, '#tiles', /3 of 3\s*1 node waiting to join/)
-    await untilText(page, '#members tbody tr:nth-child(4)', /waits to join/)
-    assert.equal(await page.locator('#alarms .problem').count(), 0)
+    await untilText(page, '#health', /Healthy.*3 of 3 nodes up/s)
+    assert.equal(await page.locator('#findings .problem').count(), 0)
     await press('Discard')
     await page.locator('#review').waitFor({ state: 'hidden' })
+    await page.click('#overview-tab')
+    await untilText(page, '#nodes tbody tr:nth-child(4)', /waits to join/)
   })
 
   test('a plan that has changed is shown again, and its danger needs an acknowledgement', async () => {
@@ -74,13 +76,12 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
   })
 
   test('the change names the node that it waits for, and can be cancelled', async () => {
-    await untilText(page, '#change-waits', /Waits for n4 \(12 partitions\), which is down/)
-    await untilText(page, '#ring-legend', /n4\s*gets 12/)
-    assert.equal(await page.locator('#ring .band.pale').count(), 12)
-    await press('Cancel…')
+    await untilText(page, '#waits', /the change of the members, for n4, which is down/)
+    assert.equal(await page.locator('#map .tile:last-child .down').count(), 12)
+    await press('Cancel the change…')
     await press('Cancel the change')
     await untilText(page, '#history', /join n4.*cancelled/s)
-    await page.locator('#change').waitFor({ state: 'hidden', timeout: changeMs })
+    await page.locator('#change .work').waitFor({ state: 'hidden', timeout: changeMs })
   })
 
   test('the node joins', async () => {
@@ -88,10 +89,10 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
     await stageJoin()
     await press('Review the plan…')
     await press('Commit')
-    await untilText(page, '#history tbody tr:first-child', /join n4.*completed/s, changeMs)
-    await untilText(page, '#ring-legend', /n4\s*owns \d+, replicates 12$/, changeMs)
-    await untilText(page, '#tiles', /4 of 4/)
-    await untilText(page, '#alarms', /Healthy/, changeMs)
+    await untilText(page, '#history tbody tr', /join n4.*done/s, changeMs)
+    await page.locator('#map .tile:last-child .fresh').nth(11).waitFor({ timeout: changeMs })
+    await untilText(page, '#health', /4 of 4/)
+    await untilText(page, '#health', /Healthy/, changeMs)
     // The browser logs the refused commit.
     assert.deepEqual(
       errors.filter((error) => !error.includes('409')),

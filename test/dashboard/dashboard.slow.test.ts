@@ -25,34 +25,81 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await cluster?.stop()
   })
 
-  test('shows the members, their views of each other, and all partitions', async () => {
+  const put = (key: string, body: string, type = 'text/plain') =>
+    send(cluster.node(1).url, 'PUT', `${keyPath(bucket, key)}?w=3`, {
+      body,
+      headers: { 'content-type': type, 'x-meta-by': '<b>phone</b>' }
+    })
+
+  async function open(key: string): Promise<void> {
     const { page } = watched
-    await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready.*up.*itself.*up/s)
-    assert.equal(await page.locator('#ring path.arc').count(), 32)
-    await untilText(page, '#ring-legend', /n3/)
-    await page.locator('#ring').focus()
+    await page.click('#data-tab')
+    await page.fill('#inspect-bucket', bucket)
+    await page.fill('#inspect-key', key)
+    await page.keyboard.press('Enter')
+    await page.locator('#key-actions').waitFor()
+  }
+
+  test('shows the health, the nodes, and every partition on every node', async () => {
+    const { page } = watched
+    await untilText(page, '#health', /Healthy All data can be read and written/)
+    await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready.*MiB/s)
+    assert.equal(await page.locator('#map i').count(), 3 * 32)
+    await page.locator('#map').focus()
     await page.keyboard.press('ArrowRight')
-    await untilText(page, '#ring-detail', /Partition 0: owner n\d/)
+    await untilText(page, '#map-detail', /Partition 0 · n1 not verified yet · n2 /)
   })
 
-  test('renders keys as text, and siblings side by side', async () => {
-    const { page, errors } = watched
-    const path = keyPath(bucket, nastyKey)
-    for (const body of ['one', 'two']) {
-      assert.equal((await send(cluster.node(1).url, 'PUT', `${path}?w=3`, { body })).status, 204)
+  test('finds a key, shows its siblings side by side, settles, edits and deletes it', async () => {
+    const { page } = watched
+    const read = () => send(cluster.node(2).url, 'GET', keyPath(bucket, nastyKey))
+    await put(nastyKey, '{"n":12345678901234567890}', 'application/json')
+    await put(nastyKey, 'two\r\n')
+    await page.click('#data-tab')
+    await page.locator('#buckets button', { hasText: bucket }).click()
+    await page.locator('#keys button', { hasText: nastyKey }).click()
+    await untilText(page, '#key-state', /2 siblings/)
+    await untilText(page, '.value', /"n": 12345678901234567890/)
+    await page.locator('.value', { hasText: 'two' }).getByText('Keep this one').click()
+    await page.click('#confirm-go')
+    await untilText(page, '#toast', /settled/)
+    const kept = await read()
+    assert.deepEqual([kept.text, kept.headers['x-meta-by']], ['two\r\n', '<b>phone</b>'])
+
+    await page.getByRole('button', { name: 'Edit' }).click()
+    await page.fill('#edit-text', 'drei ü')
+    await page.click('#edit-save')
+    await untilText(page, '#toast', /Saved\./)
+    assert.equal((await read()).text, 'drei ü')
+
+    await put(nastyKey, 'unseen')
+    for (const outcome of [/written meanwhile/, /is deleted/]) {
+      await page.click('#delete-key')
+      await page.click('#confirm-go')
+      await untilText(page, '#toast', outcome)
     }
-    await page.fill('#inspect-bucket', bucket)
-    await page.fill('#inspect-key', nastyKey)
-    await page.keyboard.press('Enter')
-    await untilText(page, '#inspected', /The replicas are equal/)
-    assert.ok((await page.locator('#inspected').textContent())?.includes(nastyKey))
-    assert.equal(await page.locator('#inspected td', { hasText: '2 siblings' }).count(), 3)
-    assert.deepEqual(errors, [])
+    assert.equal((await read()).status, 404)
+  })
+
+  test('runs no script from a value, and loads nothing that it names', async () => {
+    const { page } = watched
+    const script = 'console.error("ran")'
+    const svg = `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9" onload='${script}'><script>${script}</script><image href="http://127.0.0.1:1/x"/></svg>`
+    await put('svg', svg, 'image/svg+xml')
+    await open('svg')
+    await page.waitForFunction('document.querySelector(".value img")?.naturalWidth === 9')
+    await put('html', `<img src=x onerror='${script}'>`, 'text/html')
+    await open('html')
+    await untilText(page, '.value pre', /^<img src=x/)
+    await page.getByRole('button', { name: 'Hex' }).click()
+    await untilText(page, '.value pre', /^0000 3c 69 6d 67/)
+    assert.deepEqual([watched.errors, watched.foreign], [[], []])
   })
 
   test('ignores the late response for an earlier key', async () => {
     const { page } = watched
     const url = `${cluster.node(1).url}/admin/keys/${bucket}/late`
+    await put('late', 'x')
     const held = Promise.withResolvers<void>()
     await page.route(url, async (route) => {
       await held.promise
@@ -64,13 +111,13 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     }
     await inspect('late')
     await inspect('never')
-    await untilText(page, '#inspected', /never.*No replica holds the key/s)
+    await untilText(page, '#inspected', /No replica holds the key/)
     const late = page.waitForResponse(url)
     held.resolve()
     await (await late).finished()
     // One more round trip ensures that the page has handled the late response.
     await page.evaluate(() => fetch('/livez').then((answer) => answer.text()))
-    assert.match((await page.locator('#inspected').textContent()) ?? '', /shop\/never/)
+    assert.match((await page.locator('#key').textContent()) ?? '', /shop\/never.*No replica holds/s)
     await page.unroute(url)
     await inspect('..')
     await untilText(page, '#inspected', /A URL cannot address/)
@@ -80,26 +127,23 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     const { page } = watched
     const victim = cluster.node(3)
     await victim.end('SIGKILL')
-    await untilText(page, '#members tbody tr:nth-child(3)', /n3.*down/s, 8000)
-    await untilText(page, '#alarms', /Problem.*n3 is down/s)
+    await page.click('#overview-tab')
+    await untilText(page, '#health', /Degraded One copy of every key is missing.*n3 is down/)
+    assert.equal(await page.locator('#map .down').count(), 32)
     for (let i = 0; i < 40; i++) {
       const answer = await send(cluster.node(1).url, 'PUT', keyPath(bucket, `k${i}`), { body: 'x' })
       assert.equal(answer.status, 204)
     }
     await victim.start()
-    await untilText(page, '#members tbody tr:nth-child(3)', /n3.*ready/s)
+    await cluster.settled()
 
+    await send(victim.url, 'POST', '/admin/repair')
+    await untilText(page, '#history', /incremental repair on n3.*40 rows shipped.*done/s)
+    await untilText(page, '#history', /n3 is down.*resolved/s)
     await ask('dry')
-    await untilText(page, '#runs', /done dry run .*[1-9]\d* difference/s)
-    await untilText(page, '#tiles', /Replicas that differ\s*[1-9]\d* pair/)
-    await page.getByRole('button', { name: 'Repair', exact: true }).click()
-    await page.locator('#ring path.differs').first().waitFor()
-
-    await ask('incremental')
-    await untilText(page, '#runs', /done incremental .*[1-9]\d* rows? shipped/s)
-    await untilText(page, '#tiles', /Replicas that differ\s*none known/)
-    assert.equal(await page.locator('#ring path.differs').count(), 0)
-    assert.equal(await page.locator('#ring path.age-0').count(), 32)
+    await untilText(page, '#history', /dry run on n1.*0 differences.*done/s)
+    await untilText(page, '#equal', /No difference is known\..*verified within/s)
+    assert.equal(await page.locator('#map .fresh').count(), 3 * 32)
   })
 
   test('repairs one key', async () => {
@@ -109,10 +153,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     const path = keyPath(bucket, 'lonely')
     assert.equal((await send(cluster.node(1).url, 'PUT', path, { body: 'x' })).status, 204)
     await victim.start()
-    await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready/s)
-    await page.fill('#inspect-bucket', bucket)
-    await page.fill('#inspect-key', 'lonely')
-    await page.keyboard.press('Enter')
+    await untilText(page, '#findings', /n2 differs from the other replicas in 1 partition/)
+    await open('lonely')
     await untilText(page, '#inspected', /The replicas differ.*lacks it/s)
     await page.click('#repair-key')
     await page.click('#confirm-go')
@@ -127,6 +169,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       const { text } = await send(cluster.node(1).url, 'GET', '/admin/repair')
       return /by an operator/.test(text)
     }
+    await page.click('#overview-tab')
     await page.click('#open-pause')
     await page.click('#confirm-cancel')
     await page.locator('#confirm').waitFor({ state: 'hidden' })
@@ -150,16 +193,11 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     const node = cluster.node(1)
     await node.end('SIGKILL')
     await untilText(page, '#connection', /Connection lost/, 8000)
-    const path = keyPath(bucket, 'meanwhile')
-    assert.equal((await send(cluster.node(2).url, 'PUT', path, { body: 'x' })).status, 204)
-    const startedMs = Date.now()
+    await untilText(page, '#lost', /old data.*Other nodes: n2 n3/)
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
-    await untilText(page, '#subtitle', /up \d+ s/)
-    const subtitle = await page.locator('#subtitle').textContent()
-    const seconds = subtitle?.match(/up (\d+) s/)?.[1]
-    assert.ok(Number(seconds) <= (Date.now() - startedMs) / 1000 + 1, 'the uptime starts again')
-    await untilText(page, '#members tbody tr:nth-child(2)', /n2.*ready/s)
+    await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready/s)
+    await page.close()
   })
 
   test('fits a phone in dark mode, and every control has an accessible name', async () => {
@@ -168,9 +206,12 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       colorScheme: 'dark',
       reducedMotion: 'reduce'
     })
-    await untilText(page, '#members tbody', /n3/)
-    const width = await page.evaluate('document.documentElement.scrollWidth')
-    assert.equal(width, 360, 'nothing makes the page wider than the screen')
+    for (const view of ['members', 'data', 'overview']) {
+      await page.click(`#${view}-tab`)
+      await page.locator(`#${view}-view`).waitFor()
+      const width = await page.evaluate('document.documentElement.scrollWidth')
+      assert.equal(width, 360, `nothing makes the view ${view} wider than the screen`)
+    }
     const unnamed = await page.evaluate(
       `[...document.querySelectorAll('button, input, a, main section')].filter((e) => {
         const label = e.getAttribute('aria-label') ?? e.getAttribute('aria-labelledby') ?? e.textContent.trim()

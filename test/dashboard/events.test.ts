@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import type { TSchema } from 'typebox'
 import { Check, Errors } from 'typebox/value'
-import { topologySchema } from '../../api/topology.ts'
-import { partitionsEvent, ringEvent, stateEvent } from '../../dashboard/event-schemas.ts'
+import type { ClusterLoad } from '../../api/overview.ts'
+import { eventSchemas } from '../../dashboard/event-schemas.ts'
 import { eventListenersMax } from '../../dashboard/routes.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { jsonOf, keyPath, send } from '../support/http-request.ts'
@@ -40,12 +40,7 @@ async function* eventsOf(url: string, signal?: AbortSignal): AsyncGenerator<Serv
 }
 
 test('a stream starts with all events, and they match their schemas', async () => {
-  const schemas: Readonly<Record<string, TSchema>> = {
-    ring: ringEvent,
-    partitions: partitionsEvent,
-    topology: topologySchema,
-    state: stateEvent
-  }
+  const schemas: Readonly<Record<string, TSchema>> = eventSchemas
   const { url } = cluster.node(1)
   await send(url, 'POST', '/admin/repair')
   const seen: string[] = []
@@ -57,29 +52,36 @@ test('a stream starts with all events, and they match their schemas', async () =
       `${name}: ${JSON.stringify([...Errors(schema, data)].slice(0, 3))}`
     )
     seen.push(name)
-    if (seen.filter((one) => one === 'state').length === 3) break
+    if (seen.filter((one) => one === 'state').length === 5) break
   }
-  assert.deepEqual(seen.slice(0, 3), ['ring', 'partitions', 'state'])
-  assert.equal(seen.filter((name) => name === 'topology').length, 1)
-  assert.equal(seen.filter((name) => name === 'ring').length, 1, 'the ring has not changed')
+  assert.deepEqual(seen.slice(0, 7), [
+    'state',
+    'summary',
+    'nodes',
+    'history',
+    'map',
+    'topology',
+    'state'
+  ])
+  assert.equal(seen.filter((name) => name === 'topology').length, 1, 'it has not changed')
 })
 
-test('the state includes the view of every member', async () => {
-  type Member = { id: string; view: { up: string[]; down: string[] } | null }
-  for await (const { name, data } of eventsOf(cluster.node(1).url)) {
-    if (name !== 'state') continue
-    const { members } = data as { members: Member[] }
-    if (members.some(({ view }) => view === null)) continue
-    assert.deepEqual(
-      members.map(({ id, view }) => [id, view?.up, view?.down]),
-      [
-        ['n1', ['n2', 'n3'], []],
-        ['n2', ['n1', 'n3'], []],
-        ['n3', ['n1', 'n2'], []]
-      ]
-    )
-    break
+test('any node counts the keys of all buckets, and the requests at all nodes', async () => {
+  for (const [i, bucket] of ['a', 'a', 'ü'].entries()) {
+    await send(cluster.node(i + 1).url, 'PUT', `${keyPath(bucket, `k${i}`)}?w=3`, { body: 'x' })
   }
+  const node = cluster.node(2)
+  assert.deepEqual(jsonOf(await send(node.url, 'GET', '/admin/buckets')), {
+    buckets: [
+      { bucket: 'a', keys: 2 },
+      { bucket: 'ü', keys: 1 }
+    ],
+    isComplete: true
+  })
+  await node.until('has booked three writes', async () => {
+    const { samples } = jsonOf<ClusterLoad>(await send(node.url, 'GET', '/admin/load?step=10'))
+    return Math.round(samples.reduce((sum, { writes }) => sum + writes * 10, 0)) === 3
+  })
 })
 
 test('a listener beyond the limit gets Retry-After, and the others continue', async () => {

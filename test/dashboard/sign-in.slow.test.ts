@@ -29,8 +29,11 @@ describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () =>
     await page.keyboard.press('Enter')
   }
   const live = () => page.locator('#connection[data-state=live]').waitFor()
+  /** Whether each control would show in its view. */
   const controls = () =>
-    Promise.all(['#open-repair', '#stage', '#repair-key'].map((id) => page.isVisible(id)))
+    page.evaluate(`['#open-repair', '#stage', '#repair-key', '#write-key'].map(
+      (id) => getComputedStyle(document.querySelector(id).closest('[data-needs]')).display !== 'none'
+    )`)
 
   test('says that a token is wrong', async () => {
     await signIn('wrong')
@@ -45,7 +48,7 @@ describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () =>
     await page.reload()
     await live()
     await untilText(page, '#signed-in-as', /viewer · read/)
-    assert.deepEqual(await controls(), [false, false, false])
+    assert.deepEqual(await controls(), [false, false, false, false])
     await ask(cluster.node(1), rootToken, 'DELETE /admin/tokens/viewer')
     await untilText(page, '#sign-in-error', /viewer was revoked/)
     assert.ok(!urls.join().includes(token.slice(17)))
@@ -54,7 +57,7 @@ describe('the dashboard of a node that needs tokens', { skip: noBrowser }, () =>
   test('lets an administrator act, and sign out', async () => {
     await signIn(rootToken)
     await live()
-    assert.deepEqual(await controls(), [true, true, true])
+    assert.deepEqual(await controls(), [true, true, true, true])
     await page.click('#open-pause')
     await page.click('#confirm-go')
     await untilText(page, '#toast', /paused/)

@@ -87,8 +87,10 @@ for (const { founders, sloppy, dead, state, summary } of [
 }
 
 test('a difference that one node has found is known everywhere, until any node repairs it', async () => {
-  const cluster = await OperatedCluster.start({ keys: 0, settings: noRepair })
+  const cluster = await OperatedCluster.start({ keys: 100, settings: noRepair })
   await cluster.kill('n3')
+  // Overwriting the keys leaves their number as it is.
+  cluster.keys.length = 0
   for (let i = 0; i < 100; i++) await cluster.put('n1')
   await cluster.startNodes('n3')
   await repairOn(cluster, 'n3', true)
@@ -108,8 +110,8 @@ test('a difference that one node has found is known everywhere, until any node r
   )
   const repairs = history.filter(({ kind }) => kind === 'repair')
   assert.deepEqual(
-    repairs.map(({ node, subject, outcome }) => `${node} ${subject} ${outcome}`),
-    ['n1 incremental repair done', 'n3 dry run done']
+    repairs.map(({ subject, outcome }) => `${subject} ${outcome}`),
+    ['incremental repair on n1 done', 'dry run on n3 done']
   )
   assert.match(repairs[0]?.detail ?? '', /^100 differences, 100 rows shipped/)
 })

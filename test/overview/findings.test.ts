@@ -178,6 +178,15 @@ test('a verification does not count for a node that has come back with another d
   )
 })
 
+test('a node that has come back with fewer keys differs before any session has run', () => {
+  const back = {
+    facts: { startedMs: Date.now() - 1000 },
+    answer: { keys: { counts: [5, 4, 5, 5] } }
+  }
+  const { health, replicas } = describeCluster(fakeView([{}, {}, back])).overview
+  assert.deepEqual([health.state, replicas.differing], ['recovering', 1])
+})
+
 test('nonsense from a peer does not break the overview', () => {
   const nonsense = [Number.NaN, -1, 1e300, Number.POSITIVE_INFINITY]
   const peer = {
@@ -196,7 +205,7 @@ test('nonsense from a peer does not break the overview', () => {
       rows: 0,
       bytes: 0
     },
-    sessions: [{ peer: 'ghost', differing: [0, 99_999], copied: [1] }]
+    sessions: [{ peer: 'ghost', differing: [0, 99_999], copied: [1], receiver: 'n9' }]
   }
   const ledger = { peers: ['n1', 'n2', 'ghost'].map((id) => ({ ...peer, peer: id })) }
   const { overview } = describeCluster(

@@ -1,10 +1,11 @@
 import { Type } from 'typebox'
-import { inspectionSchema, ringSchema, statusSchema } from '../../../api/admin.ts'
+import { censusSchema, inspectionSchema, ringSchema, statusSchema } from '../../../api/admin.ts'
 import { json, operation, optionalFields } from '../../../api/common.ts'
 import { keyParams } from '../../../api/data.ts'
 import { loadSchema } from '../../../api/overview.ts'
 import { loadKeptSeconds } from '../../../overview/collect/load-recorder.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
+import { hasBucket } from '../../../ring/access/grant.ts'
 import { describeTls } from '../../../tls/node-tls.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
@@ -28,6 +29,9 @@ const load = {
     step: Type.Integer({ minimum: 10, maximum: 3600, description: 'In seconds. Default: 60' })
   })
 }
+const census = operation('admin', 'Count the keys of each bucket, by a scan', {
+  200: json('The buckets that have keys', censusSchema)
+})
 const showRing = operation('admin', 'List the partitions and their replicas', {
   200: json('The ring', ringSchema)
 })
@@ -43,7 +47,7 @@ const repairKey = {
   params: keyParams
 }
 
-/** `/admin/status`, `/admin/load`, `/admin/ring` and `/admin/keys`. */
+/** `/admin/status`, `/admin/load`, `/admin/buckets`, `/admin/ring` and `/admin/keys`. */
 export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/status', { schema: status }, async ({ query }) => {
     const collected = query.local === true ? null : await node.overview.collect()
@@ -53,6 +57,11 @@ export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/load', { schema: load }, ({ query: { seconds = 3600, step = 60 } }) =>
     node.overview.collectLoad(seconds, step)
   )
+
+  app.get('/admin/buckets', { schema: census }, async ({ grant }) => {
+    const { buckets, isComplete } = await node.requests.census()
+    return { buckets: buckets.filter(({ bucket }) => hasBucket(grant, bucket)), isComplete }
+  })
 
   app.get('/admin/ring', { schema: showRing }, () => {
     const { ring } = node.cluster

@@ -117,6 +117,7 @@ const apiCalls = [
   'delete /kv/{bucket}/{key}',
   'get /admin/backups',
   'get /admin/backups/{id}',
+  'get /admin/buckets',
   'get /admin/events',
   'get /admin/hints',
   'get /admin/keys/{bucket}/{key}',

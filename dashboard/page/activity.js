@@ -1,0 +1,130 @@
+/**
+ * @import { Snapshot } from '../event-schemas.ts'
+ * @typedef {Snapshot['summary']['repairs'][number]} Repair
+ */
+
+import { call, confirm } from './actions.js'
+import { bold, byId, element, note, paragraph, progressBar, show, withCode } from './elements.js'
+import { count, duration, list, plural, sentence, size } from './format.js'
+import { describeSteps } from './plan.js'
+
+const phases = {
+  filling: ['Fill', 'The new replicas copy their rows. The old replicas serve all requests.'],
+  joint: ['Switch over', 'Requests need a quorum of both the old and the new replicas.'],
+  handover: [
+    'Hand over',
+    'The new replicas serve. The former ones hand over and delete their rows.'
+  ]
+}
+
+/** A node can cancel only its own repairs. */
+let ownRepair = ''
+
+byId('cancel-repair').addEventListener('click', () => {
+  const id = ownRepair
+  confirm({
+    title: 'Cancel the repair?',
+    text: 'The rows that it has shipped stay. Background repair continues.',
+    go: 'Cancel the repair',
+    run: async () => `The repair is ${(await call('DELETE', `/admin/repair/${id}`)).state}.`
+  })
+})
+
+byId('cancel-change').addEventListener('click', () =>
+  confirm({
+    title: 'Cancel the change?',
+    text: 'The cluster returns to the members that it had before. Rows that have moved go back. A dead node whose removal has passed the fill phase stays removed.',
+    go: 'Cancel the change',
+    run: async () => {
+      const { layout } = await call('POST', '/admin/topology/cancel')
+      return layout === null ? 'There was no change to cancel.' : 'The change is cancelled.'
+    }
+  })
+)
+
+/**
+ * Shows all that runs or waits on any node.
+ * @param {Snapshot} snapshot
+ */
+export function showActivity({ summary: { repairs, change, waits }, state }) {
+  const isRoutine = (/** @type {Repair} */ r) => r.id === null && r.differences + r.progress === 0
+  const routine = repairs.filter(isRoutine).length
+  const isIdle = repairs.length === 0 && change === null
+  ownRepair = repairs.find(({ id, node }) => id !== null && node === state.node)?.id ?? ''
+  byId('cancel-repair').hidden = ownRepair === ''
+  byId('cancel-change').hidden =
+    change === null || change.phase === 'handover' || change.changes[0]?.action === 'cancel'
+  show('change', change && changeItem(change, state.at))
+  show(
+    'repairs',
+    isIdle ? element('p', { class: 'answer' }, 'No repair or change is running.') : null,
+    ...repairs.filter((repair) => !isRoutine(repair)).map((each) => repairItem(each, state.at)),
+    routine > 0
+      ? paragraph(
+          `${plural(routine, 'pair')} of nodes ${routine === 1 ? 'is' : 'are'} comparing in the background.`
+        )
+      : null
+  )
+  show(
+    'waits',
+    ...waits.map(({ what, waitsFor }) =>
+      element('li', {}, bold('Waiting: '), ...withCode(`${what}, for ${waitsFor}.`))
+    )
+  )
+}
+
+/** @type {(fraction: number, etaSeconds: number | null, label: string) => Element[]} */
+function progress(fraction, etaSeconds, label) {
+  const left =
+    etaSeconds === null ? 'time left not known' : `about ${duration(Math.max(1, etaSeconds))} left`
+  return [
+    progressBar(fraction, 1, label),
+    paragraph(bold(`${Math.floor(fraction * 100)} %`), `, ${left}`)
+  ]
+}
+
+/** @type {(repair: Repair, nowMs: number) => Element} */
+function repairItem(repair, nowMs) {
+  const { kind, node, peers, partitions, differences, rows, bytes } = repair
+  const name =
+    kind === 'dry run' ? 'Dry run' : `${kind.charAt(0).toUpperCase()}${kind.slice(1)} repair`
+  const others = peers.length > 4 ? plural(peers.length, 'peer') : list(...peers)
+  const details = list(
+    `${count(partitions.done)} of ${plural(partitions.total, peers.length > 1 ? 'comparison' : 'partition')} done`,
+    plural(differences, 'difference'),
+    kind !== 'dry run' && `${plural(rows, 'row')} shipped (${size(bytes)})`,
+    `running for ${duration(Math.max(1, (nowMs - Date.parse(repair.startedAt)) / 1000))}`
+  )
+  return element(
+    'div',
+    { class: 'work' },
+    paragraph(bold(`${name} on ${node}`), ` with ${others}`),
+    ...progress(repair.progress, repair.etaSeconds, `${name} on ${node}`),
+    note(sentence(details))
+  )
+}
+
+/** @type {(change: NonNullable<Snapshot['summary']['change']>, nowMs: number) => Element} */
+function changeItem(change, nowMs) {
+  const { phase, partitions, etaSeconds } = change
+  const seconds = Math.max(1, (nowMs - Date.parse(change.started)) / 1000)
+  // Partitions are confirmed in batches, so the time is the finer measure.
+  const byTime = phase === 'filling' && etaSeconds !== null ? seconds / (seconds + etaSeconds) : 0
+  const fraction = Math.min(0.99, Math.max(partitions.done / (partitions.total || 1), byTime))
+  const steps = Object.entries(phases).map(([name, [label = '']]) =>
+    element('li', name === phase ? { 'aria-current': 'step' } : {}, label)
+  )
+  const details = list(
+    `${count(partitions.done)} of ${plural(partitions.total, 'partition')} confirmed`,
+    `${plural(change.rowsMoved, 'row')} moved (${size(change.bytesMoved)})`,
+    `running for ${duration(seconds)}`
+  )
+  return element(
+    'div',
+    { class: 'work' },
+    paragraph(bold(`Changing the members: ${describeSteps(change.changes)}`)),
+    element('ol', {}, ...steps),
+    ...progress(fraction, etaSeconds, 'Progress of this phase'),
+    note(`${phases[phase][1]} ${details}.`)
+  )
+}

@@ -1,0 +1,193 @@
+/**
+ * Shows one key, and edits, settles and deletes it. Every write carries the causal context of what
+ * is shown, so it never replaces a value that the user has not seen.
+ * @import { Stored } from './value.js'
+ * @typedef {{ bucket: string, key: string }} Name
+ */
+
+import { call, confirm, messageOf, send, toast } from './actions.js'
+import { byId, element, mark, note, paragraph, show } from './elements.js'
+import { pathOf, showReplicas } from './inspector.js'
+import { bytesOf, textOf, valueView } from './value.js'
+
+const editor = byId('editor')
+const textInput = /** @type {HTMLTextAreaElement} */ (byId('edit-text'))
+const typeInput = /** @type {HTMLInputElement} */ (byId('edit-type'))
+const fileInput = /** @type {HTMLInputElement} */ (byId('edit-file'))
+
+/** @type {{ name: Name, context: string, values: Stored[], onListChange: () => void }} */
+let shown = { name: { bucket: '', key: '' }, context: '', values: [], onListChange: () => {} }
+/** The value that the editor started from. Its metadata and expiry are kept. @type {Stored | null} */
+let edited = null
+
+/** @type {(operation: object) => Promise<Stored & { status: number, detail: string, context?: string, siblings?: Stored[] }>} */
+async function run(operation) {
+  const [result] = (await call('POST', '/kv/batch', { ops: [operation] })).results
+  if (result.status >= 400 && result.status !== 404) throw new Error(result.detail)
+  return result
+}
+
+/**
+ * `onListChange` is called when the user has created or deleted the key.
+ * @type {(name: Name, onListChange: () => void) => Promise<void>}
+ */
+export async function openKey(name, onListChange) {
+  const own = { name, context: '', values: /** @type {Stored[]} */ ([]), onListChange }
+  shown = own
+  byId('key').hidden = false
+  editor.hidden = true
+  byId('key-actions').hidden = true
+  show('key-title', `${name.bucket}/${name.key}`)
+  show('key-state', note('Reading…'))
+  byId('values').replaceChildren()
+  // A read repairs the replicas, so they are inspected first.
+  await showReplicas(name)
+  try {
+    const result = await run({ op: 'get', ...name })
+    if (own !== shown) return
+    own.context = result.context ?? ''
+    own.values = result.status === 404 ? [] : (result.siblings ?? [result])
+    showValues(own.values)
+  } catch (thrown) {
+    if (own === shown) show('key-state', element('p', { class: 'error' }, messageOf(thrown)))
+  }
+  byId('key-title').scrollIntoView({ block: 'nearest' })
+}
+
+/** @param {Stored[]} values */
+function showValues(values) {
+  const conflict = paragraph(
+    mark('warn', `${values.length} siblings.`),
+    ' These writes had not seen each other. Keep one, or edit one to merge them.'
+  )
+  show(
+    'key-state',
+    values.length === 0 ? note('The key has no value.') : values.length > 1 ? conflict : null
+  )
+  /** @type {(label: string, onClick: () => void) => Element} */
+  const button = (label, onClick) => {
+    const built = element('button', { type: 'button' }, label)
+    built.addEventListener('click', onClick)
+    return built
+  }
+  const cards = values.map((stored) => {
+    const actions = element(
+      'div',
+      { class: 'actions', 'data-needs': 'write' },
+      values.length > 1 ? button('Keep this one…', () => keep(stored)) : null,
+      button('Edit', () => edit(stored))
+    )
+    return element('div', { class: 'value' }, ...valueView(stored), actions)
+  })
+  byId('values').replaceChildren(...cards)
+  byId('key-actions').hidden = false
+  byId('write-key').hidden = values.length > 0
+  byId('delete-key').hidden = values.length === 0
+}
+
+/** @type {(bytes: BodyInit, contentType: string, model: Stored | null) => Promise<void>} */
+async function write(bytes, contentType, model) {
+  const { name, context } = shown
+  const asBytes = (/** @type {string} */ text) =>
+    String.fromCharCode(...new TextEncoder().encode(text))
+  const meta = Object.entries(model?.meta ?? {}).map(([field, text]) => [
+    `x-meta-${field}`,
+    asBytes(text)
+  ])
+  const headers = { 'content-type': contentType, ...Object.fromEntries(meta) }
+  const secondsLeft = model?.expires
+    ? Math.max(1, Math.ceil((Date.parse(model.expires) - Date.now()) / 1000))
+    : 0
+  const path = `/kv/${pathOf(name)}${model === null ? '' : `?ttl=${secondsLeft}`}`
+  await send(path, {
+    method: 'PUT',
+    headers: context ? { ...headers, 'causal-context': context } : headers,
+    body: bytes
+  })
+  await reread()
+}
+
+async function reread() {
+  const { name, values, onListChange } = shown
+  await openKey(name, onListChange)
+  if ((values.length === 0) !== (shown.values.length === 0)) onListChange()
+  byId('key-title').focus()
+}
+
+/** @param {Stored} stored */
+function keep(stored) {
+  confirm({
+    title: 'Keep this sibling?',
+    text: 'It replaces all the siblings that are shown. The others are lost.',
+    go: 'Keep it',
+    run: () =>
+      write(bytesOf(stored), stored.contentType, stored).then(() => 'The siblings are settled.')
+  })
+}
+
+/** @param {Stored | null} stored */
+function edit(stored) {
+  const text = stored === null ? '' : textOf(bytesOf(stored))
+  edited = stored
+  textInput.value = text ?? ''
+  textInput.disabled = text === null
+  typeInput.value = stored?.contentType ?? 'text/plain; charset=utf-8'
+  fileInput.value = ''
+  show('edit-error')
+  show('edit-note', shown.values.length > 1 ? 'Saving replaces all the siblings above.' : null)
+  editor.hidden = false
+  ;(text === null ? fileInput : textInput).focus()
+}
+
+editor.addEventListener('submit', async (event) => {
+  event.preventDefault()
+  const original = edited === null ? null : bytesOf(edited)
+  // A text area drops carriage returns, so an untouched value is written as it was.
+  const isUntouched =
+    original !== null && (textOf(original)?.replaceAll(/\r\n?/g, '\n') ?? '') === textInput.value
+  const save = /** @type {HTMLButtonElement} */ (byId('edit-save'))
+  // A second click would write a sibling.
+  save.disabled = true
+  try {
+    await write(
+      fileInput.files?.[0] ?? (isUntouched ? original : textInput.value),
+      typeInput.value,
+      edited
+    )
+    toast(
+      shown.values.length > 1
+        ? 'Saved, but the key was written meanwhile and has siblings.'
+        : 'Saved.'
+    )
+  } catch (thrown) {
+    show('edit-error', messageOf(thrown))
+  }
+  save.disabled = false
+})
+
+fileInput.addEventListener('change', () => {
+  typeInput.value = fileInput.files?.[0]?.type || typeInput.value
+})
+
+byId('edit-cancel').addEventListener('click', () => {
+  editor.hidden = true
+  byId('key-title').focus()
+})
+
+byId('write-key').addEventListener('click', () => edit(null))
+
+byId('delete-key').addEventListener('click', () => {
+  const { name, context } = shown
+  confirm({
+    title: 'Delete this key?',
+    text: `This deletes what is shown of ${name.bucket}/${name.key} on all replicas. It cannot be undone.`,
+    go: 'Delete',
+    run: async () => {
+      await run({ op: 'delete', ...name, context })
+      await reread()
+      return shown.values.length > 0
+        ? 'The key was written meanwhile, and keeps that value.'
+        : 'The key is deleted.'
+    }
+  })
+})
