@@ -9,12 +9,14 @@ export interface Work {
 /** What other work costs, relative to shipping a row. */
 export const costs = { leaf: 0.4, recomputedRow: 0.15, recomputedTree: 20 } as const
 
-/** The rate is the average over the whole repair, or over its last minute. */
+/** The rate comes from this window, or from its latter half if that was faster. */
 const windowMs = 60_000
 /** A longer time without progress is a wait. */
 const stalledMsMax = 5000
 const rateAfterMs = 300
-const samplesPerWindow = 64
+/** A repair starts slowly, until the code is compiled and the caches are filled. */
+const warmUp = { ms: 10_000, fraction: 0.08 }
+const samplesPerWindow = 256
 /** The last pass, which confirms that the partitions are equal. */
 const confirmSeconds = 0.3
 const confirmMsMax = 2000
@@ -76,15 +78,18 @@ export class ProgressEstimate {
     )
   }
 
-  /** Returns null while the repair makes no progress. */
+  /** Returns null while the repair warms up, or makes no progress. */
   etaSeconds(nowMs: number): number | null {
     const { done, left } = this.#work
     const [first] = this.#samples
     const stalledMsMin = left === 0 ? confirmMsMax : stalledMsMax
     if (first === undefined || nowMs - this.#advancedMs > stalledMsMin) return null
-    const perSecond = ((done - first.done) * 1000) / (nowMs - first.atMs)
-    return perSecond > 0 && nowMs - first.atMs >= rateAfterMs
-      ? left / perSecond + confirmSeconds
-      : null
+    const workedMs = nowMs - first.atMs
+    if (workedMs < rateAfterMs || (workedMs < warmUp.ms && done < (done + left) * warmUp.fraction))
+      return null
+    const middle = this.#samples.findLast(({ atMs }) => atMs <= nowMs - workedMs / 2) ?? first
+    const rates = [first, middle].map((from) => ((done - from.done) * 1000) / (nowMs - from.atMs))
+    const perSecond = Math.max(...rates)
+    return perSecond > 0 ? left / perSecond + confirmSeconds : null
   }
 }
