@@ -26,7 +26,7 @@ const othersShown = 3
  * @param {Snapshot} snapshot
  */
 export function showSummary({ summary, nodes, state }) {
-  const { health, replicas, findings } = summary
+  const { health, replicas, findings, entropy } = summary
   const [tone, word] = healthMarks[health.state]
   const members = nodes.filter(({ waiting, membership }) => !waiting && membership !== 'left')
   const running = members.filter((node) => node.state !== 'down')
@@ -44,6 +44,7 @@ export function showSummary({ summary, nodes, state }) {
   show(
     'equal',
     element('p', { class: 'answer' }, sentence(replicas.summary)),
+    ...entropy.map((each) => note(sentence(each.summary))),
     isVerified
       ? note(`Every partition was verified within the last ${age(replicas.verifiedAt, state.at)}.`)
       : null
