@@ -54,7 +54,11 @@ export class AuditLog {
     else response.once('close', write)
   }
 
-  refusal(call: Call, tokenName: string | null, { code, message }: AnnealError): void {
+  refusal(
+    call: Call,
+    tokenName: string | null,
+    { code, message }: Pick<AnnealError, 'code' | 'message'>
+  ): void {
     const source = tokenName === null ? `address ${addressOf(call)}` : `token ${tokenName}`
     const budgets: Record<string, Rate> =
       tokenName === null ? { [source]: perAddress, all: allAddresses } : { [source]: perToken }

@@ -1,6 +1,6 @@
 import { timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
-import { allBuckets, type Grant, hasBucket, hasRole } from '../../../ring/access/grant.ts'
+import { allBuckets, type Grant } from '../../../ring/access/grant.ts'
 import { stateOf } from '../../../ring/access/token-record.ts'
 import type { Node } from '../../node/node.ts'
 import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
@@ -74,11 +74,6 @@ export class Authenticator {
     if (state === 'active') return this.#knowsTokens ? token : notYet
     const what = state === 'revoked' ? 'was revoked' : 'has expired'
     return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)
-  }
-
-  allows(request: IncomingMessage, role: 'read' | 'write', bucket: string): boolean {
-    const identity = this.identify(request)
-    return !isRejection(identity) && hasRole(identity, role) && hasBucket(identity, bucket)
   }
 
   /**

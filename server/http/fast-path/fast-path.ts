@@ -1,29 +1,34 @@
-import type { IncomingMessage, RequestListener } from 'node:http'
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { noBytes } from '../../../core/bytes.ts'
+import { hasBucket, hasRole } from '../../../ring/access/grant.ts'
 import { uncountedBodyBytes } from '../admission.ts'
+import { isRejection, type Rejection } from '../auth/authenticator.ts'
 import { certificateRefusal } from '../connections/https.ts'
 import { readResponse, writeResponse } from '../kv/key-response.ts'
 import { putRequestOf } from '../kv/put-request.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import { sendError } from '../problem.ts'
+import { problemResponse, sendError } from '../problem.ts'
 import { checkRequest } from '../request-checks.ts'
 import { type Call, type HttpContext, send } from '../response.ts'
 import { joinBatch } from '../tick-batching.ts'
 
 /** A bucket and a key in printable ASCII without `#`, `%`, `/` and `?`: nothing to decode, and no query. */
 const plainPath = /^\/kv\/([!"$&-.0->@-~]{1,512})\/([!"$&-.0->@-~]{1,512})$/
+/** Every path with this start needs a token. */
+const guardedPath = /^\/(kv|buckets|admin)\b/
 const noQuery = {}
 
 /**
- * Serves gets and small puts without Fastify's router, hooks and body parser, and passes all other requests to `route`.
- * It calls the same functions as `routes/keys.ts`. The setting `http.fastPath` turns it off (decision 0017).
+ * Serves gets and small puts, and refuses wrong tokens, without Fastify's router, hooks and body parser. It passes all
+ * other requests to `route`, and calls the same functions as `routes/keys.ts`.
+ * The setting `http.fastPath` turns it off (decision 0017).
  */
 export function fastPath(
   http: HttpContext,
   requestId: (request: IncomingMessage) => string,
   route: RequestListener
 ): RequestListener {
-  const { node, admission, authenticator } = http
+  const { node, admission, authenticator, audit } = http
 
   async function serve(call: Call, bucket: string, key: string): Promise<void> {
     const { request, response } = call
@@ -48,23 +53,33 @@ export function fastPath(
     }
   }
 
+  /** A flood of wrong tokens must cost less than the requests that it competes with. */
+  function refuse(call: Call, rejection: Rejection): void {
+    if (rejection.code === 'unauthenticated') audit.refusal(call, rejection.name, rejection)
+    send(http, call, problemResponse(http, rejection, ['x-coordinator', node.id]))
+  }
+
+  function callOf(request: IncomingMessage, response: ServerResponse): Call {
+    return { id: requestId(request), arrivedMs: performance.now(), request, response }
+  }
+
   return (request, response) => {
     if (certificateRefusal(node, request) !== null) return route(request, response)
     const isPipelined = response.socket === null
-    const path = !isPipelined && isSmallGetOrPut(request) && plainPath.exec(request.url ?? '')
-    if (!path || !node.servesData) return route(request, response)
-    const [, bucket = '', key = ''] = path
-    const role = request.method === 'GET' ? 'read' : 'write'
-    // The route sends and logs the refusal.
-    const isAdmitted = authenticator.allows(request, role, bucket) && admission.tryEnter()
-    if (!isAdmitted) return route(request, response)
-    const call = { id: requestId(request), arrivedMs: performance.now(), request, response }
-    void serve(call, bucket, key)
+    const { method, url = '' } = request
+    if (isPipelined || !isSmall(request) || !guardedPath.test(url)) return route(request, response)
+    const grant = authenticator.identify(request)
+    if (isRejection(grant)) return refuse(callOf(request, response), grant)
+    const [path, bucket = '', key = ''] = plainPath.exec(url) ?? []
+    const isAllowed = method === 'GET' || (method === 'PUT' && hasRole(grant, 'write'))
+    const isServed = path !== undefined && isAllowed && hasBucket(grant, bucket) && node.servesData
+    if (!isServed || !admission.tryEnter()) return route(request, response)
+    void serve(callOf(request, response), bucket, key)
   }
 }
 
-function isSmallGetOrPut({ method, headers }: IncomingMessage): boolean {
+function isSmall({ method, headers }: IncomingMessage): boolean {
   if (headers['transfer-encoding'] !== undefined) return false
   const bytes = Number(headers['content-length'] ?? 0)
-  return method === 'PUT' ? bytes <= uncountedBodyBytes : method === 'GET' && bytes === 0
+  return bytes <= (method === 'GET' ? 0 : uncountedBodyBytes)
 }

@@ -1,7 +1,8 @@
-import type { FastifyRequest } from 'fastify'
+import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import * as schemas from '../../../api/backup.ts'
 import { json, operation, text } from '../../../api/common.ts'
+import type { Job } from '../../../backup/job.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
@@ -13,9 +14,15 @@ const all = { 200: json('Oldest first', Type.Object({ jobs: Type.Array(schemas.j
 const backups = { 200: json('The backups', schemas.listSchema) }
 
 function starting<Body>(summary: string, body: Body) {
-  const started = { 202: json('The job has started', schemas.jobSchema) }
+  const accepted = { 202: json('The job has started', schemas.jobSchema) }
   const errors = [...refusals, 'overloaded', 'not_ready'] as const
-  return { schema: { ...operation('admin', summary, started, ...errors), body }, preValidation }
+  return { schema: { ...operation('admin', summary, accepted, ...errors), body }, preValidation }
+}
+
+/** The audit line names the target as the job does, without its secrets. */
+function started(reply: FastifyReply, job: Job): FastifyReply {
+  Object.assign(reply.request.audited, { subject: { job: job.id, target: job.target } })
+  return reply.code(202).send(job.status())
 }
 
 async function preValidation(request: FastifyRequest): Promise<void> {
@@ -31,18 +38,16 @@ export function registerBackupRoutes(app: App, node: Node): void {
   }
 
   app.post('/admin/backups', starting('Start a backup', schemas.createBody), ({ body }, reply) =>
-    reply.code(202).send(whenReady().create(body).status())
+    started(reply, whenReady().create(body))
   )
 
   const verify = starting('Start to check backups', schemas.verifyBody)
-  app.post('/admin/backups/verify', verify, ({ body }, reply) =>
-    reply.code(202).send(jobs.verify(body).status())
-  )
+  app.post('/admin/backups/verify', verify, ({ body }, reply) => started(reply, jobs.verify(body)))
 
   const restore = starting('Start to restore a backup', schemas.restoreBody)
   app.post('/admin/backups/restore', restore, ({ body }, reply) => {
     if (body.into !== undefined) node.data.checkName('bucket', body.into)
-    return reply.code(202).send(whenReady().restore(body).status())
+    return started(reply, whenReady().restore(body))
   })
 
   const list = operation(

@@ -93,6 +93,12 @@ test('every operation but the probes refuses a missing or wrong token', async ()
       assert.equal(await statusOf(operation, token, 'b'), expected, operation.call)
     }
   }
+  // The fast path leaves a chunked body to the routes.
+  for (const chunked of [false, true]) {
+    for (const path of ['/kv/b/k', '/buckets/b']) {
+      assert.equal((await send(node.url, 'PUT', path, { body: '{}', chunked })).status, 401)
+    }
+  }
   for (const call of ['GET /openapi.json', 'GET /nothing', `GET /buckets?token=${rootToken}`]) {
     assert.equal((await ask(node, null, call)).status, 401, call)
   }
