@@ -56,7 +56,7 @@ export function registerRegionsBench(bench: Command, terminal: Terminal): void {
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
     .addOption(durability.choices(['fsync', 'os']).default('fsync'))
     .option('--json', 'print one JSON document')
-    .addOption(new Option('--inside <dir>', 'the data directory, inside the namespaces').hideHelp())
+    .option('--inside <dir>', 'set by the command itself, when it restarts in its namespaces')
   command.action(async () => {
     const { inside, ...options } = benchOptions<RegionsOptions & { inside?: string }>(command)
     if (inside === undefined) return runIsolated(options)

@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import fc from 'fast-check'
 import { Compile } from 'typebox/compile'
@@ -48,10 +51,23 @@ before(async () => {
   paths = jsonOf<{ paths: Paths }>(await send(url, 'GET', '/openapi.json')).paths
 })
 
-after(() => cluster?.stop())
+const backups = await mkdtemp(join(tmpdir(), 'anneal-openapi-'))
+
+after(async () => {
+  await cluster?.stop()
+  await rm(backups, { recursive: true, force: true })
+})
 
 /** Routes that stream forever. */
 const endless = new Set(['/admin/events'])
+
+const isBackup = (path: string) => path.includes('/admin/backups')
+
+/** Sends a backup to a temporary directory, and leaves out the texts that no schema describes. */
+function withOwnTarget(body: string): string {
+  const { s3, key, keep, into, bucket, ...rest } = JSON.parse(body)
+  return JSON.stringify({ ...rest, target: backups })
+}
 
 test('every request that OpenAPI allows gets a documented response', async () => {
   for (const [path, operations] of Object.entries(paths)) {
@@ -59,7 +75,8 @@ test('every request that OpenAPI allows gets a documented response', async () =>
     for (const [method, operation] of Object.entries(operations)) {
       await fc.assert(
         fc.asyncProperty(requestOf(path, operation), async ({ target, headers, body }) => {
-          const answer = await send(url, method.toUpperCase(), target, { headers, ...body })
+          const sent = isBackup(path) && body.body ? { body: withOwnTarget(body.body) } : body
+          const answer = await send(url, method.toUpperCase(), target, { headers, ...sent })
           checkAnswer(`${method} ${target}`, operation, answer)
         }),
         { numRuns: 12 }
@@ -77,7 +94,7 @@ test('a null body is not accepted as an object', async () => {
         : [[method.toUpperCase(), path.replace('{bucket}', 'b')] as const]
     )
   )
-  assert.equal(calls.length, 6)
+  assert.equal(calls.length, 10)
   for (const [method, path] of calls) {
     const answer = await send(url, method, path, { headers, body: 'null' })
     assert.equal(answer.status, 400, describe(answer))
@@ -139,7 +156,10 @@ function requestOf(path: string, { parameters = [], requestBody }: Operation): f
       ? fc.string()
       : valueFor(schema).map((value) => JSON.stringify(value))
   const given = requestBody === undefined ? fc.constant(undefined) : body
-  const sent = requestBody?.required === false ? fc.option(given, { nil: undefined }) : given
+  const sent =
+    requestBody?.required === false && !isBackup(path)
+      ? fc.option(given, { nil: undefined })
+      : given
   return fc
     .record({ path: textsOf('path'), query: textsOf('query'), headers: textsOf('header'), sent })
     .map(({ path: names, query, headers, sent: text }) => ({

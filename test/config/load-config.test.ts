@@ -34,7 +34,9 @@ test('the defaults apply if nothing is set', () => {
     regions: null,
     r: 'quorum',
     w: 'quorum',
-    sloppy: true
+    sloppy: true,
+    regionBatchMs: 200,
+    regionCompression: true
   })
   assert.equal(config.limits.maxValueBytes, 1024 * 1024)
   assert.equal(config.limits.minFreeDiskBytes, null)
@@ -62,6 +64,11 @@ test('every setting can be given by every one of its variables', () => {
   const texts = new Map([
     ['cluster.partitions', '512'],
     ['replication.regions', 'eu=3,us=2'],
+    ['replication.regionBatchMs', '50'],
+    ['backup.target', '/backups'],
+    ['backup.at', '03:30'],
+    ['backup.keep', '7d'],
+    ['backup.key', 'k'.repeat(44)],
     ['durability', 'os'],
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],

@@ -42,7 +42,7 @@ class Story {
 
   async begin(): Promise<string[]> {
     assert.ok(await this.#cluster.start())
-    await this.#cluster.time.advance(settleMs)
+    await this.#settle()
     const { ring } = this.#node('n1').cluster
     const list = ring.preferenceList(partitionOf(key.token, ring.partitions))
     return [`replicas: ${list.slice(0, 3).join(' ')}`, `fallbacks: ${list.slice(3).join(' ')}`]
@@ -76,7 +76,7 @@ class Story {
 
   async change({ args }: CommandInput, action: (host: SimNode) => unknown): Promise<string[]> {
     for (const host of this.#cluster.nodes) if (args.includes(host.id)) action(host)
-    await this.#cluster.time.advance(settleMs)
+    await this.#settle()
     return []
   }
 
@@ -96,6 +96,14 @@ class Story {
       }
       return `${id}: ${held.join(', ') || '-'}`
     })
+  }
+
+  /** Other clients keep the heartbeats awake. At rest, a read would first ask the other nodes for hints. */
+  async #settle(): Promise<void> {
+    for (let ms = 0; ms < settleMs; ms += 1000) {
+      for (const { node } of this.#cluster.nodes) node?.peers.noteClient()
+      await this.#cluster.time.advance(1000)
+    }
   }
 
   #node(id: string | undefined): Node {

@@ -73,7 +73,11 @@ class Outage {
     const isWhole = ({ id, node }: SimNode) =>
       node?.isReady === true &&
       this.away.every((other) => other.id === id || node.peers.isUp(other.id))
-    const areBack = () => others.every(isWhole)
+    const areBack = () => {
+      // The hints must still be hints when the test reads.
+      for (const { node } of this.fallbacks) node?.handoff.delivery.close()
+      return others.every(isWhole)
+    }
     assert.equal(await this.cluster.time.runUntil(areBack, 60_000), true)
     const [first] = this.away
     assert.equal(String(up(first).store.read(objectKey)?.versions[0]?.value), 'old')
@@ -141,7 +145,6 @@ describe('replicas that come back', () => {
     const failure = new AnnealError('overloaded', 'too many open iterators')
     t.mock.method(up(holder).handoff.store, 'scanKeys', () => Promise.reject(failure))
     const refusal = { code: 'quorum_unavailable', message: /holds hints for replica/ }
-    up(holder).handoff.delivery.close()
     for (const node of outage.fallbacks) await assert.rejects(listed(outage, node), refusal)
   })
 
