@@ -53,7 +53,7 @@ const farOpsPerSecond = 100
 /** Lets the last writes cross before the trees are read, which costs processor time. */
 const spreadMs = 1000
 
-type Scenario = (run: Run) => Promise<readonly Omit<RegionsReport, 'scenario'>[]>
+type Scenario = (run: Run) => AsyncIterable<Omit<RegionsReport, 'scenario'>>
 const scenarios: Record<ScenarioName, Scenario> = { writes, heal, idle, rest, far }
 
 /** Runs each scenario on a cluster of its own. Rejects if a request fails or the replicas stay different. */
@@ -66,18 +66,17 @@ export async function runRegionsBenchmark(
   for (const scenario of options.scenarios) {
     const shape = scenario === 'rest' ? { regions: 1, nodesPerRegion: 3 } : {}
     const directory = await mkdtemp(join(options.directory, `${scenario}-`))
-    const results = await withRegions({ ...options, ...shape, directory }, watcher, (cluster) =>
-      scenarios[scenario]({ ...watcher, options, cluster, generator })
-    )
-    for (const result of results) await onReport({ scenario, ...result })
+    await withRegions({ ...options, ...shape, directory }, watcher, async (cluster) => {
+      const results = scenarios[scenario]({ ...watcher, options, cluster, generator })
+      for await (const result of results) await onReport({ scenario, ...result })
+    })
   }
 }
 
-async function writes(run: Run) {
+async function* writes(run: Run) {
   const { keys = 10_000, valueBytes: sizes } = run.options
   await write(run, 'warm-up', keys, smallValueBytes)
   await converge(run)
-  const results = []
   for (const valueBytes of sizes) {
     let seconds = 0
     const usage = await measure(run.cluster, async () => {
@@ -90,12 +89,11 @@ async function writes(run: Run) {
       'CPU per write, ms': (usage.cpuSeconds * 1000) / keys,
       'writes per second': keys / seconds
     }
-    results.push({ title: `${keys} writes of ${valueBytes} bytes`, figures, usage })
+    yield { title: `${keys} writes of ${valueBytes} bytes`, figures, usage }
   }
-  return results
 }
 
-async function heal(run: Run) {
+async function* heal(run: Run) {
   const { cluster, options, progress, signal } = run
   const { keys = 2200 } = options
   const [cut = '', ...others] = cluster.regions
@@ -116,10 +114,10 @@ async function heal(run: Run) {
     await converge(run)
   })
   const figures = { 'MB across': usage.bytes / 1e6, 'seconds until equal': usage.seconds }
-  return [{ title: `healing ${keys} rows of ${healValueBytes} bytes after a cut`, figures, usage }]
+  yield { title: `healing ${keys} rows of ${healValueBytes} bytes after a cut`, figures, usage }
 }
 
-async function idle(run: Run) {
+async function* idle(run: Run) {
   const { keys = 2000 } = run.options
   const { nodes, regions } = run.cluster
   const usage = await measureAtRest(run, keys)
@@ -129,30 +127,28 @@ async function idle(run: Run) {
     'disk per node, KB/min': ((usage.diskBytes / 1000 / usage.seconds) * 60) / nodes.length,
     'CPU per node, % of a core': (100 * usage.cpuSeconds) / usage.seconds / nodes.length
   }
-  return [{ title: `${nodes.length} idle nodes with ${keys} keys`, figures, usage }]
+  yield { title: `${nodes.length} idle nodes with ${keys} keys`, figures, usage }
 }
 
-async function rest(run: Run) {
+async function* rest(run: Run) {
   const { keys = 100_000 } = run.options
   const usage = await measureAtRest(run, keys)
   const figures = { 'CPU of all nodes, % of a core': (100 * usage.cpuSeconds) / usage.seconds }
-  return [{ title: `3 idle nodes in one region with ${keys} keys`, figures, usage }]
+  yield { title: `3 idle nodes in one region with ${keys} keys`, figures, usage }
 }
 
-async function far(run: Run) {
+async function* far(run: Run) {
   const { keys = 2000, roundTripsMs, lossPercent } = run.options
   await write(run, 'bench', keys, smallValueBytes)
-  const results = []
   for (const roundTripMs of roundTripsMs) {
     const line = {
       roundTripMs,
       jitterMs: roundTripMs / 10,
       lossPercent: roundTripMs && lossPercent
     }
-    results.push(await updateAcross(run, keys, line))
+    yield await updateAcross(run, keys, line)
   }
   await converge(run)
-  return results
 }
 
 /** Updates keys through the first region, and checks each second that all nodes see each other. */
