@@ -1,4 +1,10 @@
-import { keyBytesCeiling, membersMax, siblingsCeiling, valueBytesCeiling } from '../core/limits.ts'
+import {
+  keyBytesCeiling,
+  lingerMsMax,
+  membersMax,
+  siblingsCeiling,
+  valueBytesCeiling
+} from '../core/limits.ts'
 import {
   address,
   addressList,
@@ -124,9 +130,9 @@ export const configSchema = {
     w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
     sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),
     regionBatchMs: setting(
-      durationMs(0, 1000),
-      200,
-      'How long a write may wait to share a message to another region, if its quorum does not need that region.'
+      durationMs(0, lingerMsMax),
+      500,
+      'How long a write may wait in all to share messages on its way to another region, if its quorum does not need that region.'
     ),
     regionCompression: setting(flag, true, 'Compress messages to other regions.')
   },

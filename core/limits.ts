@@ -23,6 +23,9 @@ export const smallMessageBytesMax = 64 * kibi
 /** The frames of one tick share a message up to this size. */
 export const batchBytesMax = 256 * kibi
 
+/** How long a frame may wait for others. Anti-entropy takes an older difference for a lost write. */
+export const lingerMsMax = 1000
+
 /** The largest peer message, in both directions. */
 export const messageBytesMax = 256 * mebi
 

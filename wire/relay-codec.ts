@@ -25,6 +25,7 @@ export function encodeRelay(body: RelayRequest): Buffer {
   }
   writeUint(writer, 6, body.timeoutMs)
   writeBool(writer, 7, body.awaited)
+  writeUint(writer, 8, body.lingerMs)
   return writer.finish()
 }
 
@@ -38,7 +39,8 @@ export function decodeRelay(fields: FieldReader): RelayRequest {
     synced: false,
     receivers,
     timeoutMs: 0,
-    awaited: false
+    awaited: false,
+    lingerMs: 0
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.bucket = fields.bytes()
@@ -48,6 +50,7 @@ export function decodeRelay(fields: FieldReader): RelayRequest {
     else if (field === 5) receivers.push(decodeReceiver(fields.message()))
     else if (field === 6) body.timeoutMs = fields.uint()
     else if (field === 7) body.awaited = fields.bool()
+    else if (field === 8) body.lingerMs = fields.uint()
   }
   return body
 }

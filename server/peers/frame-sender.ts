@@ -1,4 +1,4 @@
-import { batchBytesMax, smallMessageBytesMax } from '../../core/limits.ts'
+import { batchBytesMax, lingerMsMax, smallMessageBytesMax } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import { compressMessage } from '../../wire/compression.ts'
 import { type EncodedFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
@@ -67,7 +67,7 @@ export class FrameSender {
     this.#bytes += frame.bytes
     if (this.#full) return
     if (lingerMs > 0 && this.#bytes < smallMessageBytesMax) {
-      this.#linger ??= this.#timers.set(() => this.#flush(), lingerMs)
+      this.#linger ??= this.#timers.set(() => this.#flush(), Math.min(lingerMs, lingerMsMax))
       return
     }
     this.#isDue = true

@@ -46,8 +46,6 @@ export interface PeerAcceptorOptions {
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
-/** A relay finishes the objects of one message in several ticks. Their responses share a message again. */
-const relayedLingerMs = 30
 const unknownRequest = 'unknown request: this node runs another release'
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
@@ -141,7 +139,8 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     const connection = this.connection
     const { channel } = connection
     const origin = { nodeId: peer.nodeId, version, epoch, channel, connection }
-    const lingerMs = request.kind === 'relay' && !request.awaited ? relayedLingerMs : 0
+    // A relay finishes the objects of one message in several ticks. Their responses share a message again.
+    const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
       if (!this.#closed) this.#respond(id, response, lingerMs)

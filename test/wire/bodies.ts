@@ -67,7 +67,8 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       synced: bool,
       receivers: fc.array(fc.record({ node: text, hintFor: text }, plain), { maxLength: 4 }),
       timeoutMs: uint32,
-      awaited: bool
+      awaited: bool,
+      lingerMs: uint32
     },
     plain
   ),

@@ -30,7 +30,7 @@ export function passOn(
   origin: RequestOrigin,
   handleHere: RequestHandler
 ): Promise<Relayed> {
-  const { bucket, key, object, synced, receivers } = request
+  const { bucket, key, object, synced, receivers, lingerMs } = request
   checkReceivers(request, selfId)
   // A peer check treats the vote of the node that the object came from differently.
   const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
@@ -60,7 +60,7 @@ export function passOn(
     const done = (outcome: Outcome) => count(index, outcome)
     if (node === selfId) handleHere(body, origin, done)
     else if (peers.versionOf(node) < versionOfRelease03) count(index, null)
-    else peers.request(node, origin.channel, body, timeoutMs, done, { cause: 'relay' })
+    else peers.request(node, origin.channel, body, timeoutMs, done, { cause: 'relay', lingerMs })
   })
   return promise
 }

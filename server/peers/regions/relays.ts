@@ -40,6 +40,8 @@ interface Crossing extends Shipment {
   readonly ring: Ring
   /** The receivers without an outcome. */
   readonly open: Set<Receiver>
+  /** How long it may wait for other objects, here and at the relay together. */
+  readonly batchMs: number
 }
 
 /** A client's short timeout must not turn every write into hints for the other regions. */
@@ -48,6 +50,9 @@ const farTimeoutMsMin = 4000
 const takeOverMs = 500
 /** How long a relay that was too slow is chosen last. */
 const avoidMs = 5000
+
+/** The share of the batch time that the relay gets. In its region, objects mostly join messages that leave anyway. */
+const relayShare = 0.25
 
 const acknowledged: Outcome = { kind: 'acknowledged', quarantined: noBytes }
 const ringChanged: Outcome = {
@@ -65,6 +70,7 @@ const ringChanged: Outcome = {
 export class Relays {
   readonly #options: RelaysOptions
   #batchMs: number
+  #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each slow relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
   #ranks: { readonly ring: Ring; readonly byId: ReadonlyMap<string, number> } | null = null
@@ -101,9 +107,18 @@ export class Relays {
       }
     }
     if (far === null) return
+    const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
     for (const group of Map.groupBy(far, ({ node }) => cluster.member(node)?.region).values()) {
-      this.#cross({ ...shipment, ring, open: new Set(group) }, group)
+      this.#cross({ ...shipment, ring, batchMs, open: new Set(group) }, group)
     }
+  }
+
+  /** An object that follows a quiet time would most likely wait alone, so it leaves at once. */
+  #nextBatchMs(): number {
+    const nowMs = this.#options.clock.monotonic()
+    const wasQuiet = nowMs - this.#lastBatchedMs > 2 * this.#batchMs
+    this.#lastBatchedMs = nowMs
+    return wasQuiet ? 0 : this.#batchMs
   }
 
   #cross(crossing: Crossing, receivers: readonly Receiver[]): void {
@@ -138,7 +153,8 @@ export class Relays {
       synced,
       receivers,
       timeoutMs,
-      awaited
+      awaited,
+      lingerMs: Math.floor(crossing.batchMs * relayShare)
     } as const
     this.#request(crossing, relay.node, body, (outcome) => {
       if (timer !== null) timers.clear(timer)
@@ -162,10 +178,10 @@ export class Relays {
   /** Sends nothing on another ring, because the caller would add up acknowledgements of two epochs. */
   #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
     const { peers, cluster } = this.#options
-    const { channel, cause, pace } = crossing
+    const { channel, cause, batchMs } = crossing
     if (cluster.ring !== crossing.ring) return done(ringChanged)
-    const lingerMs = pace === 'batched' ? this.#batchMs : 0
-    const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + lingerMs
+    const lingerMs = batchMs * (1 - relayShare)
+    const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + batchMs
     peers.request(node, channel, body, timeoutMs, done, { cause, lingerMs })
   }
 

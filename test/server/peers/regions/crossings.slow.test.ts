@@ -34,11 +34,18 @@ describe('a write', () => {
     }
     // Shorter than the round trip, and no reason to give up on the other region.
     for (const name of names) await cluster.sim.settle(cluster.write('n1', name, { timeoutMs: 50 }))
-    await cluster.sim.time.advance(600)
+    await cluster.sim.time.advance(700)
     for (const name of names) assert.deepEqual(cluster.holdersOf(name), [...eu, ...us])
     assert.ok(messages <= 10, `${messages} messages in both directions`)
     await cluster.sim.time.advance(6000)
     assert.deepEqual([cluster.crossed('write', 'hint').requests, cluster.hints], [names.length, 0])
+  })
+
+  it('leaves at once after a quiet time', async () => {
+    const cluster = await twoRegions()
+    await cluster.sim.settle(cluster.write('n1', 'k'))
+    await cluster.sim.time.advance(0.75 * roundTripMs)
+    assert.deepEqual(cluster.holdersOf('k'), [...eu, ...us])
   })
 
   it('is not held back if its quorum needs the other region', async () => {

@@ -96,7 +96,8 @@ describe('the relay', () => {
       ...object,
       receivers: to,
       timeoutMs: 1000,
-      awaited: false
+      awaited: false,
+      lingerMs: 0
     } as const
     const response = passOn(parts, request, origin, (_request, _origin, respond) =>
       respond(acknowledged)
