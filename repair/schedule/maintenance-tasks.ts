@@ -18,6 +18,8 @@ interface MaintenanceParts {
 }
 
 const collectedRowsPerSecond = 1000
+/** After a pass, the scrub rests one interval for this many rows, and at most until the next full round. */
+const scrubbedRowsPerInterval = 500
 /** The time between two slices of a pass. Unlike a poll, it does not grow while the node is at rest. */
 const sliceMs = 400
 
@@ -25,6 +27,7 @@ const sliceMs = 400
 export function maintenanceTasks(parts: MaintenanceParts) {
   const { keeper, collection, governor, acceptsWrites, pollMs } = parts
   const scrubbed = { rows: 0, leaves: 0, rounds: 0 }
+  let rowsBeforePass = 0
   const seconds = sliceMs / 1000
   const restMs = Math.max(pollMs, parts.intervalMs)
   const isPaused = () => governor.pace.state === 'paused'
@@ -44,8 +47,11 @@ export function maintenanceTasks(parts: MaintenanceParts) {
       const { rows, differing, finishedRound } = await keeper.scrubSome(rowsMax)
       scrubbed.rows += rows
       scrubbed.leaves += differing
-      if (finishedRound) scrubbed.rounds++
-      return finishedRound ? Math.max(pollMs, fullRoundIntervals * parts.intervalMs) : sliceMs
+      if (!finishedRound) return sliceMs
+      scrubbed.rounds++
+      const intervals = (scrubbed.rows - rowsBeforePass) / scrubbedRowsPerInterval
+      rowsBeforePass = scrubbed.rows
+      return Math.max(restMs, Math.min(intervals, fullRoundIntervals) * parts.intervalMs)
     },
     async collectTombstones() {
       if (isPaused()) return pollMs
