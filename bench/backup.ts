@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { AnnealClient } from '../client/index.ts'
+import { AnnealClient } from '../client/index.ts'
 import { prepareBucket, type Watcher, withCluster } from './cluster/cluster.ts'
 import { waitForMembers } from './cluster/wait.ts'
 import { row } from './figures.ts'
@@ -101,11 +101,12 @@ async function measure(run: Run) {
 }
 
 /** The load generator repeats its values, which a backup would compress. */
-async function fill({ client, options, signal }: Run, keys: number): Promise<void> {
+async function fill({ urls, options, signal }: Run, keys: number): Promise<void> {
   const { valueBytes } = options
   const batchKeys = Math.min(250, Math.ceil(batchBytes / (valueBytes + 1)))
   let next = 0
-  const write = async () => {
+  const write = async (url: string) => {
+    const client = new AnnealClient({ nodes: [url], timeoutMs: 60_000 })
     while (next < keys) {
       const operations = Array.from({ length: Math.min(batchKeys, keys - next) }, () => {
         return { op: 'put', bucket, key: keyName(next++), value: randomBytes(valueBytes) } as const
@@ -116,7 +117,7 @@ async function fill({ client, options, signal }: Run, keys: number): Promise<voi
       if (failed !== undefined) throw new Error(`a write failed with status ${failed.status}`)
     }
   }
-  await Promise.all([write(), write()])
+  await Promise.all([...urls, ...urls].map(write))
 }
 
 async function runJob({ client, target, signal }: Run, action: 'create' | 'verify') {

@@ -39,7 +39,9 @@ export class PartitionView {
     const view = new PartitionView(source, job, partition)
     // Hints come first, so a hint that is delivered in between is found on its replica.
     for (const [holder, replica] of source.hintHolders(partition)) {
-      await view.#listHints(holder, replica)
+      await view.#listHints(holder, replica).catch((thrown: unknown) => {
+        throw new AnnealError('not_ready', `${holder} did not list its hints: ${messageOf(thrown)}`)
+      })
     }
     const absences: string[] = []
     const replicas = view.#ring.replicas(partition)

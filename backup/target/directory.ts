@@ -10,7 +10,7 @@ const advice: Readonly<Record<string, string>> = {
   ENOSPC: 'the target is full; free some space and run the command again',
   EDQUOT: 'the target is full (quota); free some space and run the command again',
   EACCES: 'permission denied; the user that runs the node needs access',
-  EROFS: 'the file system is read-only',
+  EROFS: 'the file system is read-only; under systemd, add the directory to ReadWritePaths',
   ENOTDIR: 'a part of the path is a file, not a directory'
 }
 
@@ -51,8 +51,7 @@ export class DirectoryTarget implements Target {
   write(path: FilePath, parts: readonly Uint8Array[]): Promise<void> {
     return this.#attempt('write', path, async (file) => {
       const folder = dirname(file)
-      const created = await mkdir(folder, { recursive: true })
-      if (created !== undefined) await syncUpwards(dirname(folder), dirname(created))
+      await makeDirectory(folder)
       if (parts.length === 0) return writeFile(file, '')
       const partial = file + partialSuffix
       try {
@@ -62,7 +61,7 @@ export class DirectoryTarget implements Target {
         await rm(partial, { force: true })
         throw thrown
       }
-      await syncUpwards(folder, folder)
+      await syncDirectory(folder)
     })
   }
 
@@ -70,7 +69,7 @@ export class DirectoryTarget implements Target {
     return this.#attempt('delete', path, async (file) => {
       await rm(file, { force: true })
       // Otherwise a power cut could bring back a manifest without its packs.
-      if (path.startsWith('manifests/')) await syncUpwards(dirname(file), dirname(file))
+      if (path.startsWith('manifests/')) await syncDirectory(dirname(file))
     })
   }
 
@@ -98,8 +97,17 @@ async function writeSynced(file: string, parts: readonly Uint8Array[]): Promise<
   }
 }
 
-/** Syncs a directory and its parents up to `top`. */
-async function syncUpwards(directory: string, top: string): Promise<void> {
+/** A recursive `mkdir` never returns where the file system refuses with ENOENT, as under /proc. */
+async function makeDirectory(directory: string): Promise<void> {
+  if ((await unlessMissing(stat(directory))) !== null) return
+  await makeDirectory(dirname(directory))
+  await mkdir(directory).catch((thrown: unknown) => {
+    if (codeOf(thrown) !== 'EEXIST') throw thrown
+  })
+  await syncDirectory(dirname(directory))
+}
+
+async function syncDirectory(directory: string): Promise<void> {
   const handle = await open(directory)
   try {
     await handle.sync()
@@ -109,7 +117,6 @@ async function syncUpwards(directory: string, top: string): Promise<void> {
   } finally {
     await handle.close()
   }
-  if (directory.length > top.length) await syncUpwards(dirname(directory), top)
 }
 
 function unlessMissing<T>(work: Promise<T>): Promise<T | null> {

@@ -114,11 +114,13 @@ async function accessOf(
 ): Promise<BackupAccess> {
   // It usually comes from an unset variable, and would mean the working directory.
   if (target === '') throw new CliExit(exitCodes.usage, 'the target is empty')
+  // Ignoring the variable would write a plain backup for a user who has set it here.
+  const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
   const isUrl = target !== undefined && /^\w+:\//.test(target)
   const s3 = isUrl ? s3AccessOf(terminal.env) : null
   return {
     ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
-    ...(options.keyFile !== undefined && { key: await readKey(options.keyFile) }),
+    ...(keyFile !== undefined && { key: await readKey(keyFile) }),
     ...(s3 && { s3 })
   }
 }
@@ -130,7 +132,7 @@ async function readKey(file: string): Promise<string> {
   } catch (thrown) {
     // The message would quote the path, which may be the key itself by mistake.
     const reason = messageOf(thrown).split(',')[0]
-    throw new CliExit(exitCodes.usage, `cannot read the file of --key-file: ${reason}`)
+    throw new CliExit(exitCodes.usage, `cannot read the key file: ${reason}`)
   }
 }
 

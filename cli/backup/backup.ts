@@ -88,7 +88,10 @@ function restoreCommand(backup: Command): Command {
 function addTarget(command: Command): Command {
   return command
     .argument('[target]', "a directory or s3://bucket/prefix (default: the node's backup.target)")
-    .option('--key-file <file>', "the encryption key (default: the node's backup.key)")
+    .option(
+      '--key-file <file>',
+      "the encryption key (default: ANNEAL_BACKUP__KEY_FILE, or the node's backup.key)"
+    )
 }
 
 function addJobOptions(command: Command): Command {
