@@ -106,18 +106,21 @@ export class PeerFacts {
 /** Removes the other partitions from the offers, and drops offers that are left empty. */
 export function filterOffers(
   offers: readonly FactOffer[],
-  keeps: (partition: number, offer: FactOffer) => boolean
+  keeps: (partition: number) => boolean
 ): FactOffer[] {
   return offers
-    .map((offer) => ({ ...offer, partitions: offer.partitions.filter((p) => keeps(p, offer)) }))
+    .map((offer) => ({ ...offer, partitions: offer.partitions.filter(keeps) }))
     .filter(({ partitions }) => partitions.length > 0)
 }
 
-/** A newer offer replaces older offers of its kind for its partitions. */
+/**
+ * Newer offers replace all older ones for their partitions. A peer that has found damage since the last pass offers no
+ * floor and no statement, and its former ones do not hold for the new snapshot.
+ */
 function mergeOffers(older: readonly FactOffer[], newer: readonly FactOffer[]) {
   if (older.length === 0) return newer
-  const replaced = new Set(newer.flatMap(({ kind, partitions }) => partitions.map((p) => kind + p)))
-  return [...filterOffers(older, (p, { kind }) => !replaced.has(kind + p)), ...newer]
+  const replaced = new Set(newer.flatMap(({ partitions }) => partitions))
+  return [...filterOffers(older, (partition) => !replaced.has(partition)), ...newer]
 }
 
 /** Encodes the offers up to the first one that exceeds the limit of a message. */

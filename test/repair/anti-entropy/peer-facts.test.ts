@@ -46,6 +46,20 @@ describe('a fact that the peer offers', () => {
     )
   })
 
+  test('is withdrawn if the peer opens the partition again without it', () => {
+    const facts = new PeerFacts(new MemoryReplica(), 'n2')
+    const offer = (kind: FactOffer['kind'], partitions: number[]) => ({
+      kind,
+      name: name(1),
+      partitions
+    })
+    const kinds = ['table', 'floor', 'regions'] as const
+    facts.opened(openWith(kinds.map((kind) => offer(kind, [0, 1]))), 0)
+    // The first pass has shown the peer that it has lost rows of partition 1.
+    facts.opened(openWith([offer('table', [1])]), 0)
+    assert.deepEqual(facts.watermarks, [offer('floor', [0]), offer('regions', [0])])
+  })
+
   test('is rejected if the offers name more partitions than any cluster has', () => {
     const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
     const facts = new PeerFacts(new MemoryReplica(), 'n2')
