@@ -16,6 +16,7 @@ interface HeartbeatsOptions {
   readonly timers: Timers
   readonly random: RandomSource
   readonly condition: () => NodeCondition
+  readonly roundTripMsTo: (id: string) => number
 }
 
 /** A link rests after this many beats without a request or an alert. */
@@ -94,17 +95,23 @@ export class Heartbeats {
   }
 
   #beat(nowMs: number): void {
-    const { cluster, linked, heartbeatMs, condition } = this.#options
+    const { cluster, linked, heartbeatMs, condition, roundTripMsTo } = this.#options
     const beat = ++this.#beats
+    // If the round trip exceeds a beat, every ping would otherwise cause an alert.
+    const lateMs = (id: string) => Math.max(0.9 * heartbeatMs, 2 * roundTripMsTo(id))
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
-      nowMs - (awaitsPongSinceMs ?? nowMs) < 0.9 * heartbeatMs ? [id] : []
+      nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )
     const digests = digestsFor(versionOfRelease03, cluster)
     const view = JSON.stringify([responsive.sort(), digests, cluster.tokens.digest, condition()])
     const alert = view !== this.#view
     this.#view = view
     if (alert) this.wake('all')
-    const watched = watchedAtRest(cluster, responsive, beat % farBeats === 0)
+    // A node of an earlier release sends no alerts, so no other node may depend on its watch.
+    const alerting = responsive.filter(
+      (id) => (linked.get(id)?.small.version ?? 0) >= versionOfRelease03
+    )
+    const watched = watchedAtRest(cluster, alerting, beat % farBeats === 0)
     for (const [id, remote] of linked) {
       const nearUntil = cluster.isFar(id) ? 0 : this.#awakeUntil.near
       const rests =

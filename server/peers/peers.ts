@@ -95,7 +95,8 @@ export class Peers {
       assert(this.#handler !== null, 'a node listens before it dials')
       return this.#handler.condition()
     }
-    this.#heartbeats = new Heartbeats({ ...shared, linked: this.#linked, condition })
+    const roundTripMsTo = (id: string) => this.roundTripTo(id).smoothedMs
+    this.#heartbeats = new Heartbeats({ ...shared, linked: this.#linked, condition, roundTripMsTo })
     this.polls = new PollTimers(options.timers, () => this.#heartbeats.isAtRest)
     cluster.onChange(() => this.#onClusterChange())
   }

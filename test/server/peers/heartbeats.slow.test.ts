@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { OperatedCluster } from '../topology/operated-cluster.ts'
+
+describe('heartbeats at rest', () => {
+  it('find a silent node whose predecessor is of an earlier release', async () => {
+    const options = { seed: 43, founders: 4, nodes: 4, keys: 1, previousReleases: 0.25 }
+    // A session would wake the links.
+    const settings = ['repair.intervalMs=3600000']
+    const { sim, running } = await OperatedCluster.start({ ...options, settings })
+    const older = sim.nodes.filter((node) => node.isOfPreviousRelease).map(({ id }) => id)
+    assert.deepEqual(older, ['n2'])
+    const seeingIt = () => running.filter(({ peers }) => peers.isUp('n3')).map(({ id }) => id)
+    await sim.time.advance(30_000)
+    for (const { id } of running) sim.network.cut(id, 'n3')
+    await sim.time.advance(8000)
+    assert.deepEqual(seeingIt(), [])
+  })
+
+  it('rest although a round trip takes longer than a beat', async () => {
+    const { sim } = await OperatedCluster.start({
+      founders: 2,
+      nodes: 2,
+      keys: 1,
+      regions: ['eu', 'us'],
+      settings: ['replication.regions=eu=1,us=1', 'cluster.heartbeatMs=200']
+    })
+    sim.network.setLatency('n1', 'n2', { minMs: 115, maxMs: 135 })
+    await sim.time.advance(40_000)
+    let messages = 0
+    sim.network.onReceive = () => messages++
+    await sim.time.advance(30_000)
+    // Awake, each node would ping at each of the 150 beats, and get a pong.
+    assert.ok(messages < 0.75 * 2 * 2 * 150, `${messages} messages`)
+  })
+})
