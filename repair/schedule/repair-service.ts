@@ -179,8 +179,7 @@ export class RepairService {
     const { clock } = this.#options
     const outcomes = new Map(proven.map((partition) => [partition, equal]))
     const shared = this.peers.find(({ id }) => id === peer)?.partitions ?? []
-    const regular = shared.filter((partition) => this.#planner.isRegular(peer, partition))
-    const isWholeRound = regular.length > 0 && regular.every((partition) => outcomes.has(partition))
+    const isWholeRound = this.#planner.isWholeRound(peer, shared, outcomes)
     this.#scheduler.responded(peer, { nowMs: clock.monotonic(), isWholeRound })
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
   }

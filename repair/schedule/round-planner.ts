@@ -8,6 +8,8 @@ export interface RoundPlannerOptions {
   readonly clock: Clock
   readonly ring: () => Ring
   readonly isUp: (peer: string) => boolean
+  /** Whether the node, which may be this one, has room for values. */
+  readonly hasRoom: (id: string) => boolean
   readonly upForMs: (peer: string) => number
   readonly regionOf: (id: string) => string
   /** A number that grows with every change of the partition's rows. */
@@ -80,15 +82,14 @@ export class RoundPlanner {
     for (const partition of equalAt?.keys() ?? []) equalAt?.set(partition, -1)
   }
 
-  /** Whether this node and the peer are in one region, or are the partition's gateways between theirs. */
-  isRegular(peer: string, partition: number): boolean {
-    const { selfId, regionOf } = this.#options
-    if (regionOf(peer) === regionOf(selfId)) return true
-    // The links to a region return one by one. If the first to return stood in for the others, rows would cross twice.
-    const isReturning = this.#options.upForMs(peer) < returnMs
-    return (
-      this.#isGateway(selfId, partition, false) && this.#isGateway(peer, partition, isReturning)
-    )
+  /**
+   * Whether a session of the peer stands for this node's next round. The peer does not know of the comparisons that this
+   * node needs after its start, and under load its rounds would put them off until the full round.
+   */
+  isWholeRound(peer: string, shared: readonly number[], equal: ReadonlySetLike<number>): boolean {
+    const rest = shared.filter((partition) => !equal.has(partition))
+    if (equal.size === 0 || rest.some((partition) => this.#isRegular(peer, partition))) return false
+    return this.roundWith(peer, rest).length === 0
   }
 
   /** The shared partitions that a round with the peer has to compare now. */
@@ -105,7 +106,7 @@ export class RoundPlanner {
       const equalAt = this.#equalAt.get(peer)?.get(partition)
       const lastEqualMs = this.#ledger.entry(partition, peer).lastEqualMs ?? 0
       const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
-      if (!this.isRegular(peer, partition))
+      if (!this.#isRegular(peer, partition))
         return isStale && (isHealed || (stage >= 3 && !isRepairing))
       if (isStale || equalAt !== changesIn(partition) || hasNewsFor(peer, partition)) return true
       // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as news.
@@ -116,12 +117,27 @@ export class RoundPlanner {
     })
   }
 
-  /** A region's gateway is one of its replicas that are up, by rotation over the partitions. */
+  /** Whether this node and the peer are in one region, or are the partition's gateways between theirs. */
+  #isRegular(peer: string, partition: number): boolean {
+    const { selfId, regionOf } = this.#options
+    if (regionOf(peer) === regionOf(selfId)) return true
+    // The links to a region return one by one. If the first to return stood in for the others, rows would cross twice.
+    const isReturning = this.#options.upForMs(peer) < returnMs
+    return (
+      this.#isGateway(selfId, partition, false) && this.#isGateway(peer, partition, isReturning)
+    )
+  }
+
+  /**
+   * A region's gateway is one of its replicas that are up, by rotation over the partitions. One with a full disk is the
+   * last choice, because it would keep the values from its whole region.
+   */
   #isGateway(id: string, partition: number, assumesUp: boolean): boolean {
-    const { selfId, ring, isUp, regionOf } = this.#options
+    const { selfId, ring, isUp, hasRoom, regionOf } = this.#options
     const isCandidate = (other: string) =>
       regionOf(other) === regionOf(id) && (assumesUp || other === selfId || isUp(other))
-    const candidates = ring().replicas(partition).filter(isCandidate)
+    const up = ring().replicas(partition).filter(isCandidate)
+    const candidates = up.some(hasRoom) ? up.filter(hasRoom) : up
     return candidates.toSorted()[partition % candidates.length] === id
   }
 }

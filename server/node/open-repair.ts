@@ -172,6 +172,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),
     refreshReports: (isBackground) => reports.refresh(isBackground ? config.repair.intervalMs : 0),
     upForMs: (peer) => peers.upForMs(peer),
+    hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
     awaitsProof: (...what) => replica.watermarks.awaitsProof(...what),
     hasNewsFor: (peer, partition) => replica.facts.hasNewsFor(peer, partition),
     startSession: (request) =>

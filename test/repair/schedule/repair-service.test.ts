@@ -82,6 +82,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     flushWatermarks() {},
     isUp: (peer) => !down.has(peer),
     upForMs: () => time.nowMs,
+    hasRoom: () => true,
     regionOf: () => '',
     // Clients write all the time.
     changesIn: () => time.nowMs,
