@@ -7,6 +7,7 @@ import type {
 } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
 import { memoize } from './memoize.ts'
+import { vectorLists } from './partition-vectors.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import { packTable, unpackTable } from './report-table-codec.ts'
 import { decodeWatermark, type WatermarkVector } from './watermark-vector.ts'
@@ -61,7 +62,7 @@ function restore(watermarks: Watermarks, stored: StoredWatermarks, log: Log): vo
   const vectors = new Map<string, Map<number, WatermarkVector>>()
   const reports = new Set([(stored.table && tableOf(stored.table)) ?? emptyTable])
   for (const { list, partition, content } of stored.entries) {
-    if (['watermark', 'doubt', 'floor', 'stated'].includes(list)) {
+    if (vectorLists.some((name) => name === list)) {
       const vector = vectorOf(content)
       if (vector !== null)
         vectors.set(list, (vectors.get(list) ?? new Map()).set(partition, vector))

@@ -3,18 +3,17 @@ import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
-import { includes, makePair, type Pair, type PairProof, PairProofs } from './pair-proofs.ts'
+import { includes, makePair, type Pair, type PairProof } from './pair-proofs.ts'
+import { PartitionVectors } from './partition-vectors.ts'
 import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
+import { type Holdup, ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
   coversVersion,
   descendsWatermark,
-  encodeWatermark,
   isAtOrBelow,
   joinWatermarks,
-  makeWatermark,
   meetWatermarks,
-  nameOfWatermark,
   noWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
@@ -45,8 +44,6 @@ export interface WatermarksOptions {
 
 export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
 
-type VectorList = 'watermark' | 'doubt' | 'floor' | 'stated'
-
 /** Values by list name and partition. */
 type Lists<T> = ReadonlyMap<string, Map<number, T>>
 
@@ -60,24 +57,8 @@ type Lists<T> = ReadonlyMap<string, Map<number, T>>
 export class Watermarks {
   readonly reports: KnownReports
   readonly #options: WatermarksOptions
-  readonly #proofs: PairProofs
-  /** Proofs that a peer may have recorded although this node never got its last answer. */
-  readonly #prepared: PairProofs
-  /** This node's proofs from before it found damage. */
-  readonly #voided: PairProofs
-  readonly #vectors = new Map<number, WatermarkVector>()
-  /** For each damaged partition, the floor that it would have without the damage. */
-  readonly #doubts = new Map<number, WatermarkVector>()
-  /** The floors of earlier ring epochs, whose proofs are gone. */
-  readonly #floors = new Map<number, WatermarkVector>()
-  /** The floors that this node has stated in a chain of proofs. */
-  readonly #stated = new Map<number, WatermarkVector>()
-  readonly #lists = {
-    watermark: this.#vectors,
-    doubt: this.#doubts,
-    floor: this.#floors,
-    stated: this.#stated
-  }
+  readonly #proofs: ReplicaProofs
+  readonly #vectors: PartitionVectors
   readonly #chain: RegionChain
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
@@ -86,39 +67,33 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
   /** The peers that each partition has been equal with since startup. */
   readonly #equalWith = new Map<number, Set<string>>()
-  /** Own and peers' vectors, least recently used first. */
-  readonly #byName = new Map<string, WatermarkVector>()
 
   constructor(options: WatermarksOptions) {
     const { onChange } = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     this.#options = options
-    this.#proofs = new PairProofs('proof', archives, onChange)
-    this.#prepared = new PairProofs('prepared', archives, onChange)
-    this.#voided = new PairProofs('kept', archives, onChange)
+    this.reports = new KnownReports(archives, () => {
+      onChange('table')
+      this.#chain.invalidate()
+      this.#concludeAlone()
+    })
+    this.#proofs = new ReplicaProofs(options, this.reports)
+    this.#vectors = new PartitionVectors(options.partitions, archives, onChange)
     this.#chain = new RegionChain({
       ...options,
       regionOf: (id) => this.#regionOf(id),
       provenWith: (peers, partition) => {
         if (peers.length === 0) return this.reports.vectorAt(this.reports.table, partition)
         const pairs = peers.map((peer) => makePair(options.selfId, peer))
-        return this.#provenBy(pairs, partition)
+        return this.#proofs.provenBy(pairs, partition)
       }
-    })
-    this.reports = new KnownReports(archives, () => {
-      onChange('table')
-      this.#chain.invalidate()
-      this.#concludeAlone()
     })
   }
 
   /** Loads the stored state. Call it before any other method. */
   restore(tables: Lists<ReportTable>, vectors: Lists<WatermarkVector>): void {
-    for (const proofs of [this.#proofs, this.#prepared, this.#voided]) proofs.restore(tables)
-    for (const [list, target] of Object.entries(this.#lists)) {
-      for (const [partition, vector] of vectors.get(list) ?? [])
-        target.set(partition, this.#intern(vector))
-    }
+    this.#proofs.restore(tables)
+    this.#vectors.restore(vectors)
   }
 
   /** Stages all changes now, so that no row staged afterwards reaches the disk without them. */
@@ -127,11 +102,11 @@ export class Watermarks {
   }
 
   vector(partition: number): WatermarkVector {
-    return this.#vectors.get(partition) ?? noWatermark
+    return this.#vectors.get('watermark', partition)
   }
 
   vectorNamed(name: string): WatermarkVector | null {
-    return this.#byName.get(name) ?? null
+    return this.#vectors.named(name)
   }
 
   atOrBelow(partition: number, dot: Dot): boolean {
@@ -148,8 +123,8 @@ export class Watermarks {
    * prepared ones included. A peer's watermark exceeds the floor only if this node has lost data.
    */
   floor(partition: number): WatermarkVector {
-    const proven = this.#provenBy(this.#ownPairs(partition), partition, this.#prepared)
-    const stated = this.#stated.get(partition) ?? noWatermark
+    const proven = this.#proofs.ownFloor(partition)
+    const stated = this.#vectors.get('stated', partition)
     return [proven, this.keptFloor(partition), stated].reduce(
       joinWatermarks,
       this.vector(partition)
@@ -158,23 +133,21 @@ export class Watermarks {
 
   /** The part of the floor that dates from before the last change of the members. */
   keptFloor(partition: number): WatermarkVector {
-    return this.#floors.get(partition) ?? noWatermark
+    return this.#vectors.get('floor', partition)
   }
 
   /** The floor that a damaged partition would have without the damage; null if it is undamaged. */
   doubt(partition: number): WatermarkVector | null {
-    return this.#doubts.get(partition) ?? null
+    return this.#isInDoubt(partition) ? this.#vectors.get('doubt', partition) : null
   }
 
   /** Records that a session is equal so far. Call it before telling the peer. */
   prepareProof(partitions: readonly number[], peer: string, table: ReportTable): void {
     const pair = makePair(this.#options.selfId, peer)
-    const changed = this.#prepared.note({ pair, table, partitions })
+    const changed = this.#proofs.prepared.note({ pair, table, partitions })
     for (const partition of changed) {
-      if (this.#doubts.has(partition)) {
-        // Peers combine proofs from before and after the damage.
-        const own = this.#ownPairs(partition)
-        this.#raiseDoubt(partition, this.#provenBy(own, partition, this.#prepared, this.#voided))
+      if (this.#isInDoubt(partition)) {
+        this.#raiseDoubt(partition, this.#proofs.ownFloorWithVoided(partition))
       }
       this.#catchUp(partition)
     }
@@ -202,8 +175,9 @@ export class Watermarks {
   /** The proofs to relay to a peer: those of the pairs that it is not part of. */
   proofsFor(peer: string, partition: number): Omit<PairProof, 'partitions'>[] {
     if (this.#chain.appliesTo(partition)) return []
-    return this.#pairs(partition)
-      .map((pair) => ({ pair, table: this.#proofs.tableOf(pair, partition) }))
+    return this.#proofs
+      .pairs(partition)
+      .map((pair) => ({ pair, table: this.#proofs.recorded.tableOf(pair, partition) }))
       .filter(({ pair, table }) => table !== emptyTable && !includes(pair, peer))
   }
 
@@ -216,9 +190,9 @@ export class Watermarks {
     if (!this.#isChained(partition) || !isConfirmed(partition)) return null
     const statement = this.#chain.statement(partition)
     // Peers may conclude a watermark from it, which must not exceed this node's floor after a restart.
-    const stated = this.#stated.get(partition) ?? noWatermark
+    const stated = this.#vectors.get('stated', partition)
     const floor = joinWatermarks(stated, leastOf(statement.gathered))
-    if (floor !== stated) this.#set('stated', partition, this.#intern(floor))
+    if (floor !== stated) this.#vectors.set('stated', partition, floor)
     const region = this.#regionOf(selfId)
     return this.#regionOf(peer) === region ? statement : about(region, statement)
   }
@@ -233,7 +207,7 @@ export class Watermarks {
   /** Whether a session with the peer could bring the watermark closer to the reports. */
   awaitsProof(peer: string, partition: number, isAllUp: boolean): boolean {
     const isOutdated = (pair: Pair) =>
-      !this.reports.isCoveredBy(this.#proofs.tableOf(pair, partition))
+      !this.reports.isCoveredBy(this.#proofs.recorded.tableOf(pair, partition))
     if (isOutdated(makePair(this.#options.selfId, peer))) return true
     return isAllUp && !this.#options.isChanging?.() && !this.#isAtReports(partition)
   }
@@ -241,20 +215,20 @@ export class Watermarks {
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
   join(partition: number, vector: WatermarkVector, table: ReportTable): void {
     const proven = this.reports.vectorAt(table, partition)
-    this.#raise(partition, meetWatermarks(this.#intern(vector), proven))
+    this.#raise(partition, meetWatermarks(this.#vectors.intern(vector), proven))
   }
 
   /** Like `join`, for the peer's floor. Without it, a new replica would be behind every watermark that its source lags. */
   joinFloor(partition: number, vector: WatermarkVector, table: ReportTable): void {
-    if (this.#doubts.has(partition)) return
-    const proven = meetWatermarks(this.#intern(vector), this.reports.vectorAt(table, partition))
-    this.#set('floor', partition, this.#intern(joinWatermarks(this.keptFloor(partition), proven)))
+    if (this.#isInDoubt(partition)) return
+    const proven = meetWatermarks(this.remember(vector), this.reports.vectorAt(table, partition))
+    this.#vectors.set('floor', partition, joinWatermarks(this.keptFloor(partition), proven))
     this.#catchUp(partition)
   }
 
   /** Makes a peer's vector available to `vectorNamed`. */
   remember(vector: WatermarkVector): WatermarkVector {
-    return this.#intern(vector)
+    return this.#vectors.intern(vector)
   }
 
   /**
@@ -263,21 +237,21 @@ export class Watermarks {
    */
   endEpoch(isKept: (partition: number) => boolean): void {
     for (let partition = 0; partition < this.#options.partitions; partition++) {
-      const floor = isKept(partition) ? this.#intern(this.floor(partition)) : noWatermark
-      this.#set('floor', partition, floor.size === 0 ? null : floor)
+      const floor = isKept(partition) ? this.floor(partition) : noWatermark
+      this.#vectors.set('floor', partition, floor.size === 0 ? null : floor)
       this.#forgetChain(partition)
       if (isKept(partition)) continue
-      this.#set('watermark', partition, null)
-      this.#set('doubt', partition, null)
+      this.#vectors.set('watermark', partition, null)
+      this.#vectors.set('doubt', partition, null)
       this.#equalWith.delete(partition)
     }
-    for (const proofs of [this.#proofs, this.#prepared, this.#voided]) proofs.dropAll()
+    this.#proofs.dropAll()
     this.flush()
   }
 
   /** Notes a peer's watermark, to detect that this node is behind. */
   hear(partition: number, vector: WatermarkVector): void {
-    const heard = this.#intern(vector)
+    const heard = this.#vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     this.#catchUp(partition)
   }
@@ -290,20 +264,14 @@ export class Watermarks {
   markDamaged(partition: number): void {
     if (this.#options.isRingProvisional?.()) this.#deferredDamage.add(partition)
     else this.#deferredDamage.delete(partition)
-    const own = this.#ownPairs(partition)
     // A sole replica has no peer that could end the doubt.
-    if (own.length === 0) return
+    if (this.#proofs.ownPairs(partition).length === 0) return
     this.#raiseDoubt(partition, this.floor(partition))
     this.#damageCount.set(partition, this.damageCount(partition) + 1)
     this.#equalWith.delete(partition)
-    for (const pair of own) {
-      for (const proofs of [this.#proofs, this.#prepared]) {
-        this.#voided.note({ pair, table: proofs.tableOf(pair, partition), partitions: [partition] })
-        proofs.drop(pair, partition)
-      }
-    }
-    this.#set('watermark', partition, null)
-    this.#set('floor', partition, null)
+    this.#proofs.voidOwn(partition)
+    this.#vectors.set('watermark', partition, null)
+    this.#vectors.set('floor', partition, null)
     this.#forgetChain(partition)
   }
 
@@ -318,7 +286,7 @@ export class Watermarks {
    */
   isBehind(partition: number): boolean {
     const ahead = this.#ahead.get(partition)
-    return ahead !== undefined && !descendsWatermark(this.doubt(partition) ?? noWatermark, ahead)
+    return ahead !== undefined && !descendsWatermark(this.#vectors.get('doubt', partition), ahead)
   }
 
   get isBehindAnywhere(): boolean {
@@ -332,18 +300,8 @@ export class Watermarks {
   }
 
   /** The pairs that keep the watermark below the reports. */
-  holdup(partition: number): Record<'pairsWithoutProof' | 'pairsNotUpToDate', readonly Pair[]> {
-    const reported = this.reports.vectorAt(this.reports.table, partition)
-    const { unproven = [], outdated = [] } = Object.groupBy(
-      this.#awaitedPairs(partition),
-      (pair) => {
-        if (this.#proofs.tableOf(pair, partition) === emptyTable) return 'unproven'
-        return descendsWatermark(this.#provenBy([pair], partition), reported)
-          ? 'current'
-          : 'outdated'
-      }
-    )
-    return { pairsWithoutProof: unproven, pairsNotUpToDate: outdated }
+  holdup(partition: number): Holdup {
+    return this.#proofs.holdupAmong(this.#awaitedPairs(partition), partition)
   }
 
   /** The members that have never reported. Their writes cannot be proven. */
@@ -362,8 +320,8 @@ export class Watermarks {
 
   /** A chain has no fixed pairs, so this node's own stand for it. */
   #awaitedPairs(partition: number): Pair[] {
-    if (!this.#chain.appliesTo(partition)) return this.#pairs(partition)
-    return this.#isAtReports(partition) ? [] : this.#ownPairs(partition)
+    if (!this.#chain.appliesTo(partition)) return this.#proofs.pairs(partition)
+    return this.#isAtReports(partition) ? [] : this.#proofs.ownPairs(partition)
   }
 
   #isAtReports(partition: number): boolean {
@@ -373,13 +331,13 @@ export class Watermarks {
 
   #isChained(partition: number): boolean {
     const { isChanging, isRingProvisional } = this.#options
-    if (isChanging?.() || isRingProvisional?.() || this.#doubts.has(partition)) return false
+    if (isChanging?.() || isRingProvisional?.() || this.#isInDoubt(partition)) return false
     return this.#chain.appliesTo(partition) && this.#isReplica(partition)
   }
 
   #forgetChain(partition: number): void {
     this.#chain.forget(partition)
-    this.#set('stated', partition, null)
+    this.#vectors.set('stated', partition, null)
   }
 
   #regionOf(id: string): string {
@@ -388,13 +346,13 @@ export class Watermarks {
 
   #note({ pair, table, partitions }: PairProof): void {
     const existing = partitions.filter((partition) => partition < this.#options.partitions)
-    const changed = this.#proofs.note({ pair, table, partitions: existing })
+    const changed = this.#proofs.recorded.note({ pair, table, partitions: existing })
     if (changed.length > 0) this.reports.learn(table)
     for (const partition of changed) {
       this.#chain.invalidate(partition)
       if (!this.#isReplica(partition)) continue
-      const pairs = this.#chain.appliesTo(partition) ? [] : this.#pairs(partition)
-      this.#raise(partition, this.#provenBy(pairs, partition))
+      const pairs = this.#chain.appliesTo(partition) ? [] : this.#proofs.pairs(partition)
+      this.#raise(partition, this.#proofs.provenBy(pairs, partition))
     }
   }
 
@@ -412,32 +370,20 @@ export class Watermarks {
   }
 
   #raise(partition: number, proven: WatermarkVector): void {
-    if (this.#doubts.has(partition)) this.#endDoubtIfProven(partition)
+    if (this.#isInDoubt(partition) && this.#proofs.dropVoidedIfRenewed(partition)) {
+      this.#vectors.set('doubt', partition, null)
+    }
     const before = this.vector(partition)
-    if (this.#doubts.has(partition)) this.#raiseDoubt(partition, proven)
+    if (this.#isInDoubt(partition)) this.#raiseDoubt(partition, proven)
     else if (!descendsWatermark(before, proven)) {
-      this.#set('watermark', partition, this.#intern(joinWatermarks(before, proven)))
+      this.#vectors.set('watermark', partition, joinWatermarks(before, proven))
     }
     this.#catchUp(partition)
   }
 
   #raiseDoubt(partition: number, proven: WatermarkVector): void {
-    this.#set('doubt', partition, joinWatermarks(this.doubt(partition) ?? noWatermark, proven))
-  }
-
-  #endDoubtIfProven(partition: number): void {
-    const own = this.#ownPairs(partition)
-    if (own.some((pair) => this.#proofs.tableOf(pair, partition) === emptyTable)) return
-    this.#set('doubt', partition, null)
-    for (const pair of own) this.#voided.drop(pair, partition)
-  }
-
-  #set(list: VectorList, partition: number, vector: WatermarkVector | null): void {
-    const vectors = this.#lists[list]
-    if (vector === (vectors.get(partition) ?? null)) return
-    if (vector === null) vectors.delete(partition)
-    else vectors.set(partition, vector)
-    this.#options.onChange({ list, partition, content: vector && encodeWatermark(vector) })
+    const before = this.#vectors.get('doubt', partition)
+    this.#vectors.set('doubt', partition, joinWatermarks(before, proven))
   }
 
   #catchUp(partition: number): void {
@@ -450,49 +396,11 @@ export class Watermarks {
     if (isCaughtUp) this.#ahead.delete(partition)
   }
 
-  /** The minimum that the pairs have proven, counting the proofs in `others` too. */
-  #provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
-    if (this.#options.isChanging?.()) return noWatermark
-    const vectors = pairs.map((pair) =>
-      [this.#proofs, ...others]
-        .map((proofs) => this.reports.vectorAt(proofs.tableOf(pair, partition), partition))
-        .reduce(joinWatermarks)
-    )
-    return vectors.length === 0 ? noWatermark : vectors.reduce(meetWatermarks)
-  }
-
-  /** Returns the shared instance of a vector, bound to this node's archives. */
-  #intern(vector: WatermarkVector): WatermarkVector {
-    if (vector.size === 0) return noWatermark
-    const name = nameOfWatermark(vector)
-    const known = this.#byName.get(name) ?? makeWatermark(vector, this.reports.archives)
-    this.#byName.delete(name)
-    this.#byName.set(name, known)
-    // Each partition may have two own vectors and those of two peers.
-    if (this.#byName.size > 4 * this.#options.partitions + 2 * evictedAtOnce) {
-      const own = new Set([
-        ...this.#vectors.values(),
-        ...this.#floors.values(),
-        ...this.#stated.values()
-      ])
-      const unused = [...this.#byName].filter(([, other]) => !own.has(other))
-      for (const [oldest] of unused.slice(0, evictedAtOnce)) this.#byName.delete(oldest)
-    }
-    return known
-  }
-
-  #pairs(partition: number): Pair[] {
-    const replicas = this.#options.replicasOf(partition)
-    return replicas.flatMap((one, i) => replicas.slice(i + 1).map((other) => makePair(one, other)))
-  }
-
-  #ownPairs(partition: number): Pair[] {
-    return this.#pairs(partition).filter((pair) => includes(pair, this.#options.selfId))
+  #isInDoubt(partition: number): boolean {
+    return this.#vectors.has('doubt', partition)
   }
 
   #isReplica(partition: number): boolean {
     return this.#options.replicasOf(partition).includes(this.#options.selfId)
   }
 }
-
-const evictedAtOnce = 64

@@ -282,8 +282,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: 'const changed = this.#prepared.note({ pair, table, partitions })',
-        replace: 'const changed = this.#prepared.note({ pair, table, partitions: [] })'
+        find: 'const changed = this.#proofs.prepared.note({ pair, table, partitions })',
+        replace: 'const changed = this.#proofs.prepared.note({ pair, table, partitions: [] })'
       }
     ]
   },

@@ -60,7 +60,7 @@ export const restMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: "if (floor !== stated) this.#set('stated', partition, this.#intern(floor))",
+        find: "if (floor !== stated) this.#vectors.set('stated', partition, floor)",
         replace: ''
       }
     ]

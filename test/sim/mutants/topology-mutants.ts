@@ -161,7 +161,7 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: 'for (const proofs of [this.#proofs, this.#prepared, this.#voided]) proofs.dropAll()',
+        find: 'this.#proofs.dropAll()',
         replace: ''
       }
     ]
@@ -350,8 +350,8 @@ export const topologyMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
-        find: "this.#set('floor', partition, floor.size === 0 ? null : floor)",
-        replace: "this.#set('floor', partition, null)"
+        find: "this.#vectors.set('floor', partition, floor.size === 0 ? null : floor)",
+        replace: "this.#vectors.set('floor', partition, null)"
       }
     ]
   },

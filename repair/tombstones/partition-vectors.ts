@@ -1,0 +1,93 @@
+import type { ListChange } from '../../storage/rows/watermark-store.ts'
+import type { IncarnationArchives } from './incarnation-archives.ts'
+import {
+  encodeWatermark,
+  makeWatermark,
+  nameOfWatermark,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
+
+/**
+ * The vectors that a node stores for a partition.
+ *
+ * - `watermark`: the writes that have reached all replicas.
+ * - `doubt`: the floor that a damaged partition would have without the damage.
+ * - `floor`: the floor of earlier ring epochs, whose proofs are gone.
+ * - `stated`: the floor that this node has stated in a chain of proofs.
+ */
+export const vectorLists = ['watermark', 'doubt', 'floor', 'stated'] as const
+type VectorList = (typeof vectorLists)[number]
+
+const evictedAtOnce = 64
+
+/** Holds the stored vectors of each partition, and finds them and those of peers by name. */
+export class PartitionVectors {
+  readonly #partitions: number
+  readonly #archives: IncarnationArchives
+  readonly #save: (change: ListChange) => void
+  readonly #lists: Record<VectorList, Map<number, WatermarkVector>> = {
+    watermark: new Map(),
+    doubt: new Map(),
+    floor: new Map(),
+    stated: new Map()
+  }
+  /** Own and peers' vectors, least recently used first. */
+  readonly #byName = new Map<string, WatermarkVector>()
+
+  constructor(
+    partitions: number,
+    archives: IncarnationArchives,
+    save: (change: ListChange) => void
+  ) {
+    this.#partitions = partitions
+    this.#archives = archives
+    this.#save = save
+  }
+
+  restore(stored: ReadonlyMap<string, Map<number, WatermarkVector>>): void {
+    for (const list of vectorLists) {
+      for (const [partition, vector] of stored.get(list) ?? [])
+        this.#lists[list].set(partition, this.intern(vector))
+    }
+  }
+
+  has(list: VectorList, partition: number): boolean {
+    return this.#lists[list].has(partition)
+  }
+
+  get(list: VectorList, partition: number): WatermarkVector {
+    return this.#lists[list].get(partition) ?? noWatermark
+  }
+
+  /** Null removes the partition from the list. */
+  set(list: VectorList, partition: number, next: WatermarkVector | null): void {
+    const vector = next && this.intern(next)
+    const vectors = this.#lists[list]
+    if (vector === (vectors.get(partition) ?? null)) return
+    if (vector === null) vectors.delete(partition)
+    else vectors.set(partition, vector)
+    this.#save({ list, partition, content: vector && encodeWatermark(vector) })
+  }
+
+  named(name: string): WatermarkVector | null {
+    return this.#byName.get(name) ?? null
+  }
+
+  /** Returns the shared instance of a vector, bound to this node's archives. */
+  intern(vector: WatermarkVector): WatermarkVector {
+    if (vector.size === 0) return noWatermark
+    const name = nameOfWatermark(vector)
+    const known = this.#byName.get(name) ?? makeWatermark(vector, this.#archives)
+    this.#byName.delete(name)
+    this.#byName.set(name, known)
+    // Each partition may have two own vectors and those of two peers.
+    if (this.#byName.size > 4 * this.#partitions + 2 * evictedAtOnce) {
+      const { watermark, floor, stated } = this.#lists
+      const own = new Set([...watermark.values(), ...floor.values(), ...stated.values()])
+      const unused = [...this.#byName].filter(([, other]) => !own.has(other))
+      for (const [oldest] of unused.slice(0, evictedAtOnce)) this.#byName.delete(oldest)
+    }
+    return known
+  }
+}

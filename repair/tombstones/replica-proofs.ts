@@ -1,0 +1,107 @@
+import type { ListChange } from '../../storage/rows/watermark-store.ts'
+import type { KnownReports } from './known-reports.ts'
+import { includes, makePair, type Pair, PairProofs } from './pair-proofs.ts'
+import { emptyTable, type ReportTable } from './report-table.ts'
+import {
+  descendsWatermark,
+  joinWatermarks,
+  meetWatermarks,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
+
+interface ReplicaProofsOptions {
+  readonly selfId: string
+  readonly replicasOf: (partition: number) => readonly string[]
+  /** See `WatermarksOptions`. */
+  readonly isChanging?: () => boolean
+  readonly onChange: (change: ListChange) => void
+}
+
+export type Holdup = Record<'pairsWithoutProof' | 'pairsNotUpToDate', readonly Pair[]>
+
+/** The proofs between the replicas of each partition, and the counters that they add up to. */
+export class ReplicaProofs {
+  /** Proofs of sessions that ended equal. */
+  readonly recorded: PairProofs
+  /** Proofs that a peer may have recorded although this node never got its last answer. */
+  readonly prepared: PairProofs
+  /** This node's proofs from before it found damage. */
+  readonly #voided: PairProofs
+  readonly #options: ReplicaProofsOptions
+  readonly #reports: KnownReports
+
+  constructor(options: ReplicaProofsOptions, reports: KnownReports) {
+    this.#options = options
+    this.#reports = reports
+    this.recorded = new PairProofs('proof', reports.archives, options.onChange)
+    this.prepared = new PairProofs('prepared', reports.archives, options.onChange)
+    this.#voided = new PairProofs('kept', reports.archives, options.onChange)
+  }
+
+  restore(tables: ReadonlyMap<string, Map<number, ReportTable>>): void {
+    for (const proofs of [this.recorded, this.prepared, this.#voided]) proofs.restore(tables)
+  }
+
+  dropAll(): void {
+    for (const proofs of [this.recorded, this.prepared, this.#voided]) proofs.dropAll()
+  }
+
+  pairs(partition: number): Pair[] {
+    const replicas = this.#options.replicasOf(partition)
+    return replicas.flatMap((one, i) => replicas.slice(i + 1).map((other) => makePair(one, other)))
+  }
+
+  ownPairs(partition: number): Pair[] {
+    return this.pairs(partition).filter((pair) => includes(pair, this.#options.selfId))
+  }
+
+  /** The minimum that the pairs have proven, counting the proofs in `others` too. */
+  provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
+    if (this.#options.isChanging?.()) return noWatermark
+    const vectors = pairs.map((pair) =>
+      [this.recorded, ...others]
+        .map((proofs) => this.#reports.vectorAt(proofs.tableOf(pair, partition), partition))
+        .reduce(joinWatermarks)
+    )
+    return vectors.length === 0 ? noWatermark : vectors.reduce(meetWatermarks)
+  }
+
+  /** What this node has proven with all its peers, prepared proofs included. */
+  ownFloor(partition: number): WatermarkVector {
+    return this.provenBy(this.ownPairs(partition), partition, this.prepared)
+  }
+
+  /** Like `ownFloor`, as the peers see it: they combine proofs from before and after the damage. */
+  ownFloorWithVoided(partition: number): WatermarkVector {
+    return this.provenBy(this.ownPairs(partition), partition, this.prepared, this.#voided)
+  }
+
+  /** Sets this node's proofs aside, because the partition is damaged. */
+  voidOwn(partition: number): void {
+    for (const pair of this.ownPairs(partition)) {
+      for (const proofs of [this.recorded, this.prepared]) {
+        this.#voided.note({ pair, table: proofs.tableOf(pair, partition), partitions: [partition] })
+        proofs.drop(pair, partition)
+      }
+    }
+  }
+
+  /** Drops the voided proofs if all have been renewed, and returns whether they have. */
+  dropVoidedIfRenewed(partition: number): boolean {
+    const own = this.ownPairs(partition)
+    if (own.some((pair) => this.recorded.tableOf(pair, partition) === emptyTable)) return false
+    for (const pair of own) this.#voided.drop(pair, partition)
+    return true
+  }
+
+  /** Those of the pairs that have not proven all that is reported. */
+  holdupAmong(pairs: readonly Pair[], partition: number): Holdup {
+    const reported = this.#reports.vectorAt(this.#reports.table, partition)
+    const { unproven = [], outdated = [] } = Object.groupBy(pairs, (pair) => {
+      if (this.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
+      return descendsWatermark(this.provenBy([pair], partition), reported) ? 'current' : 'outdated'
+    })
+    return { pairsWithoutProof: unproven, pairsNotUpToDate: outdated }
+  }
+}
