@@ -1,7 +1,7 @@
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/trees/leaf-sums.ts'
-import type { Manifest } from '../format/manifest.ts'
+import { bytesOfPacks, type Manifest } from '../format/manifest.ts'
 import {
   type Archive,
   numberOf,
@@ -14,9 +14,9 @@ import type { Job } from '../job.ts'
 
 /** A pack with a smaller share of current rows is not used again, so that retention can free it. */
 const liveShareMin = 0.5
-/** Each run leaves a last pack that is not full. Beyond this many small ones, their leaves are stored again. */
-const smallPacksMax = 32
-const smallPackBytes = 2 * 1024 * 1024
+/** Beyond this many runs that each added little, the leaves in their packs are stored again. */
+const smallRunsMax = 32
+const smallRunBytes = 2 * 1024 * 1024
 
 /** For each leaf, the latest copy in the target, and whether it belongs to the backup that is being written. */
 export class StoredLeaves {
@@ -56,9 +56,9 @@ export class StoredLeaves {
       }
     }
     const packs = previous?.packs ?? []
-    const dropsSmall = packs.filter(({ bytes }) => bytes < smallPackBytes).length > smallPacksMax
+    const dropped = fragmentsAmong(packs)
     for (const [position, pack] of packs.entries()) {
-      const index = dropsSmall && pack.bytes < smallPackBytes ? null : await read(pack)
+      const index = dropped.has(pack) ? null : await read(pack)
       const isLive = (leaf: number) => previous?.packOfLeaf[leaf] === position + 1
       if (index !== null && liveShare(index, isLive) >= liveShareMin)
         this.#learn(pack, index, isLive)
@@ -112,6 +112,13 @@ export class StoredLeaves {
       this.#sums.set(at, sums, position)
     })
   }
+}
+
+/** Counts runs and not packs. A slow run writes only small packs, and would have to send everything each time. */
+function fragmentsAmong(packs: readonly PackFile[]): Set<PackFile> {
+  const runs = [...Map.groupBy(packs, ({ name }) => numberOf(name)).values()]
+  const small = runs.filter((run) => bytesOfPacks(run) < smallRunBytes)
+  return new Set(small.length > smallRunsMax ? small.flat() : [])
 }
 
 function visitLeaves(
