@@ -59,7 +59,7 @@ export class Job {
       this.#state = this.signal.aborted ? 'cancelled' : 'failed'
       this.reason = messageOf(this.signal.aborted ? this.signal.reason : thrown)
       if (this.#phase === 'restoring') {
-        this.reason += `; the restore is incomplete (${this.counts.restored} of ${this.counts.keys} keys were written), and can be run again`
+        this.reason += `; the restore is incomplete (${this.counts.restored} of ${this.counts.keys} keys were written), and can be run again with --backup ${this.backup}`
       }
     }
     this.#finishedMs = Date.now()

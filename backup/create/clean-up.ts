@@ -1,9 +1,10 @@
 import { shareClusterId } from '../../ring/cluster-identity.ts'
-import type { Catalog, Summary } from '../format/manifest.ts'
+import { badPacksOf, type Catalog, type Summary } from '../format/manifest.ts'
 import { numberOf, packNamePattern } from '../format/pack.ts'
 import type { Job } from '../job.ts'
 import { partialSuffix } from '../target/directory.ts'
 import type { TargetLock } from '../target/lock.ts'
+import { pinDays, readPins } from '../target/pins.ts'
 import type { FilePath, Target } from '../target/target.ts'
 import { notKept } from './keep-rule.ts'
 
@@ -27,7 +28,7 @@ export async function cleanUp(
 ): Promise<Catalog> {
   const { target, lock, job, cluster, keep } = options
   const own = backups.filter((backup) => isSameCluster(backup.cluster, cluster))
-  const expired = keep === null ? [] : notKept(own, keep)
+  const expired = keep === null ? [] : await expiredAmong(options, own, keep)
   const kept = backups.filter((backup) => !expired.includes(backup))
   const unused = await unusedFiles(target, { backups: kept, unreadable })
   if (expired.length + unused.length > 0) await lock.confirm()
@@ -40,6 +41,21 @@ export async function cleanUp(
     await target.remove(path)
   }
   return { backups: kept, unreadable }
+}
+
+/** A backup that is known to be damaged does not take the place of an intact one. */
+async function expiredAmong({ target, job }: CleanUp, own: readonly Summary[], keep: string) {
+  const [files, damaged] = [await target.list('packs'), await target.list('damaged')]
+  const intact = own.filter((backup) => badPacksOf(backup, files, damaged).length === 0)
+  const spare = notKept(intact, keep)
+  const expired = notKept(own, keep).filter((one) => spare.includes(one) || !intact.includes(one))
+  const pinned = new Set((await readPins(target)).map(({ backup }) => backup))
+  for (const { id } of expired.filter(({ id }) => pinned.has(id))) {
+    job.note(
+      `backup ${id} is kept for up to ${pinDays} days, because a restore of it is unfinished`
+    )
+  }
+  return expired.filter(({ id }) => !pinned.has(id))
 }
 
 /**

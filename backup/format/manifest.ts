@@ -123,6 +123,17 @@ export function bytesOfPacks(packs: readonly { readonly bytes: number }[]): numb
   return packs.reduce((sum, { bytes }) => sum + bytes, 0)
 }
 
+/** Names the packs that are missing or marked as damaged, given the listings of `packs` and `damaged`. */
+export function badPacksOf(
+  { packs }: Pick<Summary, 'packs'>,
+  files: ReadonlyMap<string, number>,
+  damaged: ReadonlyMap<string, number>
+): string[] {
+  return packs
+    .filter(({ name, bytes }) => files.get(name) !== bytes || damaged.has(name))
+    .map(({ name }) => name)
+}
+
 function decodeManifest(content: Buffer): Omit<Manifest, 'id'> {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())

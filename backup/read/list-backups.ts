@@ -1,4 +1,4 @@
-import { bytesOfPacks, readCatalog } from '../format/manifest.ts'
+import { badPacksOf, bytesOfPacks, readCatalog } from '../format/manifest.ts'
 import type { Archive } from '../format/pack.ts'
 
 /** Describes the backups of a target, oldest first. It reads no pack, but finds the missing ones. */
@@ -19,9 +19,7 @@ export async function listBackups(archive: Archive) {
       rows,
       bytes: bytesOfPacks(packs),
       addedBytes,
-      badPacks: packs
-        .filter(({ name, bytes }) => files.get(name) !== bytes || damaged.has(name))
-        .map(({ name }) => name)
+      badPacks: badPacksOf({ packs }, files, damaged)
     })),
     problems: unreadable.map(({ problem }) => problem)
   }

@@ -6,6 +6,7 @@ import { isLive, type Versions } from '../../storage/versions/version.ts'
 import { isSameCluster } from '../create/clean-up.ts'
 import { type Manifest, readCatalog, type Summary } from '../format/manifest.ts'
 import { forEachAtOnce } from '../job.ts'
+import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
 import {
   type BackedUpKey,
@@ -77,7 +78,7 @@ export class Restore {
 
   /** Reads the whole backup first, so that damage is found before anything is written. Errors: `backup_failed`. */
   async run(): Promise<void> {
-    const { job } = this.#options
+    const { archive, job } = this.#options
     const { dryRun = false, ifAbsent = false } = this.#request
     job.enter('checking')
     const manifest = await this.#choose()
@@ -96,7 +97,12 @@ export class Restore {
     }
     if (job.counts.keys === 0)
       job.note('no key matches; if they were deleted, choose an earlier --backup')
-    if (!dryRun) job.enter('restoring')
+    const pin = { backup: manifest.id, clusterId: this.#destination.cluster().ids[0] ?? '' }
+    if (!dryRun) {
+      // The target may be read-only.
+      await writePin(archive.target, pin).catch(() => {})
+      job.enter('restoring')
+    }
     for (const name of bucket === undefined ? buckets : [bucket])
       await this.#restoreBucket(manifest, name)
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
@@ -106,6 +112,8 @@ export class Restore {
     }
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
+    const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
+    if (!dryRun) await removePins(archive.target, isOver).catch(() => {})
   }
 
   async #choose(): Promise<Manifest> {
@@ -114,12 +122,23 @@ export class Restore {
     const manifest = await openBackup(archive, ids.at(-1) ?? '')
     const isOwn = ({ cluster }: Summary) => isSameCluster(cluster, this.#destination.cluster())
     if (this.#request.backup !== undefined || !isOwn(manifest)) return manifest
-    // The schedule of a replacement cluster may have backed up what an interrupted restore had written so far.
+    // The schedule may have backed up what an interrupted restore had written so far.
+    const pins = await readPins(archive.target)
+    const unfinished = pins.find((pin) => this.#isOwn(pin) && pin.backup !== manifest.id)
+    if (unfinished !== undefined) {
+      throw backupFailed(
+        `a restore of an earlier backup is unfinished; choose with --backup ${unfinished.backup} or --backup ${manifest.id}`
+      )
+    }
     const foreign = (await readCatalog(archive)).backups.findLast((backup) => !isOwn(backup))
     if (foreign === undefined) return manifest
     throw backupFailed(
       `the target holds backups of this cluster and of another one; choose with --backup ${manifest.id} or --backup ${foreign.id}`
     )
+  }
+
+  #isOwn({ clusterId }: Pin): boolean {
+    return this.#destination.cluster().ids.includes(clusterId)
   }
 
   #checkIntact(manifest: Manifest, { problems, rows }: BackupReader): void {

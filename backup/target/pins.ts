@@ -1,0 +1,44 @@
+/**
+ * A pin is an empty file that keeps a backup from retention while a restore of it is unfinished. Without it:
+ *
+ * 1. A restore has written half of the keys, and is slow or interrupted.
+ * 2. The schedule backs up that half, and retention deletes the only backup with the other half.
+ */
+import type { Target } from './target.ts'
+
+/** The pin of a restore that is never completed expires. */
+export const pinDays = 7
+const pinMs = pinDays * 86_400_000
+/** backup + cluster + time. */
+const namePattern = /^restore\.(\d{6,12}-\w+)\.(\w*)\.(\d+)$/
+
+export interface Pin {
+  readonly backup: string
+  /** The cluster that the restore writes to. */
+  readonly clusterId: string
+}
+
+/** Errors, also of the other functions: `backup_failed`. */
+export function writePin(target: Target, { backup, clusterId }: Pin): Promise<void> {
+  return target.write(`locks/restore.${backup}.${clusterId}.${Date.now()}`, [])
+}
+
+/** Returns the pins that have not expired. */
+export async function readPins(target: Target): Promise<Pin[]> {
+  return (await allPins(target)).filter(({ isExpired }) => !isExpired)
+}
+
+/** Deletes these pins, and the expired ones. */
+export async function removePins(target: Target, isOver: (pin: Pin) => boolean): Promise<void> {
+  for (const pin of await allPins(target)) {
+    if (pin.isExpired || isOver(pin)) await target.remove(`locks/${pin.name}`)
+  }
+}
+
+async function allPins(target: Target) {
+  return [...(await target.list('locks')).keys()].flatMap((name) => {
+    const [, backup, clusterId = '', timeMs] = namePattern.exec(name) ?? []
+    const isExpired = Date.now() - Number(timeMs) > pinMs
+    return backup === undefined ? [] : [{ name, backup, clusterId, isExpired }]
+  })
+}

@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import { create, filesIn, finish, runUntil, succeed, temporaryTarget } from './backed-up-cluster.ts'
+
+test('a damaged backup does not take the place of an intact one', async (t) => {
+  const [cluster, target] = [await OperatedCluster.start({ keys: 5 }), temporaryTarget(t)]
+  const { backup: intact } = await create(cluster, { target })
+  await create(cluster, { target, full: true })
+  await rm(join(target, 'packs', (await filesIn(target, 'packs')).at(-1) ?? ''))
+  await cluster.kill('n2', 'n3')
+  const job = cluster.node('n1').backup.jobs.create({ target, keep: '1' })
+  await runUntil(cluster, () => job.status().phase === 'copying')
+  job.cancel('enough')
+  assert.deepEqual((await finish(cluster, job)).removed, [])
+  await cluster.startNodes('n2', 'n3')
+  assert.ok((await create(cluster, { target, keep: '2' })).removed.every((id) => id !== intact))
+  assert.equal((await create(cluster, { target, keep: '1' })).removed.length, 3)
+})
+
+test('retention keeps a backup until its restore is complete', async (t) => {
+  const [cluster, target] = [await OperatedCluster.start({ keys: 60 }), temporaryTarget(t)]
+  const { jobs } = cluster.node('n1').backup
+  const backup = (await create(cluster, { target })).backup ?? ''
+  const interrupted = jobs.restore({ target, maxBytesPerSecond: 1024 })
+  await runUntil(cluster, () => interrupted.counts.restored > 0)
+  interrupted.cancel('enough')
+  const { reason } = await finish(cluster, interrupted)
+  const { removed, notes } = await create(cluster, { target, keep: '1', full: true })
+  assert.deepEqual(removed, [])
+  assert.match(notes.join(), new RegExp(`backup ${backup} is kept`))
+  // The newest backup is now one of a half-restored cluster.
+  assert.match(reason ?? '', new RegExp(`run again with --backup ${backup}`))
+  assert.match((await finish(cluster, jobs.restore({ target }))).reason ?? '', /choose with/)
+  assert.equal((await succeed(cluster, jobs.restore({ target, backup }))).restored, 60)
+  assert.ok((await create(cluster, { target, keep: '1' })).removed.includes(backup))
+  assert.deepEqual(await filesIn(target, 'locks'), [])
+})
+
+test('the many small packs of a slow backup are used again', async (t) => {
+  const cluster = await OperatedCluster.start({ keys: 150, partitions: 64 })
+  const target = temporaryTarget(t)
+  const { jobs } = cluster.node('n1').backup
+  // Each pack is due as soon as it has a block.
+  const now = performance.now.bind(performance)
+  let skippedMs = 0
+  const clock = t.mock.method(performance, 'now', () => now() + (skippedMs += 11_000))
+  await succeed(cluster, jobs.create({ target }))
+  clock.mock.restore()
+  assert.ok((await filesIn(target, 'packs')).length > 32)
+  assert.equal((await create(cluster, { target })).rowsSent, 0)
+})
