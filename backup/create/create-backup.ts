@@ -76,6 +76,8 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   const description = source.describe()
   const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
   const backupNumber = Math.max(0, ...ids) + 1
+  // Not the job's start: a stalled run that began in the same second would overwrite this manifest, and then delete it.
+  const id = backupId(backupNumber, Date.now())
   const stored = new StoredLeaves(partitions)
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
   const beforeWrite = () => lock.confirm()
@@ -99,7 +101,6 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   )
   job.counts.rows = content.rows
   const times = { startedMs: job.startedMs, finishedMs: Date.now() }
-  const id = backupId(backupNumber, job.startedMs)
   return { format: 1, id, ...description, ...times, partitions, addedBytes, ...content }
 }
 

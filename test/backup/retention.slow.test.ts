@@ -2,6 +2,10 @@ import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { backupId } from '../../backup/format/manifest.ts'
+import { DirectoryTarget } from '../../backup/target/directory.ts'
+import { TargetLock } from '../../backup/target/lock.ts'
 import { OperatedCluster } from '../server/topology/operated-cluster.ts'
 import { create, filesIn, finish, runUntil, succeed, temporaryTarget } from './backed-up-cluster.ts'
 
@@ -45,10 +49,21 @@ test('the many small packs of a slow backup are used again', async (t) => {
   const { jobs } = cluster.node('n1').backup
   // Each pack is due as soon as it has a block.
   const now = performance.now.bind(performance)
-  let skippedMs = 0
-  const clock = t.mock.method(performance, 'now', () => now() + (skippedMs += 11_000))
+  let calls = 0
+  const clock = t.mock.method(performance, 'now', () => now() + 11_000 * calls++)
   await succeed(cluster, jobs.create({ target }))
   clock.mock.restore()
   assert.ok((await filesIn(target, 'packs')).length > 32)
   assert.equal((await create(cluster, { target })).rowsSent, 0)
+})
+
+test('a run that has waited for the lock does not get the id of the holder', async (t) => {
+  const [cluster, target] = [await OperatedCluster.start({ keys: 1 }), temporaryTarget(t)]
+  const holder = { clusterId: '', nodeId: 'other', signal: t.signal, onWait: () => {} }
+  const job = await TargetLock.hold(new DirectoryTarget(target), holder, async () => {
+    const waiting = cluster.node('n1').backup.jobs.create({ target })
+    await sleep(1100)
+    return waiting
+  })
+  assert.notEqual((await succeed(cluster, job)).backup, backupId(1, job.startedMs))
 })
