@@ -58,11 +58,16 @@ export class Job {
     } catch (thrown) {
       this.#state = this.signal.aborted ? 'cancelled' : 'failed'
       this.reason = messageOf(this.signal.aborted ? this.signal.reason : thrown)
-      if (this.#phase === 'restoring') {
-        this.reason += `; the restore is incomplete (${this.counts.restored} of ${this.counts.keys} keys were written), and can be run again with --backup ${this.backup}`
-      }
+      if (this.#phase === 'restoring') this.reason += `; ${this.#restoredSoFar}`
     }
     this.#finishedMs = Date.now()
+  }
+
+  get #restoredSoFar(): string {
+    const { keys, restored, skipped, failed } = this.counts
+    if (this.#state === 'failed' && keys > 0 && restored + skipped + failed === keys)
+      return `the other ${restored + skipped} keys are done`
+    return `the restore is incomplete (${restored} of ${keys} keys were written), and can be run again with --backup ${this.backup}`
   }
 
   cancel(reason: string): void {

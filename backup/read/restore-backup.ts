@@ -40,7 +40,7 @@ export interface Destination {
   setProperties(bucket: string, properties: BucketProperties | null): Promise<void>
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
-  set(key: BackedUpKey, ifAbsent: boolean): Promise<boolean>
+  set(key: BackedUpKey, ifAbsent: boolean, r?: 'all'): Promise<boolean>
   /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
   yieldToClients(bytes: number, signal: AbortSignal): Promise<void>
 }
@@ -69,6 +69,8 @@ export class Restore {
   readonly #options: ReadOptions
   readonly #destination: Destination
   readonly #request: RestoreRequest
+  /** Whether an earlier restore into this cluster is unfinished. */
+  #isRepeat = false
 
   constructor(options: ReadOptions, destination: Destination, request: RestoreRequest) {
     this.#options = options
@@ -99,6 +101,7 @@ export class Restore {
       job.note('no key matches; if they were deleted, choose an earlier --backup')
     const pin = { backup: manifest.id, clusterId: this.#destination.cluster().ids[0] ?? '' }
     if (!dryRun) {
+      this.#isRepeat = (await readPins(archive.target)).some((other) => this.#isOwn(other))
       // The target may be read-only.
       await writePin(archive.target, pin).catch(() => {})
       job.enter('restoring')
@@ -199,7 +202,7 @@ export class Restore {
         await destination.yieldToClients(bytes, job.signal)
         try {
           const isNew = await this.#retry(async () =>
-            dryRun ? !(await destination.has(key)) : destination.set(key, ifAbsent)
+            dryRun ? !(await destination.has(key)) : this.#set(key, ifAbsent)
           )
           job.counts[isNew ? 'restored' : 'skipped']++
         } catch (thrown) {
@@ -209,6 +212,12 @@ export class Restore {
         }
       }
     )
+  }
+
+  /** A node that was killed may be the only one with a version of the earlier run. Unless read, it becomes a sibling. */
+  #set(key: BackedUpKey, ifAbsent: boolean): Promise<boolean> {
+    const set = (r?: 'all') => this.#destination.set(key, ifAbsent, r)
+    return this.#isRepeat ? set('all').catch(() => set()) : set()
   }
 
   async #retry<T>(work: () => Promise<T>): Promise<T> {

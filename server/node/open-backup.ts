@@ -142,12 +142,12 @@ function destinationOf(node: Parts): Destination {
       await changeBucket(node, bucket, properties)
     },
     has: async ({ bucket, key }) => (await data.get(bucket, key, {})).state === 'found',
-    async set({ bucket, key, versions }, ifAbsent) {
+    async set({ bucket, key, versions }, ifAbsent, r) {
       const siblings = versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
         return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
       })
       const ifPresent = ifAbsent ? 'keep' : 'replace'
-      return (await data.set(bucket, key, { siblings, ifPresent })).outcome === 'written'
+      return (await data.set(bucket, key, { siblings, ifPresent, r })).outcome === 'written'
     },
     yieldToClients: (bytes, signal) =>
       node.repair.governor.budget.take(bytes, selfId, () => !signal.aborted)

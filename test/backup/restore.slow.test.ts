@@ -160,7 +160,7 @@ test('any damage is named before a key is written, and the next backup is intact
   }
   const partial = await finish(cluster, restore(cluster, { target: copy, skipDamaged: true }))
   assert.ok(partial.state === 'failed' && partial.restored > 30, JSON.stringify(partial))
-  assert.match(partial.reason ?? '', /\d+ of \d+ rows cannot be read/)
+  assert.match(partial.reason ?? '', /\d+ of \d+ rows cannot be read; the other \d+ keys are done$/)
   const { backup } = await create(source, { target: copy })
   await succeed(cluster, verifyHere({ target: copy, backup: backup ?? '' }))
   assert.match(
@@ -183,4 +183,22 @@ test('a forged manifest cannot name other files, or leaves that do not exist', a
     await writeManifest(archive, Object.assign({ ...manifest }, forgery))
     assert.match((await finish(source, verifyHere({ target: copy }))).problems.join(), problem)
   }
+})
+
+test('a repeated restore supersedes what reached only one replica', async (t) => {
+  const settings = ['repair.enabled=false', 'readRepair.mode=off', 'hints.enabled=false']
+  const cluster = await OperatedCluster.start({ seed: 3, keys: 1, settings })
+  const copy = temporaryTarget(t)
+  await cp(target, copy, { recursive: true })
+  const request = { target: copy, bucket: 'b', prefix: 'key-', into: 'again' }
+  const interrupted = restore(cluster, { ...request, maxBytesPerSecond: 1024 })
+  await runUntil(cluster, () => interrupted.counts.restored > 0)
+  interrupted.cancel('enough')
+  await finish(cluster, interrupted)
+  // A coordinator that is killed leaves such versions.
+  await cluster.kill('n2', 'n3')
+  for (const key of source.keys) await put(cluster, `again/${key}`, key, { w: 1 })
+  await cluster.startNodes('n2', 'n3')
+  await succeed(cluster, cluster.node('n2').backup.jobs.restore(request))
+  for (const key of source.keys) assert.deepEqual(await textsOf(cluster, `again/${key}`), [key])
 })
