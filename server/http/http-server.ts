@@ -12,7 +12,7 @@ import { tokenCharactersMax } from '../requests/context-token.ts'
 import { Admission, jsonBytesMax } from './admission.ts'
 import { AuditLog } from './auth/audit-log.ts'
 import { Authenticator } from './auth/authenticator.ts'
-import { guardRoutes } from './auth/guard-routes.ts'
+import { guardRoutes, strangerRefusal } from './auth/guard-routes.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { Drain } from './connections/drain.ts'
 import { certificateRefusal, serveHttps } from './connections/https.ts'
@@ -64,7 +64,7 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
     clientErrorHandler: refuseMalformedRequest,
     frameworkErrors: (error, request, reply) => {
       request.arrivedMs = performance.now()
-      refuse(http, reply, error)
+      refuse(http, reply, strangerRefusal(http, request) ?? error)
     }
   }).withTypeProvider()
   const { server, routing } = app

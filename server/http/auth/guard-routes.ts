@@ -3,6 +3,7 @@ import { problems } from '../../../api/common.ts'
 import { accessOfRoute, type RouteAccess } from '../../../api/roles.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { checkAllBuckets, checkGrant, type Grant } from '../../../ring/access/grant.ts'
+import { certificateRefusal } from '../connections/https.ts'
 import { type App, callOf, type HttpContext } from '../response.ts'
 import { type Authenticator, isRejection } from './authenticator.ts'
 
@@ -45,11 +46,18 @@ export function guardRoutes(app: App, { node, authenticator, audit }: HttpContex
     }
     done()
   })
-  // Otherwise a thief could hold a body back, and have it applied after the revocation.
+  // Otherwise a thief could hold a body back, even an empty one, and have the call applied after the revocation.
   app.addHook('preHandler', (request, _reply, done) => {
-    if (request.body !== undefined) grantOf(authenticator, request)
+    if (request.grant !== undefined) grantOf(authenticator, request)
     done()
   })
+}
+
+/** The refusal of a request that the router rejects before any hook runs; null if its sender is known. */
+export function strangerRefusal(http: HttpContext, { raw }: FastifyRequest): AnnealError | null {
+  const identity = http.authenticator.identify(raw)
+  const refusal = isRejection(identity) ? new AnnealError(identity.code, identity.message) : null
+  return certificateRefusal(http.node, raw) ?? refusal
 }
 
 function grantOf(authenticator: Authenticator, { raw }: FastifyRequest): Grant {

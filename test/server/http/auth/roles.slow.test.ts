@@ -105,6 +105,13 @@ test('every operation but the probes refuses a missing or wrong token', async ()
   assert.equal((await ask(node, null, 'GET /')).status, 200)
 })
 
+test('a path that the router rejects needs a token too', async () => {
+  for (const path of ['/%ff', '/kv/%ff/k', `/kv/b/${'k'.repeat(13_000)}`]) {
+    assert.equal((await ask(node, null, `GET ${path}`)).status, 401)
+    assert.equal((await ask(node, rootToken, `GET ${path}`)).status, 400)
+  }
+})
+
 test('bucket patterns hold in batches, in listings and however a name is encoded', async () => {
   const token = await createToken(node, 'shop', { role: 'write', buckets: ['cart*'] })
   const reader = await createToken(node, 'reader')
@@ -156,6 +163,19 @@ test('a body that arrives after the revocation is not applied', async () => {
   await ask(node, rootToken, 'DELETE /admin/tokens/thief')
   const [answer] = await once(held.end('{"name":"back-door"}'), 'response')
   assert.equal(answer.resume().statusCode, 401)
+})
+
+test('an empty body that ends after the revocation does not revoke another token', async () => {
+  const token = await createToken(node, 'thief', { role: 'admin' })
+  const victim = await createToken(node, 'victim')
+  const body = { 'Transfer-Encoding': 'chunked', Expect: '100-continue' }
+  const options = { method: 'DELETE', headers: { ...bearer(token), ...body }, agent: false }
+  const held = request(`${node.url}/admin/tokens/victim`, options)
+  await once(held, 'continue')
+  await ask(node, rootToken, 'DELETE /admin/tokens/thief')
+  const [answer] = await once(held.end(), 'response')
+  assert.equal(answer.resume().statusCode, 401)
+  assert.equal(await statusWith(node, victim), 200)
 })
 
 test('the command line creates, lists and revokes tokens', async () => {
