@@ -21,6 +21,8 @@ const summaryMs = 10_000
 const summarySourcesMax = 16
 /** A token that a user has put into a path by mistake. */
 const tokenInText = /([0-9a-f]{16})\.[\w-]{20,}/g
+/** A name that is long enough to be the root token, which has no form to know it by. */
+const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /**
  * Logs administrative actions and refusals. Actions are never left out. Refusals have a budget for each token, and for
@@ -108,6 +110,7 @@ function addressOf({ request }: Call): string {
 /** Omits the query, in which a client may have put a secret. */
 function describe(call: Call, tokenName: string | null) {
   const { method, url = '' } = call.request
-  const path = url.split('?', 1).join().replace(tokenInText, '$1.[redacted]')
+  const [given = ''] = url.split('?', 1)
+  const path = given.replace(longTokenName, '[redacted]').replace(tokenInText, '$1.[redacted]')
   return { tokenName, address: addressOf(call), requestId: call.id, method, path }
 }

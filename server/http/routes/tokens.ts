@@ -61,7 +61,11 @@ export function registerTokenRoutes(app: App, node: Node): void {
       const problem = 'the root token cannot be revoked: replace it in http.auth.rootTokenFile'
       throw new AnnealError('bad_parameter', problem)
     }
-    const { revoked, unreached } = await revokeTokens(node, name)
+    // An unknown name may be a secret. A revocation can apply although the call fails.
+    const { revoked, unreached } = await revokeTokens(node, name).finally(() => {
+      const token = node.cluster.tokens.all.find((one) => [one.id, one.name].includes(name))
+      if (token !== undefined) Object.assign(request.audited, { subject: { name: token.name } })
+    })
     return { tokens: revoked.map(describe), unreached }
   })
 }

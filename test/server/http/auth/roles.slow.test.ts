@@ -210,8 +210,13 @@ test('refusals and actions are logged with name, address and request id, and wit
     ['action', 'root', '127.0.0.1', 204]
   ])
   await lineOf(rootToken, 'r3', `/admin/tokens/${token}`)
+  await lineOf(rootToken, 'r4', `/admin/tokens/${rootToken}`)
+  await lineOf(token, 'r5', `/admin/tokens/${rootToken}`)
+  await lineOf(rootToken, 'r6', `/admin/tokens/${token.slice(0, 16)}`)
   const log = JSON.stringify(node.log)
   assert.ok(!log.includes(token.slice(17)) && !log.includes(rootToken))
+  const revocation = node.log.find((line) => line['requestId'] === 'r6')
+  assert.deepEqual(revocation?.['subject'], { name: 'audited' })
 })
 
 test('the root token can be replaced, and a broken file leaves the old one in force', async () => {
