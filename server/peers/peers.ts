@@ -30,6 +30,8 @@ interface PeersOptions {
   readonly heartbeatMs: number
   /** Whether messages to other regions are compressed. */
   readonly compression: boolean
+  /** Whether peers must use TLS, which releases before 0.3 do not speak. */
+  readonly needsTls: boolean
   readonly transport: ports.Transport
   readonly clock: ports.Clock
   readonly timers: ports.Timers
@@ -378,7 +380,7 @@ export class Peers {
 
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
-    const { directory, seeds, self } = this.#options
+    const { directory, seeds, self, needsTls } = this.#options
     return {
       ...this.#options,
       cluster: {
@@ -396,8 +398,9 @@ export class Peers {
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },
       expectsOlderPeers: () =>
-        !this.#isStarted ||
-        [...this.#discovery.dialed.values()].some(({ small }) => !namesSecrets(small.peer)),
+        !needsTls &&
+        (!this.#isStarted ||
+          [...this.#discovery.dialed.values()].some(({ small }) => !namesSecrets(small.peer))),
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
   }

@@ -46,10 +46,10 @@ export async function writeTexts(paths: ReturnType<typeof pathsIn>, texts: Parti
 }
 
 /** An endpoint that can dial itself. */
-export async function peerEndpoint(): Promise<TlsEndpoint> {
+export async function peerEndpoint(authority = newAuthority()): Promise<TlsEndpoint> {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
   const paths = pathsIn(directory, 'peer')
-  await writeTexts(paths, nodeTexts(newAuthority(), { hosts: ['127.0.0.1', '::1', 'localhost'] }))
+  await writeTexts(paths, nodeTexts(authority, { hosts: ['127.0.0.1', '::1', 'localhost'] }))
   const shared = {
     listener: 'peer',
     log: { debug() {}, info() {}, warn() {}, error() {} }

@@ -4,6 +4,9 @@ import { once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { type ConnectionOptions, connect } from 'node:tls'
 import { parseAddress } from '../../config/address.ts'
+import { createGrpcTransport } from '../../server/peers/grpc/transport.ts'
+import { spokenVersions } from '../../server/peers/protocol-versions.ts'
+import { createGreeting, decodeHandshake, encodeHandshake } from '../../wire/handshake-codec.ts'
 import { runAnneal } from '../support/run-anneal.ts'
 import {
   brokenTexts,
@@ -12,6 +15,7 @@ import {
   newAuthority,
   nodeTexts,
   pathsIn,
+  peerEndpoint,
   writeTexts
 } from './certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from './secure-cluster.ts'
@@ -152,6 +156,33 @@ test('a node does not start with broken files', async () => {
   n3.spawn(n3.tlsSettings)
   assert.equal(await n3.ended, 2)
   assert.match(n3.lastLines(), /n3\.crt expired at /)
+})
+
+test('a certificate without the secret learns nothing, even while a member is down', async () => {
+  const seesDown = async () => (await n1.client.status()).cluster.members.some(({ up }) => !up)
+  await n1.until('sees n3 down', seesDown)
+  const tls = await peerEndpoint(newCa)
+  const transport = createGrpcTransport({ messageBytesMax: 65_536, keepaliveMs: 10_000, tls })
+  // It names no secret, like the greeting of release 0.2.
+  const greeting = createGreeting({
+    ...spokenVersions,
+    clusterName: 'guess',
+    nodeId: 'stranger',
+    nonce: Buffer.alloc(16),
+    process: Buffer.alloc(16)
+  })
+  const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
+  const connection = transport.dial(n1.settings.peer, 'small', {
+    onOpen: () => void connection.send(encodeHandshake({ step: 'hello', greeting })),
+    onMessage: resolve,
+    onDrain: () => {},
+    onClose: reject
+  })
+  const answer = decodeHandshake(await promise)
+  connection.close('done')
+  assert.ok(answer.step === 'refused')
+  assert.doesNotMatch(answer.detail, /n1|anneal/)
+  assert.equal(answer.code, 'secret')
 })
 
 test('with clientAuth, only the probes work without a certificate', async () => {
