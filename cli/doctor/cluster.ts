@@ -29,7 +29,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   damage: ['damage', () => 'none was found since the nodes started'],
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
   certificates: ['certificates', showExpiry],
-  transitions: ['transitions', () => 'no change of TLS or of the secret is unfinished'],
+  transitions: ['transitions', () => 'no change of TLS, tokens or the secret is unfinished'],
   differences: ['replicas', ({ replicas }) => showReplicas(replicas)],
   verification: [
     'repair age',

@@ -9,7 +9,7 @@ const dayMs = 86_400_000
 const warnDays = { certificate: 14, CA: 30 }
 const howToRotate = 'see docs/how-to/rotate-certificates-and-secrets.md'
 
-/** Reports certificates that end soon or were not taken up, and unfinished moves to TLS or to another secret. */
+/** Reports certificates that end soon or were not taken up, and unfinished moves to TLS, tokens or another secret. */
 export function securityFindings(answered: readonly Answered[], nowMs: number): Finding[] {
   return [...answered.flatMap((node) => certificates(node, nowMs)), ...transitions(answered)]
 }
@@ -34,6 +34,7 @@ function certificates({ id, answer }: Answered, nowMs: number): Finding[] {
 
 function transitions(answered: readonly Answered[]): Finding[] {
   const listeners = Math.max(...answered.map(({ answer }) => answer.facts.tls.length))
+  const hasTokens = answered.some(({ answer }) => answer.facts.needsTokens)
   const cases: readonly [applies: (facts: NodeFacts) => boolean, text: string, advice: string][] = [
     [
       ({ tls }) => tls.length < listeners,
@@ -44,6 +45,11 @@ function transitions(answered: readonly Answered[]): Finding[] {
       ({ tls }) => tls.some(({ allowPlain }) => allowPlain),
       'connections without TLS are still allowed on',
       'remove tls.allowPlain once all nodes and clients use TLS'
+    ],
+    [
+      ({ needsTokens }) => hasTokens && !needsTokens,
+      'any client can read, write and create tokens on',
+      'give all nodes http.auth.rootTokenFile, then check `anneal token list`'
     ],
     [
       ({ isChangingSecret }) => isChangingSecret,

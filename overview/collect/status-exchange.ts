@@ -79,7 +79,7 @@ function fromSurvey(survey: Surveyed, nowMs: number): Answer {
   const facts = {
     ...{ release, state, epoch, down, quarantined },
     ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
-    ...{ tls: [], isChangingSecret: false },
+    ...{ tls: [], isChangingSecret: false, needsTokens: false },
     unreadiness: state === 'starting' ? 'it is starting' : '',
     startedMs: Math.max(0, nowMs - survey.uptimeSeconds * 1000),
     diskRefusal: '',

@@ -121,7 +121,8 @@ export class OwnStatus {
         allowPlain,
         reloadFailure: files.failure ?? ''
       })),
-      isChangingSecret: node.keys.previous !== null
+      isChangingSecret: node.keys.previous !== null,
+      needsTokens: node.config.http.auth.rootTokenFile !== null
     }
   }
 

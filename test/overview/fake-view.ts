@@ -46,7 +46,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
       ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false },
       ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
       ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
-      ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false },
+      ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false, needsTokens: false },
       ...facts
     },
     ledger: {
