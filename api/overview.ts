@@ -72,7 +72,7 @@ const entropy = Type.Object({
   backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
   divergingPerSecond: Type.Number({ description: 'Over the last half minute' }),
   convergingPerSecond: Type.Number(),
-  etaSeconds: figure('At these rates; null if the backlog does not shrink'),
+  etaSeconds: figure('At these rates; null if the backlog does not shrink, or a repair is running'),
   summary: Type.String()
 })
 

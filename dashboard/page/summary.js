@@ -40,13 +40,11 @@ export function showSummary({ summary, nodes, state }) {
     'health-facts',
     `${running.length} of ${plural(members.length, 'node')} up · ${plural(replicas.keys, 'key')}`
   )
-  // A running repair knows better how much is left.
-  const backlogs = summary.repairs.some(({ differences }) => differences > 0) ? [] : entropy
   const isVerified = replicas.verifiedAt !== null && replicas.differing === 0
   show(
     'equal',
     element('p', { class: 'answer' }, sentence(replicas.summary)),
-    ...backlogs.map((each) => note(sentence(each.summary))),
+    ...entropy.map((each) => note(sentence(each.summary))),
     isVerified
       ? note(`Every partition was verified within the last ${age(replicas.verifiedAt, state.at)}.`)
       : null

@@ -10,6 +10,10 @@ export function entropyOf({ answered }: Liveness): Overview['entropy'] {
       regions: [own, entry.region].sort()
     }))
   )
+  // A session finds its backlog in bursts, so the rates predict nothing. The repair has its own estimate.
+  const isRepairing = answered.some(({ answer }) =>
+    answer.repairs.some(({ differences }) => differences > 0)
+  )
   const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
   return pairs
     .sort(([a], [b]) => (a < b ? -1 : 1))
@@ -19,11 +23,13 @@ export function entropyOf({ answered }: Liveness): Overview['entropy'] {
       const [backlog, diverging] = [sum('backlog'), sum('divergingPerSecond')]
       const converging = sum('convergingPerSecond')
       const etaSeconds =
-        converging > diverging ? Math.ceil(backlog / (converging - diverging)) : null
+        converging > diverging && !isRepairing
+          ? Math.ceil(backlog / (converging - diverging))
+          : null
       const regions = group[0]?.regions ?? []
       const rates = `${diverging} a second diverge and ${converging} converge`
-      const outlook =
-        etaSeconds === null ? 'not shrinking' : `equal in ${roughDuration(etaSeconds)}`
+      const without = isRepairing ? 'a repair is running' : 'not shrinking'
+      const outlook = etaSeconds === null ? without : `equal in ${roughDuration(etaSeconds)}`
       const summary = `${placeOf(regions)}${amount(backlog, 'row')} behind; ${rates}; ${outlook}`
       const figures = { backlog, divergingPerSecond: diverging, convergingPerSecond: converging }
       return backlog === 0 ? [] : [{ regions, ...figures, etaSeconds, summary }]

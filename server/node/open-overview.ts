@@ -51,6 +51,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
   return new OverviewService({
     ...node,
     ...linksOf(node),
+    timers: peers.polls,
     view,
     measure: own.measure,
     status: (load) => own.status(load),
