@@ -408,7 +408,8 @@ describe('hinted handoff', () => {
     const beganMs = cluster.time.nowMs
     const isDrained = () => handoff.store.backlog().length === 0
     assert.ok(await cluster.time.runUntil(isDrained, 600_000))
-    const perSecond = (1000 * bytes) / (cluster.time.nowMs - beganMs)
+    // The equal hints of both replicas cross as one.
+    const perSecond = (1000 * bytes) / far.length / (cluster.time.nowMs - beganMs)
     assert.ok(perSecond < 1.5 * capped, `${perSecond} bytes a second`)
   })
 
@@ -501,6 +502,10 @@ describe('hinted handoff', () => {
     await down(at, [third])
     await back(at, [fallback])
     await cluster.time.advance(20_000)
+    // At rest the coordinator does not know whose hint it is, and so needs the vote of the replica that is down.
+    await assert.rejects(read(at, first, { r: 'all' }), { code: 'not_ready' })
+    up(first).peers.noteClient()
+    await cluster.time.advance(1000)
     assert.equal((await read(at, first, { r: 'all' })).state, 'none')
     await down(at, [second])
     await assert.rejects(read(at, first, { r: 'all' }), { code: 'not_ready' })

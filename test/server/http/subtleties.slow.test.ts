@@ -153,7 +153,7 @@ test('administrative calls refuse unknown parameters', async () => {
   const calls = [
     ['POST', '/admin/repair?dryRun=true'],
     ['PUT', '/buckets/b?conflict=lww'],
-    ['GET', '/admin/status?x=1']
+    ['GET', '/admin/ring?x=1']
   ] as const
   for (const [method, path] of calls) {
     const { detail } = expectProblem(await sendJson(n1, method, path, {}), 400, 'bad_parameter')

@@ -410,7 +410,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: 'A conditional write supersedes the version that it matched.',
     edits: [
       {
-        file: 'server/requests/data-service.ts',
+        file: 'server/requests/write/write-of.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
