@@ -13,10 +13,12 @@ import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
+import type { HintedDots } from '../../repair/tombstones/remote-hints.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
+import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { layoutsVersion, protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -64,7 +66,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     ...core,
     ...replica,
     timers: core.peers.polls,
-    hinted: (incarnations) => handoff.store.ownDotsByPartition(incarnations),
+    hinted: (ids) => withLeftovers(core, ids, handoff.store.ownDotsByPartition(ids)),
     remoteHints: handoff.remoteHints
   })
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
@@ -125,6 +127,20 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
       })
     }
   }
+}
+
+/**
+ * Counts leftover rows like hints of unknown counters. Otherwise a watermark could pass such a row before it is handed
+ * over, and the replicas would quarantine it. During a change of the members, watermarks rest anyway.
+ */
+function withLeftovers(core: NodeCore, ids: ReadonlySet<Incarnation>, hinted: HintedDots | null) {
+  if (hinted === null || core.cluster.ring.phase !== 'settled') return hinted
+  const all = new Map(hinted)
+  for (let partition = 0; partition < core.partitions; partition++) {
+    if (core.trees.keysIn(partition) === 0 || core.isReplica(partition)) continue
+    all.set(partition, new Map(ids.values().map((id) => [id, 1])))
+  }
+  return all
 }
 
 function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGossip) {
