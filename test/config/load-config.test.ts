@@ -35,7 +35,7 @@ test('the defaults apply if nothing is set', () => {
     r: 'quorum',
     w: 'quorum',
     sloppy: true,
-    regionBatchMs: 200,
+    regionBatchMs: 500,
     regionCompression: true
   })
   assert.equal(config.limits.maxValueBytes, 1024 * 1024)
