@@ -1,5 +1,6 @@
 import type { Clock } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
+import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { Ledger } from './ledger.ts'
 
 export interface RoundPlannerOptions {
@@ -14,6 +15,7 @@ export interface RoundPlannerOptions {
   readonly regionOf: (id: string) => string
   /** A number that grows with every change of the partition's rows. */
   readonly changesIn: (partition: number) => number
+  readonly trees: Pick<HashTrees, 'changes'>
   /** See `Watermarks`. */
   readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
   /** See `WatermarkFacts`. */
@@ -50,11 +52,8 @@ export class RoundPlanner {
 
   /** Call it before each step of the scheduler. */
   observe(): void {
-    const { ring, changesIn, clock } = this.#options
-    let changes = 0
-    for (let partition = ring().partitions - 1; partition >= 0; partition--) {
-      changes += changesIn(partition)
-    }
+    const { trees, clock } = this.#options
+    const { changes } = trees
     if (changes !== this.#lastChange.changes)
       this.#lastChange = { changes, atMs: clock.monotonic() }
   }

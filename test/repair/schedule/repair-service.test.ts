@@ -86,6 +86,11 @@ function setUp(options: { readonly answer?: Script } = {}) {
     regionOf: () => '',
     // Clients write all the time.
     changesIn: () => time.nowMs,
+    trees: {
+      get changes() {
+        return time.nowMs
+      }
+    },
     awaitsProof: () => false,
     hasNewsFor: () => false,
     isFar: () => false,
