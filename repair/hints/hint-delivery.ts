@@ -20,8 +20,6 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
   readonly selfId: string
   readonly clock: Clock
   readonly timers: Timers
-  /** For the check whether a target is back. Default: `timers`. */
-  readonly polls?: Timers
   readonly random: RandomSource
   /** How often to check whether a target is back. */
   readonly pollMs: number
@@ -104,7 +102,7 @@ export class HintDelivery {
   }
 
   start(): void {
-    const { hints, timers, polls = timers, random, pollMs } = this.#options
+    const { hints, timers, random, pollMs } = this.#options
     if (this.#closed) return
     const poll = () => {
       const { targets } = hints
@@ -114,7 +112,7 @@ export class HintDelivery {
       }
       this.start()
     }
-    this.#timer = polls.set(poll, pollMs * (0.75 + random.fraction() / 2))
+    this.#timer = timers.set(poll, pollMs * (0.75 + random.fraction() / 2))
   }
 
   /** Starts on a target that has just connected, before anti-entropy sends the same rows. */
@@ -126,9 +124,8 @@ export class HintDelivery {
   }
 
   close(): void {
-    const { timers, polls = timers } = this.#options
     this.#closed = true
-    if (this.#timer !== null) polls.clear(this.#timer)
+    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
     for (const queue of this.#queues.values()) queue.wake()
   }
 

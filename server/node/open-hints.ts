@@ -42,7 +42,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     ...parts,
     hints,
     budget,
-    polls: peers.polls,
+    timers: peers.polls,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
