@@ -8,7 +8,6 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { SourceRequest, SourceResponse } from '../../wire/frames.ts'
-import type { Outcome } from '../peers/peer-link.ts'
 import { versionOfRelease03 } from '../peers/protocol-versions.ts'
 import { behindError } from '../replica/local-replica.ts'
 import { changeBucket } from '../requests/change-bucket.ts'
@@ -71,17 +70,12 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
     run: async () =>
       (await jobs.ended(jobs.create(keep === null ? {} : { keep }))).state === 'done',
     peers: () => cluster.others.map(({ id }) => id),
-    exchange: (peer, times) =>
-      new Promise((resolve) => {
-        if (peers.versionOf(peer) < versionOfRelease03) return resolve(null)
-        peers.request(
-          peer,
-          'small',
-          { ...times, kind: 'tellBackupTimes' },
-          exchangeTimeoutMs,
-          (outcome) => resolve(outcome.kind === 'backupTimes' ? outcome : null)
-        )
-      }),
+    async exchange(peer, times) {
+      if (peers.versionOf(peer) < versionOfRelease03) return null
+      const body = { ...times, kind: 'tellBackupTimes' } as const
+      const outcome = await peers.ask(peer, 'small', body, exchangeTimeoutMs)
+      return outcome.kind === 'backupTimes' ? outcome : null
+    },
     row: {
       read: () => store.readMeta(timesRow),
       write: async (content) => store.writeMeta(timesRow, content)
@@ -120,9 +114,7 @@ async function ask({ peers }: Parts, id: string, request: SourceRequest): Promis
   if (peers.versionOf(id) < versionOfRelease03) {
     throw new AnnealError('not_ready', 'it runs a release without backups; upgrade it')
   }
-  const outcome = await new Promise<Outcome>((done) => {
-    peers.request(id, 'bulk', request, readTimeoutMs, done)
-  })
+  const outcome = await peers.ask(id, 'bulk', request, readTimeoutMs)
   const { kind } = outcome
   if (kind === 'leavesSummed' || kind === 'leavesRead' || kind === 'hintsListed') return outcome
   if (kind !== 'failure') throw new AnnealError('not_ready', 'it did not answer')

@@ -67,12 +67,10 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
 function linksOf({ cluster, peers }: Pick<NodeCore, 'cluster' | 'peers'>) {
   const isOlder = (id: string) => peers.versionOf(id) < versionOfRelease03
   const others = () => cluster.others.map(({ id }) => id)
-  const ask: Ask = (id, request) =>
-    new Promise((resolve) => {
-      if (isOlder(id) && request.kind !== 'survey') return resolve(null)
-      peers.request(id, 'small', request, askTimeoutMs, (outcome) =>
-        resolve(outcome.kind === 'noResponse' ? null : outcome)
-      )
-    })
+  const ask: Ask = async (id, request) => {
+    if (isOlder(id) && request.kind !== 'survey') return null
+    const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
+    return outcome.kind === 'noResponse' ? null : outcome
+  }
   return { ask, isOlder, others, peers: () => others().filter((id) => peers.isUp(id)) }
 }

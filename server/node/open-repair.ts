@@ -201,13 +201,10 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
   return { service, requestFailures }
 }
 
-function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
+async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
   const body = { kind: 'askProgress', wantsSizes: false } as const
-  return new Promise((resolve) =>
-    peers.request(peer, 'small', body, compareTimeoutMs, (outcome) =>
-      resolve(outcome.kind === 'progress' ? outcome.rows : [])
-    )
-  )
+  const outcome = await peers.ask(peer, 'small', body, compareTimeoutMs)
+  return outcome.kind === 'progress' ? outcome.rows : []
 }
 
 function incompatibility({ peers }: NodeCore, peer: string): string | null {
@@ -258,15 +255,13 @@ function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Hando
     hints: handoff.store,
     isRingKnown: () =>
       cluster.metadata.sealed && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
-    compare: (peer, partition, digests) =>
-      new Promise((resolve) => {
-        // A node of an earlier release cannot compare, so it gets all rows.
-        if (peers.isUp(peer) && peers.versionOf(peer) < layoutsVersion) return resolve([])
-        const body = { kind: 'compareLeaves', partition, digests } as const
-        peers.request(peer, 'bulk', body, compareTimeoutMs, (outcome) =>
-          resolve(outcome.kind === 'leavesCompared' ? outcome.equal : null)
-        )
-      })
+    async compare(peer, partition, digests) {
+      // A node of an earlier release cannot compare, so it gets all rows.
+      if (peers.isUp(peer) && peers.versionOf(peer) < layoutsVersion) return []
+      const body = { kind: 'compareLeaves', partition, digests } as const
+      const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)
+      return outcome.kind === 'leavesCompared' ? outcome.equal : null
+    }
   })
 }
 

@@ -43,17 +43,11 @@ export async function openReplica(core: NodeCore) {
     selfId,
     reports: watermarks.reports,
     replicasOf: (key) => replicasOf(partitionOf(key.token, partitions)),
-    request: (peer, body) =>
-      new Promise((resolve) => {
-        if (!peers.isUp(peer)) return resolve(null)
-        peers.request(
-          peer,
-          'small',
-          { kind: 'peerCheck', ...body },
-          peerCheckTimeoutMs,
-          (outcome) => resolve(outcome.kind === 'peerCheckReply' ? outcome : null)
-        )
-      })
+    async request(peer, fields) {
+      const body = { kind: 'peerCheck', ...fields } as const
+      const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)
+      return outcome.kind === 'peerCheckReply' ? outcome : null
+    }
   })
   const clocks = new PeerClocks(clock)
   const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
@@ -145,11 +139,9 @@ export function createReportGossip(
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
     isUp: (peer) => peers.isUp(peer),
     isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,
-    request: (peer, body) =>
-      new Promise((resolve) => {
-        peers.request(peer, 'bulk', body, gossipTimeoutMs, (outcome) =>
-          resolve(outcome.kind === 'reported' ? outcome : null)
-        )
-      })
+    async request(peer, body) {
+      const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)
+      return outcome.kind === 'reported' ? outcome : null
+    }
   })
 }

@@ -163,6 +163,11 @@ export class Peers {
     remote[channel].request(body, timeoutMs + extraMs, callback, options)
   }
 
+  /** Like `request`, for callers that await the outcome. Never rejects. */
+  ask(id: string, channel: ports.Channel, body: Request, timeoutMs: number): Promise<Outcome> {
+    return new Promise((resolve) => this.request(id, channel, body, timeoutMs, resolve))
+  }
+
   roundTripTo(id: string): RoundTrip {
     return this.traffic.with(id).roundTrip
   }

@@ -17,15 +17,11 @@ export async function takeCensus(context: CoordinatorContext) {
     ring.replicas(partition).find(isUp)
   )
   const answers = await Promise.all(
-    [...shares].map(([id = '', partitions]) =>
-      id === selfId
-        ? countBuckets(context, partitions)
-        : new Promise<BucketsCounted | null>((resolve) =>
-            peers.request(id, 'bulk', { kind: 'countBuckets', partitions }, timeoutMs, (outcome) =>
-              resolve(outcome.kind === 'bucketsCounted' ? outcome : null)
-            )
-          )
-    )
+    [...shares].map(async ([id = '', partitions]) => {
+      if (id === selfId) return countBuckets(context, partitions)
+      const outcome = await peers.ask(id, 'bulk', { kind: 'countBuckets', partitions }, timeoutMs)
+      return outcome.kind === 'bucketsCounted' ? outcome : null
+    })
   )
   const all = Map.groupBy(
     answers.flatMap((answer) => answer?.buckets ?? []),

@@ -4,7 +4,6 @@ import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
 import { isLive } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../../wire/frames.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { failureOf, type ReadFailure } from '../peer-outcome.ts'
@@ -212,9 +211,7 @@ export class KeyScan {
     const { selfId, peers } = this.#context
     if (node === selfId) return this.#askSelf(request, deadlineMs)
     for (let isRetry = false; ; isRetry = true) {
-      const outcome = await new Promise<Outcome>((done) => {
-        peers.request(node, 'bulk', request, this.#leftMs(deadlineMs), done)
-      })
+      const outcome = await peers.ask(node, 'bulk', request, this.#leftMs(deadlineMs))
       const answer = outcome.kind === 'keysListed' ? outcome : failureOf(outcome)
       if (answer !== 'epoch' || isRetry) return answer
       await new Promise<void>((done) => peers.gossipMetadata(node, this.#leftMs(deadlineMs), done))

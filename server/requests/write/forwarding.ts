@@ -160,7 +160,7 @@ function send(
     request.value.length
   )
   const channel = returnObject || bytes > smallMessageBytesMax ? 'bulk' : 'small'
-  return new Promise((done) => peers.request(target, channel, request, timeoutMs, done))
+  return peers.ask(target, channel, request, timeoutMs)
 }
 
 /** Decodes a forwarded write, or throws if this node must not coordinate it. It is never forwarded again. */
