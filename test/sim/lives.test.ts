@@ -2,7 +2,7 @@ import { after, test } from 'node:test'
 import { assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
 
-const lives = 6
+const lives = 3
 /** Shortened for a smoke test. `npm run sim` runs full lives. */
 const shorter = { durationMs: 60_000, lifeMs: 90_000 }
 

@@ -2,14 +2,14 @@ import { copiedDirectories } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const clusterIdentity = 'ring/cluster-identity.ts'
-const twoClustersTest = 'test/server/cluster/cluster-identity.test.ts'
+const twoClustersTest = 'test/server/cluster/cluster-identity.slow.test.ts'
 
 /** Mutants of the rules that keep clusters and copies apart. */
 export const identityMutants: readonly Mutant[] = [
   {
     name: 'clusters-merge',
     rule: 'Nodes with data of different clusters refuse each other.',
-    test: 'test/server/cluster/cluster-identity.test.ts',
+    test: 'test/server/cluster/cluster-identity.slow.test.ts',
     edits: [
       {
         file: clusterIdentity,
@@ -69,7 +69,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'empty-node-captured',
     rule: 'A cluster adopts no empty node whose seeds name other nodes.',
-    test: 'test/server/cluster/cluster-identity.test.ts',
+    test: 'test/server/cluster/cluster-identity.slow.test.ts',
     edits: [
       {
         file: 'server/peers/foreign-cluster.ts',
@@ -119,7 +119,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'bucket-changed-before-ready',
     rule: 'A node that is not ready confirms no change of a bucket.',
-    test: 'test/server/cluster/buckets.test.ts',
+    test: 'test/server/cluster/buckets.slow.test.ts',
     edits: [
       {
         file: 'server/requests/change-bucket.ts',

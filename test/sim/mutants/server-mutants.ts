@@ -8,7 +8,7 @@ import type { Mutant } from './mutant.ts'
 
 const writeOperation = 'server/requests/write/write-operation.ts'
 const readOperation = 'server/requests/read/read-operation.ts'
-const returnedReplicasTest = 'test/server/requests/read/returned-replicas.test.ts'
+const returnedReplicasTest = 'test/server/requests/read/returned-replicas.slow.test.ts'
 const writeTally = 'server/requests/write/write-tally.ts'
 const readTally = 'server/requests/read/read-tally.ts'
 
@@ -69,7 +69,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'bucket-confirmed-before-written',
     rule: 'A node acknowledges a bucket change only after it is on disk.',
-    test: 'test/server/cluster/buckets.test.ts',
+    test: 'test/server/cluster/buckets.slow.test.ts',
     edits: [
       {
         file: 'server/node/peer-service.ts',
@@ -81,7 +81,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'some-buckets-fetched',
     rule: 'A node fetches all groups of buckets that differ, however many messages that takes.',
-    test: 'test/server/cluster/buckets.test.ts',
+    test: 'test/server/cluster/buckets.slow.test.ts',
     edits: [
       {
         file: 'server/peers/metadata-gossip.ts',
@@ -105,7 +105,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'deletes-refused-with-values',
     rule: 'A nearly full disk accepts deletes.',
-    test: 'test/server/process/nearly-full-disk.test.ts',
+    test: 'test/server/process/nearly-full-disk.slow.test.ts',
     edits: [
       {
         file: 'server/process/full-disk.ts',
@@ -117,7 +117,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'values-from-the-reserve-for-deletes',
     rule: 'A nearly full disk accepts rows from peers only if they add no value.',
-    test: 'test/server/process/nearly-full-disk.test.ts',
+    test: 'test/server/process/nearly-full-disk.slow.test.ts',
     edits: [
       {
         file: 'server/replica/local-replica.ts',
@@ -330,7 +330,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'late-answer-unchecked',
     rule: 'An answer that arrives during a peer check is checked for resurrected versions too.',
-    test: 'test/server/requests/read/late-answers.test.ts',
+    test: 'test/server/requests/read/late-answers.slow.test.ts',
     edits: [
       {
         file: readOperation,
