@@ -33,8 +33,12 @@ interface Path {
  * shortest paths: start from a valid table with the fewest moves, then always pass a surplus on in the cheapest way.
  * Any other order can leave a cycle of negative cost, on which the search would not end.
  */
-export function place(previous: readonly (readonly string[])[], rule: ZoneRule): string[][] {
-  const holders = rule.shares(previous.length).map(
+export function place(
+  previous: readonly (readonly string[])[],
+  rule: ZoneRule,
+  shares: readonly Share[]
+): string[][] {
+  const holders = shares.map(
     (share): Holder => ({
       ...share,
       seed: seedOf(share.id),

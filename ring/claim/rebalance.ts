@@ -1,7 +1,7 @@
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { place } from './placement.ts'
-import { type Share, ZoneRule } from './shares.ts'
+import { type Share, sum, ZoneRule } from './shares.ts'
 
 type Table = readonly (readonly string[])[]
 
@@ -9,33 +9,33 @@ type Table = readonly (readonly string[])[]
  * Returns the replicas of each partition after a change, the owner first. Moves as few copies as balance and zones
  * allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
  *
- * `former` are the members of `previous`. A table does not show their weights, so without them an uneven founding ring
- * looks like a change of weight and is evened out, and a change of weight beside a replacement goes unnoticed.
+ * `former` are the members of `previous`. If they all stay as they are, their copies are not evened out: a founding ring is
+ * uneven, and a replacement or a join would move more than its share.
  */
 export function rebalance(
   previous: Table,
   next: { members: readonly Claimant[]; replication: Replication },
   replacements: ReadonlyMap<string, string> = new Map(),
-  former?: readonly Claimant[]
+  former: readonly Claimant[] = []
 ): string[][] {
   const members = next.members.toSorted((a, b) => (a.id < b.id ? -1 : 1))
   const successorOf = (id: string) => replacements.get(id) ?? id
   const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
-  const holders = new Set(renamed.flat())
-  const successors = new Set(replacements.values())
-  const isAsBefore = (local: readonly Claimant[]) => {
-    if (former === undefined) {
-      return local.some(({ id }) => successors.has(id)) && local.every(({ id }) => holders.has(id))
-    }
-    return local.every(({ id, zone, region, weight }) => {
-      const was = former.find((member) => successorOf(member.id) === id)
-      if (was === undefined || was.region !== region) return false
-      return was.id !== id || (was.zone === zone && was.weight === weight)
-    })
+  const isAsBefore = ({ id, zone, region, weight }: Claimant) => {
+    const was = former.find((member) => successorOf(member.id) === id)
+    if (was === undefined || was.region !== region) return false
+    return was.id !== id || (was.zone === zone && was.weight === weight)
   }
+  const copies = Map.groupBy(renamed.flat(), (id) => id)
   const regions = regionsOf(members, next.replication).map(({ local, n }) => {
     const rule = new ZoneRule(local, n)
-    return (isAsBefore(local) ? keep(renamed, rule) : null) ?? place(renamed, rule)
+    const kept = local.every(isAsBefore) ? keep(renamed, rule) : null
+    if (kept !== null) return kept
+    const old = local.filter(({ id }) => former.some((was) => successorOf(was.id) === id))
+    const loads = new Map(old.map(({ id }) => [id, copies.get(id)?.length ?? 0]))
+    const isFull = sum([...loads.values()], (load) => load) === rule.copies * previous.length
+    const isJoin = isFull && old.length < local.length && old.every(isAsBefore)
+    return place(renamed, rule, rule.shares(previous.length, isJoin ? loads : undefined))
   })
   const table = renamed.map((before, partition) => {
     const after = regions.flatMap((region) => region[partition] ?? [])

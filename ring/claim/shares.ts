@@ -42,9 +42,13 @@ export class ZoneRule {
     return inFullZones < this.#extra * (this.#base + 1)
   }
 
-  /** Divides all copies by weight, within the rule and with at most one copy of a partition on a member. */
-  shares(partitions: number): Share[] {
-    const ofMember = ({ weight }: Claimant, rate: number) => Math.min(partitions, rate * weight)
+  /**
+   * Divides all copies by weight, within the rule and with at most one copy of a partition on a member. `limits` caps the
+   * copies of some members, unless the rest cannot make up for that.
+   */
+  shares(partitions: number, limits: ReadonlyMap<string, number> = new Map()): Share[] {
+    const ofMember = ({ id, weight }: Claimant, rate: number) =>
+      Math.min(limits.get(id) ?? partitions, rate * weight)
     const ofMembers = (zone: readonly Claimant[], rate: number) =>
       sum(zone, (member) => ofMember(member, rate))
     const ofZone = (zone: readonly Claimant[], rate: number) => {
@@ -53,10 +57,12 @@ export class ZoneRule {
     }
     const ofAll = (rate: number) => sum(this.#zones, (zone) => ofZone(zone, rate))
     const commonRate = solve(ofAll, this.copies * partitions, partitions)
-    return this.#zones.flatMap((members, zone) => {
+    const shares = this.#zones.flatMap((members, zone) => {
       const rate = solve((at) => ofMembers(members, at), ofZone(members, commonRate), partitions)
       return members.map((member) => ({ id: member.id, zone, share: snap(ofMember(member, rate)) }))
     })
+    const isShort = snap(sum(shares, ({ share }) => share)) < this.copies * partitions
+    return isShort && limits.size > 0 ? this.shares(partitions) : shares
   }
 }
 

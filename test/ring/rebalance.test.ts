@@ -100,6 +100,17 @@ describe('rebalance, for any change', () => {
     )
   })
 
+  it('keeps the zone rule in a join, and gives no former member more copies', () => {
+    fc.assert(
+      fc.property(founded, clusters, ({ table, members: former, n }, others) => {
+        const members = [...former, ...others.map((one) => ({ ...one, id: `new-${one.id}` }))]
+        const after = rebalance(table, { members, replication: { n } }, new Map(), former)
+        assertValid(after, members, n)
+        for (const { id } of former) assert.ok(loadOf(after, id) <= loadOf(table, id), id)
+      })
+    )
+  })
+
   it('leaves an uneven table alone if the members are the same', () => {
     fc.assert(
       fc.property(founded, ({ table, members, n }) => {
@@ -123,9 +134,6 @@ describe('rebalance, for any change', () => {
         }
         const expected = table.map((ids) => ids.map(rename))
         assert.deepEqual(rebalance(table, next, new Map([[old, 'new']]), members), expected)
-        if (members.every(({ id }) => loadOf(table, id) > 0)) {
-          assert.deepEqual(rebalance(table, next, new Map([[old, 'new']])), expected)
-        }
       }),
       { numRuns: 30 }
     )
@@ -152,10 +160,11 @@ for (const zones of [1, 3]) {
     })
 
     it('moves at most 1.25 fair shares in the first join to equal zones', () => {
-      for (let count = 3; count <= 24; count += 3) {
-        const before = found(foundersOf(count, zones))
-        const after = change(before, foundersOf(count + 1, zones))
-        assert.ok(added(before, after).flat().length <= (1.25 * 768) / (count + 1))
+      for (let count = 3; count <= 63; count += 3) {
+        const former = foundersOf(count, zones)
+        const next = { members: foundersOf(count + 1, zones), replication: three }
+        const moved = added(found(former), rebalance(found(former), next, new Map(), former)).flat()
+        assert.ok(moved.length <= (1.25 * 768) / (count + 1), `${moved.length} after ${count}`)
       }
     })
 
