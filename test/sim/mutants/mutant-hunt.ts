@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
-import { text } from 'node:stream/consumers'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
 import type { LifeReport } from '../life.ts'
 import { drawParameters } from '../life-parameters.ts'
 import { LifePool } from '../runner/pool.ts'
@@ -49,26 +50,34 @@ export async function huntMutant(
 async function huntByTest(mutant: Mutant, test: string, startedMs: number): Promise<Hunt> {
   const tree = createMutatedTree(mutant)
   try {
-    const { passed, failed } = await runTest(tree.root, test)
-    if (passed === 0) throw new Error(`no test of ${test} passes with mutant "${mutant.name}"`)
-    const killedBy = failed > 0 ? test : null
+    const verdict = await runTest(tree.root, test)
+    if (verdict === 'unloadable') throw new Error(`${test} does not run with "${mutant.name}"`)
+    const killedBy = verdict === 'failed' ? test : null
     return { lives: null, report: null, test: killedBy, seconds: secondsSince(startedMs) }
   } finally {
     tree.remove()
   }
 }
 
-async function runTest(root: string, test: string): Promise<{ passed: number; failed: number }> {
+/** Stops at the first failure. Temporary files go into the tree, because a stopped test does not remove them. */
+async function runTest(root: string, test: string): Promise<'passed' | 'failed' | 'unloadable'> {
   // A nested test runner would run no tests.
   const { NODE_TEST_CONTEXT: _, ...env } = process.env
-  const child = spawn(process.execPath, ['--test', '--test-reporter=tap', test], {
+  const preload = ['--import', './test/house/untracked-promises.ts']
+  const child = spawn(process.execPath, [...preload, '--test-reporter=tap', test], {
     cwd: root,
-    env,
+    env: { ...env, TMPDIR: root },
     stdio: ['ignore', 'pipe', 'inherit']
   })
-  const output = await text(child.stdout)
-  const count = (name: string) => Number(output.match(new RegExp(`^# ${name} (\\d+)$`, 'm'))?.[1])
-  return { passed: count('pass'), failed: count('fail') }
+  const exited = once(child, 'exit')
+  let hasRun = false
+  for await (const line of createInterface(child.stdout)) {
+    hasRun ||= /^ *(not )?ok \d/.test(line)
+    if (/^ *not ok \d/.test(line)) child.kill('SIGKILL')
+  }
+  const [code] = await exited
+  if (!hasRun) return 'unloadable'
+  return code === 0 ? 'passed' : 'failed'
 }
 
 function secondsSince(startedMs: number): number {
