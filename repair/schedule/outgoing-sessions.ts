@@ -19,8 +19,8 @@ export interface SessionRequest {
 export interface OutgoingSessionsOptions {
   readonly clock: Clock
   readonly concurrency: number
-  /** Fetches the members' reports, which bound what the next session can prove. Resolves with the silent members. */
-  readonly refreshReports: (isBackground: boolean) => Promise<readonly string[]>
+  /** Fetches the reports that bound what the next session can prove, from `peer` in any case. Resolves with the silent members. */
+  readonly refreshReports: (isBackground: boolean, peer?: string) => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
   readonly onSessionEnd?: (session: EndedSession) => void
 }
@@ -125,7 +125,8 @@ export class OutgoingSessions {
     try {
       // Reports must be older than the snapshots that prove them, so they come first.
       const { refreshReports } = this.#options
-      const silent = request.dryRun ? [] : await refreshReports(entry.run === null)
+      const needed = request.catchesUp ? request.peer : undefined
+      const silent = request.dryRun ? [] : await refreshReports(entry.run === null, needed)
       if (entry.cancelReason !== null) return notStarted('cancelled', entry.cancelReason)
       // A new replica adopts the peer's floor only up to these reports. With old ones, it would be behind at once.
       if (request.catchesUp && silent.includes(request.peer)) {

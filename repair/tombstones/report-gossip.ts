@@ -35,6 +35,7 @@ export interface ReportGossipOptions extends ReporterOptions {
   /** Whether both this node and the peer are replicas of the partition. */
   readonly isShared: (partition: number, peer: string) => boolean
   readonly isUp: (peer: string) => boolean
+  readonly regionOf: (id: string) => string
   /** Resolves with null if the peer does not answer. */
   readonly request: (peer: string, body: Report) => Promise<Reported | null>
   readonly clock: Pick<Clock, 'monotonic'>
@@ -52,7 +53,12 @@ const wantedMax = 512
 const contentBytesMax = 256 * 1024
 const syncRoundsMax = 32
 
-/** Spreads reports, archives and watermarks. A node learns at its first contact that it is behind. */
+/**
+ * Spreads reports, archives and watermarks. A node learns at its first contact that it is behind.
+ *
+ * News goes to a node's *partners*: its own region, and one node of each other region. The rest of that region has it
+ * from there.
+ */
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
@@ -82,20 +88,23 @@ export class ReportGossip {
 
   /**
    * Fetches new reports from the reachable members, and resolves with the members that gave none. Leaves out a member
-   * that was asked within `ageMsMax`, or within a sixth of it if there has been news since.
+   * that was asked within `ageMsMax`, or within a sixth of it if there has been news since. Unless `ageMsMax` is 0, only
+   * the partners and `needed` are asked for reports.
    */
-  async refresh(ageMsMax = 0): Promise<string[]> {
+  async refresh(ageMsMax = 0, needed?: string): Promise<string[]> {
     this.#reporter.report()
-    const due = this.#due({ news: ageMsMax / 6, rest: ageMsMax })
-    const answered = await Promise.all(due.map((peer) => this.gossipWith(peer)))
+    const partners = ageMsMax === 0 ? new Set(this.#options.members().others) : this.#partners()
+    if (needed !== undefined) partners.add(needed)
+    const due = this.#due({ news: ageMsMax / 6, rest: ageMsMax }, partners)
+    const answered = await Promise.all(due.map((peer) => this.gossipWith(peer, partners)))
     return due.filter((_, i) => !answered[i])
   }
 
   /** Resolves with false if the peer gave no valid answer. */
-  async gossipWith(peer: string): Promise<boolean> {
+  async gossipWith(peer: string, partners = this.#partners()): Promise<boolean> {
     if (this.#closed || !this.#options.isUp(peer)) return false
     try {
-      const answer = await this.#askAboutHints(peer)
+      const answer = await this.#askAboutHints(peer, partners.has(peer))
       if (answer === null) return false
       this.#reportAndArchive()
       await this.#syncSettled(peer, answer)
@@ -123,7 +132,7 @@ export class ReportGossip {
     const mayAnswer = about.size > 0 && !about.has(dotGenerator.incarnation)
     return {
       kind: 'reported',
-      live,
+      live: request.live.length === 0 ? noBytes : live,
       settledName,
       settled: settledName.equals(request.settledName) ? noBytes : settled,
       watermarks: this.#namesFor(peer),
@@ -140,19 +149,32 @@ export class ReportGossip {
     if (this.#polls++ === 0) watermarks.reevaluate()
     this.#reportAndArchive()
     for (const peer of members().others) if (!isUp(peer)) this.#contacts.delete(peer)
-    for (const peer of this.#due(gossipEveryMs)) void this.gossipWith(peer)
+    const partners = this.#partners()
+    for (const peer of this.#due(gossipEveryMs, partners)) void this.gossipWith(peer, partners)
     this.start()
   }
 
-  /** The members whose last contact is at least this old. */
-  #due(ageMs: Record<'news' | 'rest', number>): string[] {
+  /** Among the nodes that are up, the nth of each region is a partner of the nth of every other region. */
+  #partners(): Set<string> {
+    const { selfId, members, isUp, regionOf } = this.#options
+    const regions = Map.groupBy([selfId, ...members().others.filter(isUp)].sort(), regionOf)
+    const near = regions.get(regionOf(selfId)) ?? []
+    const place = near.indexOf(selfId)
+    const far = [...regions.values()].flatMap((ids) => ids[place % ids.length] ?? [])
+    return new Set([...near, ...far])
+  }
+
+  /** The members whose last contact is too old. */
+  #due(ageMs: Record<'news' | 'rest', number>, partners: ReadonlySet<string>): string[] {
     const { members, watermarks, clock, isUp } = this.#options
     const { awaitsAnswers } = this.#reporter
     return members().others.filter((peer) => {
       const contact = this.#contacts.get(peer)
       if (contact === undefined || !isUp(peer)) return true
-      const hasNews = awaitsAnswers || contact.table !== watermarks.reports.table
-      return clock.monotonic() - contact.atMs >= ageMs[hasNews ? 'news' : 'rest']
+      const sinceMs = clock.monotonic() - contact.atMs
+      if (awaitsAnswers) return sinceMs >= ageMs.news
+      if (!partners.has(peer)) return sinceMs >= gossipEveryMs.rest
+      return sinceMs >= ageMs[contact.table === watermarks.reports.table ? 'rest' : 'news']
     })
   }
 
@@ -162,14 +184,18 @@ export class ReportGossip {
     if (this.#reporter.archive()) void this.refresh()
   }
 
-  async #askAboutHints(peer: string): Promise<Reported | null> {
+  async #askAboutHints(peer: string, isPartner: boolean): Promise<Reported | null> {
     this.#reporter.report()
     const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
-    const answered = this.#options.remoteHints.ask(peer, ids)
+    const { remoteHints, dotGenerator, watermarks } = this.#options
+    const answered = remoteHints.ask(peer, ids)
     const about = answered === null ? noBytes : encodeIds(ids)
     let hinted: HintedDots | null = null
     try {
-      const answer = await this.#ask(peer, { about, watermarks: this.#namesFor(peer) })
+      // The peer may have the report of an incarnation that looks like an orphan here.
+      const isFull = isPartner || ids.some((id) => id !== dotGenerator.incarnation)
+      const live = isFull ? encodeTable(watermarks.reports.table).live : noBytes
+      const answer = await this.#ask(peer, { live, about, watermarks: this.#namesFor(peer) })
       if (answer === null) return null
       this.#learn(answer)
       hinted = decodeHintedDots(answer.hinted)
@@ -202,8 +228,8 @@ export class ReportGossip {
   }
 
   async #ask(peer: string, fields: Partial<Report>): Promise<Reported | null> {
-    const { live, settledName } = encodeTable(this.#options.watermarks.reports.table)
-    const body = { ...emptyFields, live, settledName, ...fields }
+    const { settledName } = encodeTable(this.#options.watermarks.reports.table)
+    const body = { ...emptyFields, settledName, ...fields }
     const answer = await this.#options.request(peer, body)
     return this.#closed ? null : answer
   }
@@ -269,6 +295,7 @@ export class ReportGossip {
 
 const emptyFields = {
   kind: 'report',
+  live: noBytes,
   settled: noBytes,
   watermarks: noBytes,
   wanted: noBytes,

@@ -155,6 +155,9 @@ export class ClusterState {
     return this.#members.get(id)
   }
 
+  /** Empty for an unknown node. Unlike the ring, it tells regions apart with `replication.n` too. */
+  readonly regionOf = (id: string): string => this.member(id)?.region ?? ''
+
   /** Whether the member is in another region. */
   isFar(id: string): boolean {
     return this.member(id)?.region !== this.self?.region
@@ -226,7 +229,7 @@ export class ClusterState {
     const copies = replication.regions.get(region)
     // A region without replicas holds no data.
     if (copies === undefined) return true
-    return memberIds.filter((id) => this.member(id)?.region === region).length < copies
+    return memberIds.filter((id) => this.regionOf(id) === region).length < copies
   }
 
   /** Whether the cluster has data and admits no more members without a join. */

@@ -49,7 +49,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     ringEpoch: () => cluster.ring.epoch,
     canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
     isUp: (id) => peers.isUp(id),
-    otherRegionOf: (id) => (cluster.isFar(id) ? (cluster.member(id)?.region ?? null) : null),
+    otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
     send: (...delivery) => send(core, replica, ...delivery),
     isHeldHere: (key, versions) => isHeldHere(core, key, versions)
   })

@@ -186,7 +186,8 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(core.selfId) : 0)
     },
     createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),
-    refreshReports: (isBackground) => reports.refresh(isBackground ? config.repair.intervalMs : 0),
+    refreshReports: (isBackground, peer) =>
+      reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
     upForMs: (peer) => peers.upForMs(peer),
     hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
     awaitsProof: (...what) => replica.watermarks.awaitsProof(...what),
@@ -235,7 +236,7 @@ function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, servi
   const { store: hints, delivery } = handoff
   return new EntropyBudget({
     clock,
-    regionOf: (id) => cluster.member(id)?.region ?? '',
+    regionOf: cluster.regionOf,
     *read() {
       for (const { id: peer } of cluster.others) {
         const converged = delivery.doneByTarget.get(peer) ?? 0

@@ -138,6 +138,7 @@ export function createReportGossip(
     },
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
     isUp: (peer) => peers.isUp(peer),
+    regionOf: cluster.regionOf,
     isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,
     async request(peer, body) {
       const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)

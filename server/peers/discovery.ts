@@ -120,7 +120,7 @@ export class Discovery {
         this.#link(remote)
         this.#introduce(remote, peer)
       },
-      onHeard: () => remote.detector.heard(clock.monotonic()),
+      onHeard: () => remote.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
         const peer = this.#unlink(remote)

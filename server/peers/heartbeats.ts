@@ -23,6 +23,8 @@ interface HeartbeatsOptions {
 const awakeBeats = 10
 /** A resting link is pinged this often, which finds a fault that affects only this link. */
 const restingBeats = 120
+/** A request that is still unanswered at its second beat has waited for at least one interval. */
+const responseBeats = 2
 /** At rest, two regions ping each other this often. */
 const farBeats = 3
 
@@ -72,6 +74,15 @@ export class Heartbeats {
     else links.awakeUntilBeat = untilBeat
   }
 
+  /**
+   * Notes a request that does not wake its link. The response shows that the peer is alive, so the peer is pinged only if
+   * it stays silent.
+   */
+  expectResponse(remote: RemoteNode): void {
+    this.#awakeUntil.any = this.#beats + awakeBeats
+    remote.askedAtBeat ??= this.#beats
+  }
+
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
     const { cluster, condition, silenceMs, clock } = this.#options
     const digests = digestsFor(remote.small.version, cluster)
@@ -117,6 +128,7 @@ export class Heartbeats {
       const rests =
         beat > Math.max(this.#awakeUntil.all, nearUntil, remote.awakeUntilBeat) &&
         beat < remote.pingedAtBeat + restingBeats &&
+        beat < (remote.askedAtBeat ?? beat) + responseBeats &&
         remote.awaitsPongSinceMs === null &&
         remote.small.version >= versionOfRelease03 &&
         !watched.includes(id)
@@ -129,8 +141,8 @@ export class Heartbeats {
 
 /** This node's successor in its region. The first node of a region also watches the first of each other region. */
 function watchedAtRest(cluster: ClusterState, sortedIds: readonly string[], withFar: boolean) {
-  const { id: selfId = '', region } = cluster.self ?? {}
-  const byRegion = Map.groupBy(sortedIds, (id) => cluster.member(id)?.region)
+  const { id: selfId = '', region = '' } = cluster.self ?? {}
+  const byRegion = Map.groupBy(sortedIds, cluster.regionOf)
   const near = byRegion.get(region) ?? []
   byRegion.delete(region)
   const isFirst = near.every((id) => id > selfId)

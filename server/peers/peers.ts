@@ -157,9 +157,11 @@ export class Peers {
   ): void {
     const remote = this.#ifUp(id)
     if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
-    this.#heartbeats.wake(remote)
-    const extraMs =
-      clientRequests.has(body.kind) || !this.#cluster.isFar(id) ? 0 : this.roundTripTo(id).boundMs
+    // While a client waits, the peer's hints, its clock and the round trip must be recent.
+    const isPlain = clientRequests.has(body.kind) || !this.#cluster.isFar(id)
+    if (isPlain || (body.kind === 'relay' && body.awaited)) this.#heartbeats.wake(remote)
+    else this.#heartbeats.expectResponse(remote)
+    const extraMs = isPlain ? 0 : this.roundTripTo(id).boundMs
     remote[channel].request(body, timeoutMs + extraMs, callback, options)
   }
 

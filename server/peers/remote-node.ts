@@ -25,6 +25,8 @@ export class RemoteNode {
   /** By the count of `Heartbeats`. */
   pingedAtBeat = 0
   awakeUntilBeat = 0
+  /** The beat of the first request since the peer was last heard. See `Heartbeats.expectResponse`. */
+  askedAtBeat: number | null = null
 
   constructor(createLink: (channel: Channel) => PeerLink, silenceMs: number) {
     this.small = createLink('small')
@@ -43,6 +45,11 @@ export class RemoteNode {
   /** The links reached different nodes, through a name with several addresses. */
   get isSplit(): boolean {
     return this.small.peer?.nodeId !== this.bulk.peer?.nodeId
+  }
+
+  heard(nowMs: number): void {
+    this.askedAtBeat = null
+    this.detector.heard(nowMs)
   }
 
   /** Forgets the state of the previous connection, which may have led to another process. */

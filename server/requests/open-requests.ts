@@ -27,7 +27,7 @@ export function openRequests(parts: RequestParts) {
     region: config.node.region ?? '',
     partitionOf: (key) => partitionOf(key.token, config.cluster.partitions),
     replicasOf: (key) => cluster.ring.replicas(context.partitionOf(key)),
-    regionOf: (node) => cluster.member(node)?.region ?? '',
+    regionOf: cluster.regionOf,
     isUp: (node) => node === selfId || peers.isUp(node),
     contextEntries: () => (knowsHeads(peers.commonVersion) ? entriesMax : Number.POSITIVE_INFINITY)
   }

@@ -314,6 +314,7 @@ function gossipOf(
     // Here, only sessions carry watermarks.
     isShared: () => false,
     isUp: (peer) => life.nodeOf(peer).up,
+    regionOf: () => '',
     isUpgraded: () => true,
     request: async (peer, body) => life.nodeOf(peer).gossip.answer(body, id),
     timers,

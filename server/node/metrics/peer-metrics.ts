@@ -34,9 +34,7 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
 /** Samples with equal labels add up, so the peers of a region form one series. */
 export function trafficMetrics({ cluster, peers }: Node): MetricTable {
   const byRegion = () =>
-    [...peers.traffic.byPeer].map(
-      ([id, traffic]) => [cluster.member(id)?.region ?? '', traffic] as const
-    )
+    [...peers.traffic.byPeer].map(([id, traffic]) => [cluster.regionOf(id), traffic] as const)
   const byCause = (name: keyof RequestCounts) => () =>
     byRegion().flatMap(([region, traffic]) =>
       [...traffic.byCause].map(([cause, counts]) => [[cause, region], counts[name]] as const)

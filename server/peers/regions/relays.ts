@@ -12,7 +12,7 @@ import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelaysOptions {
   readonly selfId: string
-  readonly cluster: Pick<ClusterState, 'ring' | 'member' | 'isFar'>
+  readonly cluster: Pick<ClusterState, 'ring' | 'regionOf' | 'isFar'>
   readonly peers: Pick<Peers, 'request' | 'isUp' | 'isStopping' | 'commonVersion' | 'roundTripTo'>
   readonly clock: Clock
   readonly timers: Timers
@@ -108,7 +108,7 @@ export class Relays {
     }
     if (far === null) return
     const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
-    for (const group of Map.groupBy(far, ({ node }) => cluster.member(node)?.region).values()) {
+    for (const group of Map.groupBy(far, ({ node }) => cluster.regionOf(node)).values()) {
       this.#cross({ ...shipment, ring, batchMs, open: new Set(group) }, group)
     }
   }
@@ -210,7 +210,7 @@ export class Relays {
     const { cluster, selfId } = this.#options
     const { ring } = cluster
     if (this.#ranks?.ring === ring) return this.#ranks.byId
-    const regions = [...Map.groupBy(ring.memberIds, (id) => cluster.member(id)?.region).values()]
+    const regions = [...Map.groupBy(ring.memberIds, cluster.regionOf).values()]
     const own = Math.max(0, ...regions.map((ids) => ids.indexOf(selfId)))
     const ranked = regions.flatMap((ids) =>
       ids.map((id, i) => [id, (i + ids.length - (own % ids.length)) % ids.length] as const)

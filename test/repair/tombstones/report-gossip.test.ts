@@ -45,6 +45,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     clock: { monotonic: () => 0 },
     isShared: () => true,
     isUp: () => true,
+    regionOf: () => '',
     request: async (_peer, body) => {
       asked.push(body)
       return peer().gossip.answer(body, selfId)

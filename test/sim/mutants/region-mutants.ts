@@ -47,6 +47,18 @@ export const regionMutants: readonly Mutant[] = [
     edits: [{ file: relays, find: 'peers.commonVersion < versionOfRelease03', replace: 'false' }]
   },
   {
+    name: 'silence-unnoticed',
+    rule: 'A peer in another region that leaves a request unanswered is pinged.',
+    test: crossings,
+    edits: [
+      {
+        file: 'server/peers/heartbeats.ts',
+        find: 'remote.askedAtBeat ??= this.#beats',
+        replace: ''
+      }
+    ]
+  },
+  {
     name: 'no-takeover',
     rule: 'The next replica takes over from a relay that hangs.',
     test: crossings,

@@ -120,6 +120,40 @@ describe('a write', () => {
   })
 })
 
+describe('steady local writes', () => {
+  async function writeFor(cluster: FarCluster, seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      const key = `k${cluster.sim.time.nowMs}`
+      await cluster.sim.settle(Promise.all(eu.map((id) => cluster.write(id, `${key}-${id}`))))
+      await cluster.sim.time.advance(1000)
+    }
+  }
+
+  it('add few heartbeats and reports to the line', async () => {
+    const cluster = await twoRegions(['cluster.heartbeatMs=1000'])
+    await writeFor(cluster, 15)
+    const count = () => [
+      cluster.crossed('heartbeat').requests,
+      cluster.crossed('watermark').requests
+    ]
+    const [pings = 0, reports = 0] = count()
+    await writeFor(cluster, 60)
+    const [pingsAfter = 0, reportsAfter = 0] = count()
+    // The first nodes of the two regions ping each other every three seconds, as at rest.
+    assert.ok(pingsAfter - pings <= 1.2 * 2 * 20, `${pingsAfter - pings} pings`)
+    // Each node gossips with its partner every 30 s.
+    assert.ok(reportsAfter - reports <= 6 * 2, `${reportsAfter - reports} reports`)
+  })
+
+  it('find a link to another region that has fallen silent', async () => {
+    const cluster = await twoRegions(['cluster.heartbeatMs=1000'])
+    await writeFor(cluster, 15)
+    cluster.sim.network.cut('n2', 'n5')
+    await writeFor(cluster, 7)
+    assert.equal(cluster.node('n2').peers.isUp('n5'), false)
+  })
+})
+
 describe('after a cut', () => {
   it('the hints for three replicas cross once', async () => {
     const cluster = await twoRegions()

@@ -36,8 +36,8 @@ describe('the sender', () => {
       memberOf(id, { region: id.slice(0, 2) })
     )
     const ringOf = (n: number) => buildRing(members, { partitions: 4, replication: { n } })
-    const member = (id: string) => members.find((one) => one.id === id)
-    const cluster = { ring: ringOf(3), member, isFar: (id: string) => id !== 'eu1' }
+    const regionOf = (id: string) => id.slice(0, 2)
+    const cluster = { ring: ringOf(3), regionOf, isFar: (id: string) => id !== 'eu1' }
     const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }
     const peers = { request: script.request, commonVersion, ...state }
     const time = new VirtualTime()

@@ -1994,7 +1994,7 @@ export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
 export type Report = Message<"anneal.peer.v1.Report"> & {
   /**
    * The unsettled reports. Each is: incarnation id, member, either the byte 1 (ended) or the byte 0 and a counter, a
-   * count, and that many pairs of a partition and its lower counter.
+   * count, and that many pairs of a partition and its lower counter. If it is empty, so is the answer's.
    *
    * @generated from field: bytes live = 1;
    */
