@@ -126,7 +126,8 @@ export class OutgoingSessions {
       // Reports must be older than the snapshots that prove them, so they come first.
       const { refreshReports } = this.#options
       const needed = request.catchesUp ? request.peer : undefined
-      const silent = request.dryRun ? [] : await refreshReports(entry.run === null, needed)
+      const isBackground = entry.run === null || needed !== undefined
+      const silent = request.dryRun ? [] : await refreshReports(isBackground, needed)
       if (entry.cancelReason !== null) return notStarted('cancelled', entry.cancelReason)
       // A new replica adopts the peer's floor only up to these reports. With old ones, it would be behind at once.
       if (request.catchesUp && silent.includes(request.peer)) {

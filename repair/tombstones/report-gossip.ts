@@ -89,13 +89,16 @@ export class ReportGossip {
   /**
    * Fetches new reports from the reachable members, and resolves with the members that gave none. Leaves out a member
    * that was asked within `ageMsMax`, or within a sixth of it if there has been news since. Unless `ageMsMax` is 0, only
-   * the partners and `needed` are asked for reports.
+   * the partners are asked for reports. `needed` is asked in any case.
    */
   async refresh(ageMsMax = 0, needed?: string): Promise<string[]> {
     this.#reporter.report()
     const partners = ageMsMax === 0 ? new Set(this.#options.members().others) : this.#partners()
-    if (needed !== undefined) partners.add(needed)
     const due = this.#due({ news: ageMsMax / 6, rest: ageMsMax }, partners)
+    if (needed !== undefined) {
+      partners.add(needed)
+      if (!due.includes(needed)) due.push(needed)
+    }
     const answered = await Promise.all(due.map((peer) => this.gossipWith(peer, partners)))
     return due.filter((_, i) => !answered[i])
   }
