@@ -92,7 +92,7 @@ export class AnnealClientError extends Error {
     return new AnnealClientError(node, problem, sent, reason)
   }
 
-  /** Converts an error of `fetch`. */
+  /** Converts an error of the transport. */
   static unreachable(node: string, thrown: unknown): AnnealClientError {
     const reason = reasonOf(thrown)
     const advice = tlsAdvice.find(([pattern]) => pattern.test(reason))?.[1]
@@ -134,7 +134,7 @@ function failedToConnect(thrown: unknown): boolean {
   return errors.length > 0 && errors.every(isConnectError)
 }
 
-/** Finds the error code in the cause, because `fetch` itself only says "fetch failed". */
+/** Finds the error code in the cause, because the error itself only says that the request failed. */
 function reasonOf(thrown: unknown): string {
   if (!(thrown instanceof Error)) return String(thrown)
   if (thrown.name === 'TimeoutError') return 'no answer in time'

@@ -59,9 +59,9 @@ export class AnnealClient extends DataClient {
       isAccepted: () => true
     })
     return {
-      node: headers.get('x-coordinator'),
+      node: headers.get('x-coordinator') ?? null,
       clusterIds: headers.get('x-cluster-id')?.split(',') ?? [],
-      epoch: headers.get('x-ring-epoch')
+      epoch: headers.get('x-ring-epoch') ?? null
     }
   }
 

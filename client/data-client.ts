@@ -167,8 +167,8 @@ export class DataClient {
   }
 }
 
-function dataHeaders(options: ReadOptions & Conditions): Headers {
-  const headers = new Headers()
+function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
+  const headers = new Map<string, string>()
   const { context, ifMatch, ifNoneMatch } = options
   const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
   for (const [name, text] of Object.entries(given)) {
@@ -183,7 +183,7 @@ function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
 }
 
 function missing(answer: Answer): MissingResult {
-  const context = answer.headers.get('causal-context')
+  const context = answer.headers.get('causal-context') ?? null
   return { kind: 'missing', deleted: answer.headers.get('x-deleted') === 'true', context }
 }
 
@@ -222,6 +222,6 @@ function written(answer: Answer): WriteResult {
 /** A node always sends a context for an existing key, so a response without one is an error. */
 function contextOf(answer: Answer): string {
   const context = answer.headers.get('causal-context')
-  if (context !== null) return context
+  if (context !== undefined) return context
   throw AnnealClientError.unexpected(answer.node, answer.status, answer.text().slice(0, 200))
 }

@@ -1,10 +1,11 @@
 import { AnnealClientError } from './client-error.ts'
-import { type Fetch, fetchWith, type TlsOptions } from './tls.ts'
+import type { TlsOptions } from './tls.ts'
+import { type HeaderMap, type HttpResponse, type Transport, transportFor } from './transport.ts'
 
 export interface Call {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE'
   readonly path: string
-  readonly headers?: Headers
+  readonly headers?: HeaderMap
   readonly body?: Uint8Array
   /** The time that the server may take. */
   readonly serverTimeoutMs?: number | undefined
@@ -26,10 +27,10 @@ const clientCodes = new Set(['unexplained', 'unexpected_answer'])
 export class Answer {
   readonly node: string
   readonly status: number
-  readonly headers: Headers
+  readonly headers: HeaderMap
   readonly body: Uint8Array
 
-  constructor(node: string, status: number, headers: Headers, body: Uint8Array) {
+  constructor(node: string, { status, headers, body }: HttpResponse) {
     this.node = node
     this.status = status
     this.headers = headers
@@ -62,14 +63,14 @@ function isObject<T>(value: unknown): value is T & object {
   return typeof value === 'object' && value !== null
 }
 
-type Authorize = (headers: Headers) => void
+type Authorize = (headers: Map<string, string>) => void
 type MoreNodes = () => Promise<readonly string[]>
 
 /** Sends calls to the preferred node and fails over to the others. */
 export class HttpCaller {
   #nodes: readonly string[]
   readonly #timeoutMs: number
-  readonly #send: Fetch
+  readonly #send: Transport
   /** For a node that is given as `host:port`. */
   readonly #scheme: string
   readonly #moreNodes: MoreNodes | undefined
@@ -85,7 +86,7 @@ export class HttpCaller {
   ) {
     if (nodes.length === 0) throw new TypeError('nodes is empty; pass at least one URL')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
-    this.#send = fetchWith(tls)
+    this.#send = transportFor(tls)
     this.#scheme = (tls.ca ?? tls.cert) === undefined ? 'http' : 'https'
     this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
@@ -151,18 +152,17 @@ export class HttpCaller {
   async #fetch(node: string, call: Call, timeoutMs: number): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
-    const headers = new Headers(call.headers)
+    const headers = new Map(call.headers)
     this.#authorize(headers)
     const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
     try {
       const response = await this.#send(`${node}${call.path}`, {
         method: call.method,
         headers,
-        body: call.body === undefined ? null : Uint8Array.from(call.body),
+        body: call.body,
         signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
-      const body = new Uint8Array(await response.arrayBuffer())
-      return new Answer(node, response.status, response.headers, body)
+      return new Answer(node, response)
     } catch (thrown) {
       if (signal?.aborted) throw AnnealClientError.aborted(node, true, signal.reason)
       throw AnnealClientError.unreachable(node, thrown)

@@ -18,7 +18,7 @@ export function callLimits({
 }
 
 export function jsonBody(document: object): Pick<Call, 'headers' | 'body'> {
-  const headers = new Headers({ 'content-type': 'application/json' })
+  const headers = new Map([['content-type', 'application/json']])
   return { headers, body: bytesOf(JSON.stringify(document)) }
 }
 
@@ -35,7 +35,7 @@ export function dataPath(bucket: string, key: string, query: Query): string {
 }
 
 /**
- * Encodes a path segment. `fetch` removes the segments `.` and `..` however they are encoded, so the request would
+ * Encodes a path segment. A URL loses the segments `.` and `..` however they are encoded, so the request would
  * address another resource. A lone surrogate cannot be encoded.
  */
 export function segment(what: 'bucket' | 'key' | 'token', text: string): string {

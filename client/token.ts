@@ -1,22 +1,15 @@
-type Environment = Readonly<Record<string, string | undefined>>
-
-// The package has no dependencies and must load in a browser, so it names what it needs of Node.js itself.
-interface NodeProcess {
-  readonly env?: Environment
-  getBuiltinModule?(name: 'node:fs'): { readFileSync(path: string, encoding: 'utf8'): string }
-}
+import { environment, nodeModule } from './node-modules.ts'
 
 /** A token, a function that returns the current one, or null for none. */
 export type TokenOption = string | (() => string) | null
 
-const nodeProcess: NodeProcess | undefined = Reflect.get(globalThis, 'process')
 const rereadMs = 1000
 
 /**
  * Returns ANNEAL_TOKEN, or else the first line of the file ANNEAL_TOKEN_FILE, or else null. The file may be replaced
  * while the client runs. Throws TypeError if it cannot be read now.
  */
-export function tokenFromEnvironment(env: Environment = nodeProcess?.env ?? {}): TokenOption {
+export function tokenFromEnvironment(env = environment): TokenOption {
   const { ANNEAL_TOKEN: given, ANNEAL_TOKEN_FILE: path } = env
   if (given) return checked(given, 'ANNEAL_TOKEN')
   if (!path) return null
@@ -35,7 +28,7 @@ export function tokenFromEnvironment(env: Environment = nodeProcess?.env ?? {}):
 }
 
 /** Returns a function that adds the token to the headers of a request. Throws TypeError if it is malformed. */
-export function authorizer(option: TokenOption): (headers: Headers) => void {
+export function authorizer(option: TokenOption): (headers: Map<string, string>) => void {
   if (option === null) return () => {}
   if (typeof option === 'string') checked(option, 'the option token')
   return (headers) => {
@@ -47,16 +40,16 @@ export function authorizer(option: TokenOption): (headers: Headers) => void {
 function readToken(path: string): string {
   let text: string
   try {
-    text = nodeProcess?.getBuiltinModule?.('node:fs').readFileSync(path, 'utf8') ?? ''
+    text = nodeModule('node:fs').readFileSync(path, 'utf8')
   } catch (cause) {
     // The system's message quotes the path, which may be a token that was put into the wrong variable.
-    const reason = cause instanceof Error && 'code' in cause ? cause.code : 'unknown reason'
+    const reason = cause instanceof Error && 'code' in cause ? cause.code : 'it needs Node.js 20.16'
     throw new TypeError(`the file that ANNEAL_TOKEN_FILE names cannot be read: ${reason}`)
   }
   return checked(text.trim().split('\n', 1).join(), `the file ${path} (ANNEAL_TOKEN_FILE)`)
 }
 
-/** The error of `Headers` would quote the token. */
+/** The error of a malformed header would quote the token. */
 function checked(token: string, source: string): string {
   if (/^[!-~]+$/.test(token.trim())) return token.trim()
   throw new TypeError(`${source} does not hold a token, which is ASCII text without spaces`)

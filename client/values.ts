@@ -1,5 +1,6 @@
 import { AnnealClientError } from './client-error.ts'
 import type { Answer } from './http-caller.ts'
+import type { HeaderMap } from './transport.ts'
 import type { Sibling, ValueInfo } from './types.ts'
 
 /** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
@@ -30,16 +31,16 @@ function fromBase64(base64: string): Uint8Array {
 }
 
 /** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
-export function setHeader(headers: Headers, name: string, text: string): void {
-  try {
-    headers.set(name, text)
-  } catch {
-    const shown = `${JSON.stringify(name)} with ${JSON.stringify(text.slice(0, 64))}`
+export function setHeader(headers: Map<string, string>, name: string, text: string): void {
+  const trimmed = String(text).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, '')
+  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[^\t -~\x80-\xff]/.test(trimmed)) {
+    const shown = `${JSON.stringify(name)} with ${JSON.stringify(trimmed.slice(0, 64))}`
     throw AnnealClientError.misused(`invalid character in header ${shown}`)
   }
+  headers.set(name.toLowerCase(), trimmed)
 }
 
-/** Encodes text as UTF-8 with one character per byte, which is how `fetch` represents headers. */
+/** Encodes text as UTF-8 with one character per byte, as in a `HeaderMap`. */
 export function asHeader(text: string): string {
   return Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('')
 }
@@ -53,7 +54,7 @@ function fromHeader(header: string): string {
   }
 }
 
-export function valueInfo(headers: Headers): ValueInfo {
+export function valueInfo(headers: HeaderMap): ValueInfo {
   const prefix = 'x-meta-'
   const metaHeaders = [...headers].filter(([name]) => name.startsWith(prefix))
   return {
@@ -65,11 +66,11 @@ export function valueInfo(headers: Headers): ValueInfo {
   }
 }
 
-export function etagOf(headers: Headers): string {
+export function etagOf(headers: HeaderMap): string {
   return unquoted(headers.get('etag') ?? '')
 }
 
-export function expiryOf(headers: Headers): string | null {
+export function expiryOf(headers: HeaderMap): string | null {
   return isoDate(headers.get('x-expires') ?? '') || null
 }
 

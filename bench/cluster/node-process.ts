@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/index.ts'
-import { fetchWith } from '../../client/tls.ts'
+import { transportFor } from '../../client/transport.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
 import type { Access } from '../generator/run-load.ts'
@@ -61,13 +61,12 @@ export class NodeProcess {
   async start(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     this.#spawn()
-    const fetch = fetchWith(this.options.access?.tls ?? {})
+    const send = transportFor(this.options.access?.tls ?? {})
     await waitFor(`node ${this.id} to become ready`, signal, async () => {
       this.assertRunning()
       const timeout = { signal: AbortSignal.timeout(1000) }
-      const response = await fetch(`${this.url}/readyz`, timeout).catch(() => null)
-      await response?.body?.cancel()
-      return response?.ok === true
+      const response = await send(`${this.url}/readyz`, timeout).catch(() => null)
+      return response?.status === 200
     })
   }
 

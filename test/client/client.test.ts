@@ -325,3 +325,12 @@ test('quarantine returns all pages', async (t) => {
     ids
   )
 })
+
+test('a response that breaks off is an error, not a shorter value', async (t) => {
+  const node = await startFakeNode(t, (_, response) => {
+    response.writeHead(200, { 'causal-context': 'c1', 'content-length': 10 })
+    response.write('half', () => response.destroy())
+  })
+  const error = await failureOf(new AnnealClient({ nodes: [node.url] }).get('b', 'k'))
+  assert.deepEqual([error.code, error.sent], ['unreachable', true])
+})

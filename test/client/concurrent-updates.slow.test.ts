@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import http from 'node:http'
 import { test } from 'node:test'
 import { AnnealClient, counter, map, set } from '../../client/index.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -9,13 +10,18 @@ const rounds = 8
 test('concurrent writers lose and double nothing, although responses are lost and a node is killed', async (t) => {
   const cluster = await ClusterProcess.start({ set: ['limits.maxSiblings=8'] })
   t.after(() => cluster.stop())
-  const realFetch = fetch
+  const { request } = http
   let puts = 0
-  t.mock.method(globalThis, 'fetch', async (url: string, init?: RequestInit) => {
-    const response = await realFetch(url, init)
-    if (init?.method === 'PUT' && ++puts % 11 === 0) throw new Error('the response was lost')
-    return response
-  })
+  const lossy = (url: string, options: http.RequestOptions, onResponse: () => void) => {
+    const isLost = options.method === 'PUT' && ++puts % 11 === 0
+    const lose = (response: http.IncomingMessage) => {
+      response.resume()
+      outgoing.emit('error', new Error('the response was lost'))
+    }
+    const outgoing = request(url, options, isLost ? lose : onResponse)
+    return outgoing
+  }
+  t.mock.method(http, 'request', lossy)
   const write = async (writer: number) => {
     const { urls } = cluster
     const client = new AnnealClient({
@@ -32,6 +38,7 @@ test('concurrent writers lose and double nothing, although responses are lost an
   }
   const all = Array.from({ length: writers }, (_, writer) => writer)
   await Promise.all(all.map(write))
+  assert.ok(puts > writers * rounds)
   cluster.node(1).spawn()
   await cluster.settled()
   const client = new AnnealClient({ nodes: cluster.urls })

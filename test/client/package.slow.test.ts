@@ -16,7 +16,7 @@ let cluster: ClusterProcess
 
 /** An application that is valid both as JavaScript and as strict TypeScript. */
 const source = `
-import { AnnealClient, AnnealClientError } from 'anneal-client'
+import { AnnealClient, AnnealClientError, counter, map, set } from 'anneal-client'
 
 export async function tour(url = '', bucket = '') {
   const client = new AnnealClient({ nodes: [url] })
@@ -30,17 +30,28 @@ export async function tour(url = '', bucket = '') {
   const [batched] = await client.batch([{ op: 'get', bucket, key: 'k' }])
   const refused = await client.put(bucket, 'k', 'x', { ifNoneMatch: '*' }).catch((error) => error)
   await client.delete(bucket, 'k')
+  const writers = [client, new AnnealClient({ nodes: [url] })]
+  await Promise.all(writers.map(async (writer, i) => {
+    await writer.update(bucket, 'counter', counter.add(2))
+    await writer.update(bucket, 'set', set.add('ü' + i, 'gone'))
+    await writer.update(bucket, 'map', map.set({ [i]: [i] }))
+  }))
+  const joined = await client.update(bucket, 'new', (values) => values.length + ' values')
   return [
     first.kind,
     both.kind === 'siblings' && both.siblings.length,
     head.kind === 'value' && head.meta.get('place'),
     new TextDecoder().decode(batched.value),
     refused instanceof AnnealClientError && refused.code,
-    (await client.get(bucket, 'k')).kind
+    (await client.get(bucket, 'k')).kind,
+    counter.read(await client.get(bucket, 'counter')),
+    [...set.read(await client.update(bucket, 'set', set.remove('gone')))].sort().join(' '),
+    map.read(await client.get(bucket, 'map')).size,
+    new TextDecoder().decode(joined.value)
   ].join()
 }
 `
-const expected = 'value,2,Zürich,merged,precondition_failed,missing'
+const expected = 'value,2,Zürich,merged,precondition_failed,missing,4,ü0 ü1,2,0 values'
 
 async function run(file: string, args: readonly string[], cwd = application): Promise<string> {
   return (await promisify(execFile)(file, args, { cwd })).stdout.trim()

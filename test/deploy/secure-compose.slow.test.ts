@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { test } from 'node:test'
-import { fetchWith } from '../../client/tls.ts'
+import { transportFor } from '../../client/transport.ts'
 import { program } from '../house/program.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { ServerProcess } from '../support/server-process.ts'
@@ -69,11 +69,11 @@ test('the scripts and settings of the secure file work, with folders in place of
 
   await job('scrape-token')
   const scrape = readOnlyYaml('deploy/prometheus/prometheus.secure.yml').at('scrape_configs', 0)
-  const fetch = fetchWith({ ca: await read(scrape.at('tls_config', 'ca_file').text) })
+  const send = transportFor({ ca: await read(scrape.at('tls_config', 'ca_file').text) })
   const token = await read(scrape.at('authorization', 'credentials_file').text)
-  const headers = new Headers({ authorization: `Bearer ${token.trim()}` })
+  const headers = new Map([['authorization', `Bearer ${token.trim()}`]])
   const statusOf = async (path: string, options = {}) =>
-    (await fetch(local(`https://localhost:8801${path}`), options)).status
+    (await send(local(`https://localhost:8801${path}`), options)).status
   assert.equal(await statusOf('/metrics'), 401)
   assert.equal(await statusOf('/metrics', { headers }), 200)
   assert.equal(await statusOf('/kv/cart/alice', { headers }), 403)

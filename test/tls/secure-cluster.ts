@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClient, type TlsOptions } from '../../client/index.ts'
-import { fetchWith } from '../../client/tls.ts'
+import { transportFor } from '../../client/transport.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { ServerProcess } from '../support/server-process.ts'
 import { pathsIn } from './certificates.ts'
@@ -42,13 +42,13 @@ export class SecureNode extends ServerProcess {
   }
 
   override async readiness(): Promise<number> {
-    const answer = await fetchWith(this.#access.tls)(`${this.url}/readyz`).catch(() => null)
-    await answer?.arrayBuffer()
+    const answer = await transportFor(this.#access.tls)(`${this.url}/readyz`).catch(() => null)
     return answer?.status ?? 0
   }
 
   async metric(series: string): Promise<number> {
-    const text = await (await fetchWith(this.#access.tls)(`${this.url}/metrics`)).text()
+    const { body } = await transportFor(this.#access.tls)(`${this.url}/metrics`)
+    const text = new TextDecoder().decode(body)
     const line = text.split('\n').find((one) => one.startsWith(`${series} `))
     return Number(line?.slice(series.length))
   }

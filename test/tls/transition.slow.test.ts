@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { fetchWith } from '../../client/tls.ts'
+import { transportFor } from '../../client/transport.ts'
 import { newAuthority, nodeTexts, writeTexts } from './certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from './secure-cluster.ts'
 
@@ -60,7 +60,7 @@ test('an open cluster gets a secret, TLS and tokens under load without a failed 
   for (const node of nodes) await restart(node, [tokens, 'cluster.secret=old'])
   for (const { settings, url } of nodes) {
     assert.equal((await fetch(`http://${settings.http}/kv/load/k0`)).status, 400)
-    assert.equal((await fetchWith(access.tls)(`${url}/kv/load/k0`)).status, 401)
+    assert.equal((await transportFor(access.tls)(`${url}/kv/load/k0`)).status, 401)
   }
 })
 

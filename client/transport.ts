@@ -1,0 +1,84 @@
+import { hasNodeModules, type Incoming, nodeModule } from './node-modules.ts'
+import { agentFor, type TlsOptions } from './tls.ts'
+
+/** By lower-case name, with one character for each byte. */
+export type HeaderMap = ReadonlyMap<string, string>
+
+export interface HttpRequest {
+  readonly method?: string
+  readonly headers?: HeaderMap
+  readonly body?: Uint8Array | undefined
+  readonly signal?: AbortSignal
+}
+
+export interface HttpResponse {
+  readonly status: number
+  readonly headers: HeaderMap
+  readonly body: Uint8Array
+}
+
+/** Sends a request and reads the whole response. It neither follows redirects nor caches, and rejects like `fetch`. */
+export type Transport = (url: string, request?: HttpRequest) => Promise<HttpResponse>
+
+/**
+ * Throws TypeError if the certificates are unusable. Node.js uses its HTTP modules, because its `fetch` takes no
+ * certificates and needs a tenth of a second to load.
+ */
+export function transportFor(tls: TlsOptions): Transport {
+  const agent = agentFor(tls)
+  if (!hasNodeModules) return sendWithFetch
+  return (url, request = {}) =>
+    sendWithNode(url, request, agent).catch((error: Error) => {
+      // If the request was already queued, Node.js reports an answer without TLS as a failed write.
+      const isPlain = /wrong version number|packet length too long/.test(error.message)
+      const cause = isPlain ? Object.assign(error, { code: 'ERR_SSL_WRONG_VERSION_NUMBER' }) : error
+      throw request.signal?.aborted
+        ? request.signal.reason
+        : new TypeError('no response', { cause })
+    })
+}
+
+async function sendWithFetch(url: string, request: HttpRequest = {}): Promise<HttpResponse> {
+  const { body, headers = [] } = request
+  const response = await fetch(url, {
+    ...request,
+    headers: [...headers],
+    body: body === undefined ? null : Uint8Array.from(body),
+    redirect: 'manual',
+    // A browser must never answer a read from its cache.
+    cache: 'no-store'
+  })
+  const bytes = new Uint8Array(await response.arrayBuffer())
+  return { status: response.status, headers: new Map(response.headers), body: bytes }
+}
+
+async function sendWithNode(url: string, request: HttpRequest, httpsAgent: object | undefined) {
+  const { method = 'GET', headers = [], body, signal } = request
+  const isSecure = url.startsWith('https:')
+  const agent = isSecure ? httpsAgent : undefined
+  const options = { method, headers: Object.fromEntries(headers), signal, agent }
+  const incoming = await new Promise<Incoming>((resolve, reject) =>
+    nodeModule(isSecure ? 'node:https' : 'node:http')
+      .request(url, options, resolve)
+      .on('error', reject)
+      .end(body)
+  )
+  const received = Object.entries(incoming.headersDistinct)
+  return {
+    status: incoming.statusCode,
+    headers: new Map(received.map(([name, all]) => [name, all.join(', ')])),
+    body: await readAll(incoming)
+  }
+}
+
+async function readAll(incoming: Incoming): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = []
+  for await (const chunk of incoming) chunks.push(chunk)
+  const bytes = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0))
+  let at = 0
+  for (const chunk of chunks) {
+    bytes.set(chunk, at)
+    at += chunk.length
+  }
+  return bytes
+}
