@@ -214,3 +214,8 @@ export interface QuarantineEntry {
   readonly bytes: number
   readonly lastModified: string
 }
+
+export interface BucketCounts {
+  readonly buckets: readonly { readonly bucket: string; readonly keys: number }[]
+  readonly isComplete: boolean
+}

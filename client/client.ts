@@ -1,5 +1,6 @@
 import type {
   BackgroundRepair,
+  BucketCounts,
   ClusterStatus,
   HintBacklog,
   KeyStatus,
@@ -14,7 +15,7 @@ import type {
 import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import { DataClient } from './data-client.ts'
 import type { Call } from './http-caller.ts'
-import { callLimits, jsonBody, segment, withQuery } from './requests.ts'
+import { call, callLimits, segment, withQuery } from './requests.ts'
 import type {
   CreatedToken,
   Permissions,
@@ -34,12 +35,16 @@ import type { BucketProperties, CallOptions, NamedBucket } from './types.ts'
 export class AnnealClient extends DataClient {
   /** Returns the buckets with non-default properties, sorted by name. */
   async buckets(): Promise<readonly NamedBucket[]> {
-    const answer = await this.caller.call({ method: 'GET', path: '/buckets' })
-    return answer.json<{ readonly buckets: readonly NamedBucket[] }>('buckets').buckets
+    return this.caller.field(call('GET', '/buckets'), 'buckets')
+  }
+
+  /** Counts the keys of each bucket by a scan. Unless `isComplete`, the counts are estimates and small buckets may be missing. */
+  async countBuckets(): Promise<BucketCounts> {
+    return this.caller.json(call('GET', '/admin/buckets'), 'buckets', 'isComplete')
   }
 
   async bucket(bucket: string): Promise<BucketProperties> {
-    return this.#bucket({ method: 'GET', path: `/buckets/${segment('bucket', bucket)}` })
+    return this.#bucket(call('GET', `/buckets/${segment('bucket', bucket)}`))
   }
 
   /** Replaces the properties of a bucket and returns them. Omitted properties revert to their defaults. */
@@ -48,16 +53,12 @@ export class AnnealClient extends DataClient {
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
     const path = `/buckets/${segment('bucket', bucket)}`
-    return this.#bucket({ method: 'PUT', path, ...jsonBody(properties) })
+    return this.#bucket(call('PUT', path, properties))
   }
 
   /** Returns the ids of the node and its cluster, which may be missing from the response of another server. */
   async identify(): Promise<NodeIdentity> {
-    const { headers } = await this.caller.call({
-      method: 'GET',
-      path: '/livez',
-      isAccepted: () => true
-    })
+    const { headers } = await this.caller.call({ ...call('GET', '/livez'), isAccepted: () => true })
     return {
       node: headers.get('x-coordinator') ?? null,
       clusterIds: headers.get('x-cluster-id')?.split(',') ?? [],
@@ -68,26 +69,23 @@ export class AnnealClient extends DataClient {
   /** Describes the answering node and the cluster. With `local`, the node asks no other and omits the overview. */
   async status({ local = false } = {}): Promise<ClusterStatus> {
     const path = local ? '/admin/status?local=true' : '/admin/status'
-    const answer = await this.caller.call({ method: 'GET', path })
-    return answer.json<ClusterStatus>('node', 'cluster')
+    return this.caller.json(call('GET', path), 'node', 'cluster')
   }
 
   /** Returns the metrics of one node in the Prometheus text format. */
   async metrics(): Promise<string> {
-    return (await this.caller.call({ method: 'GET', path: '/metrics' })).text()
+    return (await this.caller.call(call('GET', '/metrics'))).text()
   }
 
   /** Returns what the token of this client allows. */
   async whoami(): Promise<Permissions> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/whoami' })
-    return answer.json<Permissions>('role', 'buckets')
+    return this.caller.json(call('GET', '/admin/whoami'), 'role', 'buckets')
   }
 
   /** Creates a token. It works on every reachable node when this resolves. */
   async createToken(name: string, options: TokenOptions = {}): Promise<CreatedToken> {
-    const body = jsonBody({ name, ...options })
-    const answer = await this.caller.call({ method: 'POST', path: '/admin/tokens', ...body })
-    return answer.json<CreatedToken>('token', 'unreached')
+    const request = call('POST', '/admin/tokens', { name, ...options })
+    return this.caller.json(request, 'token', 'unreached')
   }
 
   /** Returns the tokens without their secrets, and the revoked ones only with `all`. */
@@ -95,44 +93,38 @@ export class AnnealClient extends DataClient {
     options: { readonly all?: boolean | undefined } = {}
   ): Promise<readonly TokenInfo[]> {
     const path = withQuery('/admin/tokens', { all: options.all })
-    const answer = await this.caller.call({ method: 'GET', path })
-    return answer.json<{ readonly tokens: readonly TokenInfo[] }>('tokens').tokens
+    return this.caller.field(call('GET', path), 'tokens')
   }
 
   /** Revokes the token with this name or id. Every reachable node refuses it when this resolves. */
   async revokeToken(nameOrId: string): Promise<Revocation> {
     const path = `/admin/tokens/${segment('token', nameOrId)}`
     // Repeating a revocation does no harm.
-    const answer = await this.caller.call({ method: 'DELETE', path, isRead: true })
-    return answer.json<Revocation>('tokens', 'unreached')
+    return this.caller.json({ ...call('DELETE', path), isRead: true }, 'tokens', 'unreached')
   }
 
   async ring(): Promise<RingStatus> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/ring' })
-    return answer.json<RingStatus>('epoch', 'partitions')
+    return this.caller.json(call('GET', '/admin/ring'), 'epoch', 'partitions')
   }
 
   /** Returns the members, the staged steps, the running change and the history. */
   async topology(): Promise<TopologyStatus> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/topology' })
-    return answer.json<TopologyStatus>('layout', 'members', 'change')
+    return this.caller.json(call('GET', '/admin/topology'), 'layout', 'members', 'change')
   }
 
   /** Stages steps of a change of the members, and returns all staged steps. Nothing moves before the commit. */
   async stageChange(request: ChangeRequest): Promise<readonly ChangeStep[]> {
     const path = '/admin/topology/stage'
-    const answer = await this.caller.call({ method: 'POST', path, ...jsonBody(request) })
-    return answer.json<{ readonly staged: readonly ChangeStep[] }>('staged').staged
+    return this.caller.field(call('POST', path, request), 'staged')
   }
 
   /** Forgets all staged steps. */
   async discardChange(): Promise<void> {
-    await this.caller.call({ method: 'DELETE', path: '/admin/topology/stage' })
+    await this.caller.call(call('DELETE', '/admin/topology/stage'))
   }
 
   async planChange(): Promise<ChangePlan> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/topology/plan' })
-    return answer.json<ChangePlan>('digest', 'changes', 'warnings')
+    return this.caller.json(call('GET', '/admin/topology/plan'), 'digest', 'changes', 'warnings')
   }
 
   /**
@@ -140,19 +132,13 @@ export class AnnealClient extends DataClient {
    * digest is outdated, and with `plan_has_warnings` unless `force` accepts them.
    */
   async commitChange(digest: string, options: { force?: boolean } = {}): Promise<number> {
-    const body = jsonBody({ digest, force: options.force })
-    const answer = await this.caller.call({
-      method: 'POST',
-      path: '/admin/topology/commit',
-      ...body
-    })
-    return answer.json<{ readonly layout: number }>('layout').layout
+    const body = { digest, force: options.force }
+    return this.caller.field(call('POST', '/admin/topology/commit', body), 'layout')
   }
 
   /** Returns to the members before the running change. Returns the number of the new layout; null if no change runs. */
   async cancelChange(): Promise<number | null> {
-    const answer = await this.caller.call({ method: 'POST', path: '/admin/topology/cancel' })
-    return answer.json<{ readonly layout: number | null }>('layout').layout
+    return this.caller.field(call('POST', '/admin/topology/cancel'), 'layout')
   }
 
   /** Starts a backup, a check or a restore on one node. Only that node knows the job. */
@@ -161,72 +147,59 @@ export class AnnealClient extends DataClient {
     request: BackupRequests[Action]
   ): Promise<BackupJob> {
     const path = action === 'create' ? '/admin/backups' : `/admin/backups/${action}`
-    const answer = await this.caller.call({ method: 'POST', path, ...jsonBody(request) })
-    return answer.json<BackupJob>('id', 'state')
+    return this.caller.json(call('POST', path, request), 'id', 'state')
   }
 
   async backupJob(id: string): Promise<BackupJob> {
     const path = `/admin/backups/${encodeURIComponent(id)}`
-    return (await this.caller.call({ method: 'GET', path })).json<BackupJob>('id', 'state')
+    return this.caller.json(call('GET', path), 'id', 'state')
   }
 
   /** The recent jobs of the node, oldest first. */
   async backupJobs(): Promise<readonly BackupJob[]> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/backups' })
-    return answer.json<{ readonly jobs: readonly BackupJob[] }>('jobs').jobs
+    return this.caller.field(call('GET', '/admin/backups'), 'jobs')
   }
 
   /** Asks a job to stop. Its state changes when it has. */
   async cancelBackupJob(id: string): Promise<BackupJob> {
     const path = `/admin/backups/${encodeURIComponent(id)}`
-    return (await this.caller.call({ method: 'DELETE', path })).json<BackupJob>('id', 'state')
+    return this.caller.json(call('DELETE', path), 'id', 'state')
   }
 
   async listBackups(access: BackupAccess = {}): Promise<BackupListing> {
-    const call = { path: '/admin/backups/list', isRead: true, serverTimeoutMs: 120_000 }
-    const answer = await this.caller.call({ method: 'POST', ...call, ...jsonBody(access) })
-    return answer.json<BackupListing>('backups', 'problems')
+    const list = { ...call('POST', '/admin/backups/list', access), isRead: true }
+    return this.caller.json({ ...list, serverTimeoutMs: 120_000 }, 'backups', 'problems')
   }
 
   /** Starts a repair on the node and returns its id. */
   async startRepair(options: RepairOptions = {}): Promise<string> {
-    const answer = await this.caller.call({
-      method: 'POST',
-      path: '/admin/repair',
-      ...jsonBody(options)
-    })
-    return answer.json<{ readonly id: string }>('id').id
+    return this.caller.field(call('POST', '/admin/repair', options), 'id')
   }
 
   async repairRun(id: string): Promise<RepairRunStatus> {
     const path = `/admin/repair/${encodeURIComponent(id)}`
-    const answer = await this.caller.call({ method: 'GET', path })
-    return answer.json<RepairRunStatus>('id', 'state', 'partitions')
+    return this.caller.json(call('GET', path), 'id', 'state', 'partitions')
   }
 
   /** Cancels a repair. It writes nothing after this call. */
   async cancelRepair(id: string): Promise<RepairRunStatus> {
     const path = `/admin/repair/${encodeURIComponent(id)}`
-    const answer = await this.caller.call({ method: 'DELETE', path })
-    return answer.json<RepairRunStatus>('id', 'state', 'partitions')
+    return this.caller.json(call('DELETE', path), 'id', 'state', 'partitions')
   }
 
   /** Returns the node's repair state, overall and for each partition. */
   async repair(): Promise<RepairStatus> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/repair' })
-    return answer.json<RepairStatus>('background', 'partitions')
+    return this.caller.json(call('GET', '/admin/repair'), 'background', 'partitions')
   }
 
   /** Pauses or resumes the node's background repair. */
   async switchRepair(to: 'pause' | 'resume'): Promise<BackgroundRepair> {
-    const answer = await this.caller.call({ method: 'POST', path: `/admin/repair/${to}` })
-    return answer.json<BackgroundRepair>('state')
+    return this.caller.json(call('POST', `/admin/repair/${to}`), 'state')
   }
 
   /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
-    const answer = await this.caller.call({ method: 'GET', path: '/admin/hints' })
-    return answer.json<readonly HintBacklog[]>('length')
+    return this.caller.json(call('GET', '/admin/hints'), 'length')
   }
 
   /** Returns the resurrected versions in the node's quarantine. */
@@ -235,8 +208,7 @@ export class AnnealClient extends DataClient {
     for (;;) {
       const page = { limit: quarantinePage, after: entries.at(-1)?.id }
       const path = withQuery('/admin/quarantine', page)
-      const answer = await this.caller.call({ method: 'GET', path })
-      const found = answer.json<readonly QuarantineEntry[]>('length')
+      const found = await this.caller.json<readonly QuarantineEntry[]>(call('GET', path), 'length')
       entries.push(...found)
       if (found.length < quarantinePage) return entries
     }
@@ -245,21 +217,20 @@ export class AnnealClient extends DataClient {
   /** Stores a quarantined version again, as a new write. */
   async restoreQuarantined(id: string): Promise<void> {
     const path = `/admin/quarantine/${encodeURIComponent(id)}/restore`
-    await this.caller.call({ method: 'POST', path })
+    await this.caller.call(call('POST', path))
   }
 
   /** Deletes a version from the node's quarantine. */
   async dropQuarantined(id: string): Promise<void> {
     const path = `/admin/quarantine/${encodeURIComponent(id)}`
-    await this.caller.call({ method: 'DELETE', path })
+    await this.caller.call(call('DELETE', path))
   }
 
   /** Returns the versions of a key on every replica, or with `local` on this node only. */
   async key(bucket: string, key: string, options: { local?: boolean } = {}): Promise<KeyStatus> {
     const segments = `/admin/keys/${segment('bucket', bucket)}/${segment('key', key)}`
     const path = withQuery(segments, { local: options.local })
-    const answer = await this.caller.call({ method: 'GET', path })
-    return answer.json<KeyStatus>('partition', 'replicas')
+    return this.caller.json(call('GET', path), 'partition', 'replicas')
   }
 
   /** Returns the node's Merkle trees. `verify` recomputes them from all rows first, so pass a long `timeoutMs` with it. */
@@ -267,12 +238,11 @@ export class AnnealClient extends DataClient {
     options: Omit<CallOptions, 'sloppy'> & { verify?: boolean } = {}
   ): Promise<readonly TreeStatus[]> {
     const path = withQuery('/admin/trees', { verify: options.verify })
-    const answer = await this.caller.call({ method: 'GET', path, ...callLimits(options) })
-    return answer.json<readonly TreeStatus[]>('length')
+    return this.caller.json({ ...call('GET', path), ...callLimits(options) }, 'length')
   }
 
-  async #bucket(call: Call): Promise<BucketProperties> {
-    const answer = await this.caller.call(call)
+  async #bucket(request: Call): Promise<BucketProperties> {
+    const answer = await this.caller.call(request)
     const { conflict, ttl, r, w } = answer.json<BucketProperties>('conflict', 'ttl', 'r', 'w')
     return { conflict, ttl, r, w }
   }

@@ -1,6 +1,6 @@
 import { AnnealClientError } from './client-error.ts'
 import { type Answer, HttpCaller } from './http-caller.ts'
-import { callLimits, callQuery, dataPath, jsonBody, segment, withQuery } from './requests.ts'
+import { call, callLimits, callQuery, dataPath, segment, withQuery } from './requests.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
@@ -132,15 +132,8 @@ export class DataClient {
     const ops = operations.map(operationAsJson)
     const isRead = operations.every((operation) => operation.op === 'get')
     const path = withQuery('/kv/batch', { ...callQuery(options), r: options.r, w: options.w })
-    const call = {
-      method: 'POST',
-      path,
-      ...jsonBody({ ops }),
-      isRead,
-      ...callLimits(options)
-    } as const
-    const answer = await this.caller.call(call)
-    const { results } = answer.json<{ readonly results: readonly BatchResultJson[] }>('results')
+    const request = { ...call('POST', path, { ops }), isRead, ...callLimits(options) }
+    const results = await this.caller.field<readonly BatchResultJson[]>(request, 'results')
     return results.map(batchResultOf)
   }
 

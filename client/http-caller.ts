@@ -99,6 +99,16 @@ export class HttpCaller {
     return [...this.#nodes.slice(this.#preferred), ...this.#nodes.slice(0, this.#preferred)]
   }
 
+  /** Resolves with the JSON body. Checks only that the named fields exist. */
+  async json<T>(call: Call, ...fields: readonly (string & keyof NoInfer<T>)[]): Promise<T> {
+    return (await this.call(call)).json<T>(...fields)
+  }
+
+  /** Resolves with one field of the JSON body. */
+  async field<T>(call: Call, name: string): Promise<T> {
+    return (await this.json<Record<string, T>>(call, name))[name] as T
+  }
+
   async call(call: Call): Promise<Answer> {
     const deadlineMs = performance.now() + this.#totalTimeoutMs(call)
     const tried = new Set<string>()

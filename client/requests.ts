@@ -17,9 +17,11 @@ export function callLimits({
   return { serverTimeoutMs: timeoutMs, signal }
 }
 
-export function jsonBody(document: object): Pick<Call, 'headers' | 'body'> {
+/** A call with an optional JSON body. */
+export function call(method: Call['method'], path: string, document?: object): Call {
+  if (document === undefined) return { method, path }
   const headers = new Map([['content-type', 'application/json']])
-  return { headers, body: bytesOf(JSON.stringify(document)) }
+  return { method, path, headers, body: bytesOf(JSON.stringify(document)) }
 }
 
 export function withQuery(path: string, query: Query): string {
