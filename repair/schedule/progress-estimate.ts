@@ -13,9 +13,14 @@ export const costs = { leaf: 0.4, recomputedRow: 0.15, recomputedTree: 20 } as c
 const windowMs = 60_000
 /** A longer time without progress is a wait. */
 const stalledMsMax = 5000
-const rateAfterMs = 300
-/** A repair starts slowly, until the code is compiled and the caches are filled. */
-const warmUp = { ms: 10_000, fraction: 0.08 }
+const rateAfterMs = 100
+/**
+ * A repair starts slowly, until the code is compiled and the caches are filled. That costs as much as some thousand
+ * rows, which count as done in the first seconds. The other two limits keep a slow repair from looking fast.
+ */
+const warmUp = { ms: 4000, work: 7000, shareMax: 0.06, factorMax: 10 }
+/** Listing runs ahead of counting, so the first leaves are assumed to hold one differing row each. */
+const leavesAssumed = 1000
 const samplesPerWindow = 256
 /** The last pass, which confirms that the partitions are equal. */
 const confirmSeconds = 0.3
@@ -30,7 +35,7 @@ const setbackMin = 0.1
 export function workOf(counters: SessionCounters, dryRun: boolean, rowsQueued = 0): Work {
   const { leavesCompared, leavesToCompare, differences, rowsToShip } = counters
   const rows = dryRun ? differences : counters.rowsSent + counters.rowsReceived
-  const rowsPerLeaf = leavesCompared === 0 ? 1 : differences / leavesCompared
+  const rowsPerLeaf = (differences + leavesAssumed) / (leavesCompared + leavesAssumed)
   const leavesQueued = leavesCompared === 0 ? 0 : rowsQueued / Math.max(1, rowsPerLeaf)
   const rowsLeft = rowsToShip + leavesToCompare * rowsPerLeaf + rowsQueued
   return {
@@ -46,11 +51,13 @@ export class ProgressEstimate {
   readonly #startedMs: number
   #samples: readonly { readonly atMs: number; readonly done: number }[]
   #work: Work = { done: 0, left: 0 }
+  #observedMs: number
   #advancedMs: number
   #idleUntilMs: number
 
   constructor(startedMs: number) {
     this.#startedMs = startedMs
+    this.#observedMs = startedMs
     this.#advancedMs = startedMs
     this.#idleUntilMs = startedMs
     this.#samples = [{ atMs: startedMs, done: 0 }]
@@ -60,6 +67,7 @@ export class ProgressEstimate {
     const { done, left } = work
     if (done !== this.#work.done) this.#advancedMs = nowMs
     this.#work = work
+    this.#observedMs = nowMs
     // The time before the first work went into waiting or into the trees, and says nothing about the rate.
     if (done === 0) {
       this.#idleUntilMs = nowMs
@@ -67,7 +75,8 @@ export class ProgressEstimate {
       return
     }
     const treesMs = Math.min(stalledMsMax, this.#idleUntilMs - this.#startedMs)
-    const behind = done * (1 + treesMs / Math.max(rateAfterMs, nowMs - this.#idleUntilMs))
+    const workedMs = Math.max(rateAfterMs, nowMs - this.#idleUntilMs)
+    const behind = (done + this.#warmUpWork) * (1 + treesMs / workedMs)
     const fraction = Math.min(0.99, behind / (behind + left))
     if (fraction > this.fraction || fraction < this.fraction - setbackMin) this.fraction = fraction
     if (nowMs - (this.#samples.at(-1)?.atMs ?? 0) < windowMs / samplesPerWindow) return
@@ -78,18 +87,27 @@ export class ProgressEstimate {
     )
   }
 
-  /** Returns null while the repair warms up, or makes no progress. */
+  /** Returns null before the first work, and while the repair makes no progress. */
   etaSeconds(nowMs: number): number | null {
     const { done, left } = this.#work
     const [first] = this.#samples
     const stalledMsMin = left === 0 ? confirmMsMax : stalledMsMax
     if (first === undefined || nowMs - this.#advancedMs > stalledMsMin) return null
-    const workedMs = nowMs - first.atMs
-    if (workedMs < rateAfterMs || (workedMs < warmUp.ms && done < (done + left) * warmUp.fraction))
-      return null
-    const middle = this.#samples.findLast(({ atMs }) => atMs <= nowMs - workedMs / 2) ?? first
-    const rates = [first, middle].map((from) => ((done - from.done) * 1000) / (nowMs - from.atMs))
-    const perSecond = Math.max(...rates)
-    return perSecond > 0 ? left / perSecond + confirmSeconds : null
+    const workedMs = this.#observedMs - first.atMs
+    if (workedMs < rateAfterMs) return null
+    const middleMs = this.#observedMs - workedMs / 2
+    const middle = this.#samples.findLast(({ atMs }) => atMs <= middleMs) ?? first
+    const perMs = Math.max(
+      (done + this.#warmUpWork - first.done) / workedMs,
+      (done - middle.done) / (this.#observedMs - middle.atMs)
+    )
+    if (!(perMs > 0)) return null
+    return Math.max(0, left / perMs - (nowMs - this.#observedMs)) / 1000 + confirmSeconds
+  }
+
+  get #warmUpWork(): number {
+    const { done, left } = this.#work
+    const work = Math.min(warmUp.work, (done + left) * warmUp.shareMax, done * warmUp.factorMax)
+    return work * Math.max(0, 1 - (this.#observedMs - this.#idleUntilMs) / warmUp.ms)
   }
 }

@@ -193,6 +193,29 @@ describe('a repair run', () => {
     assert.equal(run.status().etaSeconds, null)
   })
 
+  it('is within a factor of two from the first tenth of its time on, although it starts slowly', () => {
+    // The milliseconds and rows of a measured repair, which took 5.2 seconds.
+    const measured = [
+      [10, 0],
+      [220, 200],
+      [420, 1200],
+      [630, 4200],
+      [840, 6600],
+      [1040, 9100],
+      [1240, 12_400],
+      [1440, 17_700],
+      [1650, 24_200]
+    ] as const
+    const { time, run, start } = setUp({ n2: [0] })
+    const session = start('n2')
+    for (const [ms, rowsReceived] of measured) {
+      time.nowMs = ms
+      session.progress({ ...noCounters, rowsReceived, rowsToShip: 105_000 - rowsReceived })
+      const ratio = ((run.status().etaSeconds ?? 0) * 1000) / (5200 - ms)
+      assert.ok(ms < 400 || (ratio > 0.5 && ratio < 2), `${ratio} after ${ms} ms`)
+    }
+  })
+
   it('estimates within a factor of two after a tenth of the work', () => {
     for (const rows of [10_000, 100_000, 1_000_000]) {
       for (const costs of [
