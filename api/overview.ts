@@ -117,7 +117,9 @@ const event = Type.Object({
   kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
   node: nullable(text('The node that did the work or raised the alarm')),
   subject: Type.String(),
-  outcome: text('running, done, failed, cancelled, interrupted, superseded; or raised, resolved'),
+  outcome: text(
+    'running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved'
+  ),
   detail: Type.String(),
   startedAt: dateTime,
   finishedAt: nullable(dateTime)

@@ -1,8 +1,7 @@
 import type { Overview } from '../../api/overview.ts'
 import { showSize } from '../../core/show-size.ts'
-import type { Step } from '../../ring/layout.ts'
 import type { ClusterView } from '../cluster-view.ts'
-import { amount, names, repairName } from '../wording.ts'
+import { amount, describeSteps, names, repairName } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
 
@@ -60,7 +59,7 @@ export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['hist
   const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
     kind: 'members' as const,
     node: null,
-    subject: layout.steps.map(describeStep).join(', '),
+    subject: describeSteps(layout.steps),
     outcome: outcome === 'completed' ? 'done' : outcome,
     detail:
       finishedMs === null
@@ -82,17 +81,4 @@ export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['hist
       }) as const
   )
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
-}
-
-function describeStep(step: Step): string {
-  switch (step.action) {
-    case 'cancel':
-      return 'cancel'
-    case 'replicas':
-      return `replicas ${step.replicas}`
-    case 'replace':
-      return `replace ${step.node} by ${step.by}`
-    default:
-      return `${step.action} ${step.node}`
-  }
 }

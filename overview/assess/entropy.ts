@@ -12,7 +12,7 @@ export function entropyOf({ answered }: Liveness): Overview['entropy'] {
   )
   // A session finds its backlog in bursts, so the rates predict nothing. The repair has its own estimate.
   const isRepairing = answered.some(({ answer }) =>
-    answer.repairs.some(({ differences }) => differences > 0)
+    answer.repairs.some(({ kind, differences }) => kind !== 'move' && differences > 0)
   )
   const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
   return pairs
@@ -27,10 +27,16 @@ export function entropyOf({ answered }: Liveness): Overview['entropy'] {
           ? Math.ceil(backlog / (converging - diverging))
           : null
       const regions = group[0]?.regions ?? []
-      const rates = `${diverging} a second diverge and ${converging} converge`
-      const without = isRepairing ? 'a repair is running' : 'not shrinking'
-      const outlook = etaSeconds === null ? without : `equal in ${roughDuration(etaSeconds)}`
-      const summary = `${placeOf(regions)}${amount(backlog, 'row')} behind; ${rates}; ${outlook}`
+      const growth = Math.round(diverging - converging)
+      const trend = growth > 0 ? `growing by ${growth} a second` : 'not shrinking'
+      const end = etaSeconds === null ? trend : `equal in ${roughDuration(etaSeconds)}`
+      // Between regions, the two rates tell whether the line is fast enough.
+      const rates =
+        regions[0] === regions[1]
+          ? ''
+          : `${diverging} a second diverge and ${converging} converge; `
+      const outlook = isRepairing ? 'a repair is running' : rates + end
+      const summary = `${placeOf(regions)}${amount(backlog, 'row')} behind; ${outlook}`
       const figures = { backlog, divergingPerSecond: diverging, convergingPerSecond: converging }
       return backlog === 0 ? [] : [{ regions, ...figures, etaSeconds, summary }]
     })

@@ -1,4 +1,5 @@
 import type { CopyState, Finding, Overview } from '../../api/overview.ts'
+import { foundByDryRun } from '../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import { amount, names, namesThat, roughDuration } from '../wording.ts'
 import type { PartitionState } from './copies.ts'
@@ -22,9 +23,13 @@ export function assessReplicas(
   const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
   const oldestMs = states.reduce((oldest, { verifiedMs }) => Math.min(oldest, verifiedMs), Infinity)
   const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
+  const copied =
+    differences.partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
+  const confirming =
+    copied === 0 ? '' : ` (${copied} ${copied === 1 ? 'is' : 'are'} copied and being confirmed)`
   const known = [
     differences.partitions > 0 &&
-      `${namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}`,
+      `${namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}${confirming}`,
     hinted.length > 0 &&
       `${amount(writes, 'hint')} ${writes === 1 ? 'waits' : 'wait'} for ${names(hinted)}`
   ].filter((text) => text !== false)
@@ -98,7 +103,7 @@ function unrepaired(view: ClusterView, { answered }: Liveness, states: readonly 
   const { nodes, partitions } = differencesOf(view, states, ['differs'])
   if (partitions === 0) return found
   const reasons = answered.flatMap(({ answer }) => answer.ledger.peers.map(({ reason }) => reason))
-  const reason = reasons.find(Boolean)
+  const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
   const text = `${namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
   return [...found, finding('problem', 'differences', text, `run \`anneal repair\` on ${nodes[0]}`)]
 }
@@ -138,7 +143,7 @@ function pausedRepair({ answered }: Liveness): Finding[] {
     ([reason, group]) => {
       const ids = names(group.map(({ id }) => id))
       const advice = group.some(({ answer }) => answer.facts.isPausedByOperator)
-        ? 'run `anneal repair resume` there'
+        ? 'run `anneal repair resume --all`'
         : reason.includes('repair.enabled')
           ? 'enable it, or run `anneal repair` regularly'
           : 'it yields to clients; find out why their requests are slow'

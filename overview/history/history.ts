@@ -17,7 +17,7 @@ export interface HistoryEvent {
   readonly id?: string
   /** What was done, such as "backup to s3://bucket/prefix". Every token may read it, so it holds no secret. */
   readonly subject: string
-  readonly outcome: 'running' | 'done' | 'failed' | 'cancelled' | 'raised'
+  readonly outcome: 'running' | 'done' | 'incomplete' | 'failed' | 'cancelled' | 'raised'
   /** The result in a few words, or the reason of a failure. */
   readonly detail?: string
   /** Wall clock. Default: the start of the entry with that id, or now. */

@@ -10,8 +10,9 @@ import type { History } from './history.ts'
 export function repairEvents(selfId: string, history: History) {
   return {
     onRun(run: RunStatus): void {
-      const { id, state: outcome, counters, reason, skipped, startedAtMs: startedMs } = run
+      const { id, state, counters, reason, skipped, startedAtMs: startedMs } = run
       const missed = skipped.length > 0 ? `not reached: ${names(skipped)}` : ''
+      const outcome = state === 'done' && skipped.length > 0 ? 'incomplete' : state
       const detail = outcome === 'running' ? '' : describe(counters, reason, missed)
       const subject = `${repairName(kindOfRun(run))} on ${selfId}`
       history.record({ kind: 'repair', id, subject, outcome, detail, startedMs })

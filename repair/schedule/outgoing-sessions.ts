@@ -50,13 +50,13 @@ interface Entry {
 export class OutgoingSessions {
   readonly #options: OutgoingSessionsOptions
   readonly #ledger: Ledger
-  readonly #onEnd: (peer: string, outcome: SessionOutcome) => void
+  readonly #onEnd: (request: SessionRequest, outcome: SessionOutcome) => void
   readonly #byPeer = new Map<string, Entry>()
 
   constructor(
     options: OutgoingSessionsOptions,
     ledger: Ledger,
-    onEnd: (peer: string, outcome: SessionOutcome) => void
+    onEnd: (request: SessionRequest, outcome: SessionOutcome) => void
   ) {
     this.#options = options
     this.#ledger = ledger
@@ -107,7 +107,7 @@ export class OutgoingSessions {
     const outcome = await this.#perform(entry, { ...request, onSettled })
     this.#byPeer.delete(peer)
     onSettled(outcome.partitions)
-    this.#onEnd(peer, outcome)
+    this.#onEnd(request, outcome)
     this.#options.onSessionEnd?.({ ...entry, ...outcome })
     return outcome
   }

@@ -68,10 +68,11 @@ export class RepairService {
     this.ledger = new Ledger(options.storage, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
-    this.outgoing = new OutgoingSessions(options, this.ledger, (peer, outcome) => {
+    this.outgoing = new OutgoingSessions(options, this.ledger, (request, outcome) => {
+      const { peer } = request
       const { end, reason } = outcome
       if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
-      this.totals.addOutgoing(peer, outcome)
+      this.totals.addOutgoing(request, outcome)
       this.#shipped(peer, outcome.counters)
       this.#wake()
     })

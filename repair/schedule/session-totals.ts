@@ -6,7 +6,7 @@ import {
   type SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
 import type { IncomingSessions } from './incoming-sessions.ts'
-import type { OutgoingSessions } from './outgoing-sessions.ts'
+import type { OutgoingSessions, SessionRequest } from './outgoing-sessions.ts'
 
 export interface PeerTotals {
   readonly counters: SessionCounters
@@ -54,12 +54,13 @@ export class SessionTotals {
     return peers
   }
 
-  /** By peer, for the sessions that this node has initiated: the rows shipped, and those that are yet to be. */
+  /** By peer, the rows that this node's sessions have repaired, and have yet to. Filling a new replica is no repair. */
   get initiated(): Map<string, Record<'converged' | 'backlog', number>> {
     const rows = new Map(
       [...this.#shipped].map(([peer, converged]) => [peer, { converged, backlog: 0 }])
     )
-    for (const { peer, counters } of this.#options.outgoing.inFlight) {
+    for (const { peer, request, counters } of this.#options.outgoing.inFlight) {
+      if (request.catchesUp) continue
       const converged = (this.#shipped.get(peer) ?? 0) + counters.rowsSent + counters.rowsReceived
       rows.set(peer, { converged, backlog: counters.rowsToShip })
     }
@@ -70,9 +71,10 @@ export class SessionTotals {
     return this.#peers.get(peer)?.divergence ?? 0
   }
 
-  addOutgoing(peer: string, outcome: SessionOutcome): void {
+  addOutgoing({ peer, catchesUp }: SessionRequest, outcome: SessionOutcome): void {
     const { rowsSent, rowsReceived } = outcome.counters
-    this.#shipped.set(peer, (this.#shipped.get(peer) ?? 0) + rowsSent + rowsReceived)
+    if (!catchesUp)
+      this.#shipped.set(peer, (this.#shipped.get(peer) ?? 0) + rowsSent + rowsReceived)
     const before = this.#peers.get(peer) ?? zero
     this.#peers.set(peer, {
       answered: before.answered,
@@ -90,6 +92,7 @@ export class SessionTotals {
 
   forget(peer: string): void {
     this.#peers.delete(peer)
+    this.#shipped.delete(peer)
   }
 
   #divergenceOf({ end, partitions, counters }: SessionOutcome): number | null {

@@ -1,4 +1,9 @@
-import { nothingShipped, type PartitionOutcome, type SessionCounters } from '../session-outcome.ts'
+import {
+  foundByDryRun,
+  nothingShipped,
+  type PartitionOutcome,
+  type SessionCounters
+} from '../session-outcome.ts'
 
 export type Counters = Record<keyof SessionCounters, number>
 
@@ -97,7 +102,7 @@ export class PartitionProgress {
   endPass(dryRun: boolean): void {
     this.hasHadWholePass ||= this.#missing === ''
     if (this.obstacle !== '') this.end('differs', this.obstacle)
-    else if (dryRun && this.#shipped.differences > 0) this.end('differs', 'a dry run ships nothing')
+    else if (dryRun && this.#shipped.differences > 0) this.end('differs', foundByDryRun)
     else this.phase = this.needsRecheck ? 'again' : 'equal'
     if (this.phase === 'again') this.#reason = 'the partition kept changing'
   }
