@@ -73,7 +73,8 @@ const change = Type.Object({
   }),
   rowsMoved: Type.Integer(),
   bytesMoved: Type.Integer(),
-  etaSeconds: nullable(Type.Number()),
+  progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
+  etaSeconds: nullable(Type.Number({ description: 'Until the end of the last phase' })),
   waitingFor: Type.Array(
     Type.Object({
       node: Type.String(),

@@ -53,6 +53,8 @@ export interface RunningChange {
   }
   readonly rowsMoved: number
   readonly bytesMoved: number
+  /** Both cover all phases. */
+  readonly progress?: number
   readonly etaSeconds: number | null
   readonly waitingFor: readonly {
     readonly node: string

@@ -34,13 +34,14 @@ export function showWarnings(warnings: readonly string[], paint: Paint): string 
 
 /** The most useful figures come first, because a narrow terminal cuts off the end. */
 export function showProgress(change: RunningChange): string {
-  const { phase, partitions, etaSeconds, rowsMoved, bytesMoved } = change
+  const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [
-    `${phase}: ${partitions.done} of ${count(partitions.total, 'partition')}`,
+    ...(progress === undefined ? [] : [`${Math.floor(progress * 100)} % in all`]),
     ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
     `${count(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]
-  return printable(parts.join(', '))
+  const inPhase = `${phase}: ${partitions.done} of ${count(partitions.total, 'partition')}`
+  return printable(`${inPhase}; ${parts.join(', ')}`)
 }
 
 export function showWaits({ waitingFor }: RunningChange): string[] {

@@ -187,7 +187,10 @@ export class CatchUp {
     const untilMs = clock.monotonic() + backoffMs(failures, retry, random)
     this.#backoffs.set(peer, { failures, untilMs })
     const [first] = outcome.partitions.values()
-    this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
+    const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
+    this.#lastProblem = isBusy
+      ? `it waits for its turn with ${peer}`
+      : `${peer}: ${outcome.reason || first?.reason}`
   }
 
   /** Records what a session has shown about a partition, and returns whether it ended equal. */

@@ -5,6 +5,7 @@ import type { Proposal } from '../../ring/changes/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './dangers.ts'
 import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
 export interface Shift {
@@ -15,20 +16,14 @@ export interface Shift {
   readonly bytes: number
 }
 
-/** What a node without client traffic takes in, as measured by `anneal bench`. */
-const rowsPerSecond = 30_000
-/** The sessions and messages that every change needs. */
-const secondsMin = 3
-
 /** Works out what a proposal would move. `planSchema` describes the fields. */
 export function describePlan(parts: TopologyParts, proposal: Proposal, answers: Answers) {
   const { cluster, config } = parts
   const { ring } = cluster
   const shifts = shiftsOf(ring, proposal, answers)
   const nodes = nodesOf(ring, proposal, shifts, answers)
-  const seconds = nodes.map(({ rowsIn, bytesIn }) =>
-    Math.max(rowsIn / rowsPerSecond, bytesIn / config.repair.maxBytesPerSecond)
-  )
+  const most = (field: 'rowsIn' | 'bytesIn') => Math.max(0, ...nodes.map((node) => node[field]))
+  const secondsAtCap = most('bytesIn') / config.repair.maxBytesPerSecond
   const { members, replicas, steps, dead } = proposal
   const base = cluster.metadata.layouts.at(-1)?.id ?? ring.epoch
   const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
@@ -42,7 +37,8 @@ export function describePlan(parts: TopologyParts, proposal: Proposal, answers: 
     moves: movesOf(ring, proposal, shifts, answers),
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
-    etaSeconds: steps.length === 0 ? 0 : Math.ceil(secondsMin + Math.max(0, ...seconds)),
+    etaSeconds:
+      steps.length === 0 ? 0 : plannedSeconds(shifts.length, most('rowsIn'), secondsAtCap),
     warnings
   }
 }

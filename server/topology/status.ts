@@ -5,15 +5,13 @@ import { isMoving, targetOf } from '../../ring/topology.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Survey } from './change-driver.ts'
 import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { progressOf, secondsLeft } from './time-left.ts'
 
 const work = {
   filling: 'is being filled',
   joint: 'catches up with the old replicas',
   handover: 'hands over its rows'
 }
-
-/** The partitions that catch up in a second, roughly, under load. */
-const provenPerSecond = 50
 
 /** Describes the members and their changes. `topologySchema` describes the fields. */
 export function describeTopology(parts: TopologyParts, survey: Survey | null) {
@@ -58,6 +56,8 @@ function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
   const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
   const { moved } = survey
   const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
+  const toFill = phase === 'filling' ? rowsToFill(survey) : 0
+  const standing = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
   return {
     changes: layout.steps,
     started: new Date(layout.startedMs).toISOString(),
@@ -65,7 +65,10 @@ function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
     partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
     rowsMoved,
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
-    etaSeconds: secondsLeft(parts, layout, survey, { rowsMoved, total, waiting: waiting.size }),
+    progress: progressOf(standing),
+    etaSeconds: isStuck(survey, waiting.size)
+      ? null
+      : secondsLeft(standing, layout, parts.clock.now()),
     waitingFor: [...survey.holdups].map(([node, partitions]) => ({
       node,
       partitions: partitions.length,
@@ -86,27 +89,17 @@ function reasonFor(
   return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
-/** Extrapolates the rate so far. Null while the change waits for a node that is down or for hints, and for the first 5 %. */
-function secondsLeft(
-  { cluster, clock }: TopologyParts,
-  { startedMs, finishedMs }: Layout,
-  { answers, holdups }: Survey,
-  { rowsMoved, total, waiting }: Record<'rowsMoved' | 'total' | 'waiting', number>
-): number | null {
-  const { phase, partitions } = cluster.ring
-  if ([...holdups.keys()].some((id) => !answers.has(id))) return null
-  if (phase === 'joint') return Math.ceil(waiting / provenPerSecond) || 1
-  if (waiting === 0) return [...holdups.keys()].some((id) => answers.get(id)?.reason) ? null : 1
-  const extrapolate = (sinceMs: number, done: number, left: number) =>
-    done <= left / 20
-      ? null
-      : Math.ceil((Math.max(0, clock.now() - sinceMs) / 1000) * (left / done))
-  if (phase === 'handover') return extrapolate(finishedMs, total - waiting, waiting)
-  const sizes = Array.from({ length: partitions }, (_, partition) => rowsIn(answers, partition))
-  let rowsLeft = 0
+/** Whether the change waits for a node that is down, or for hints. No time can be promised then. */
+function isStuck({ answers, holdups }: Survey, waiting: number): boolean {
+  const isHeld = (id: string) => !answers.has(id) || (waiting === 0 && answers.get(id)?.reason)
+  return [...holdups.keys()].some(isHeld)
+}
+
+function rowsToFill({ answers, holdups }: Survey): number {
+  let rows = 0
   for (const [id, unfilled] of holdups) {
     const held = answers.get(id)?.rows ?? []
-    for (const partition of unfilled) rowsLeft += (sizes[partition] ?? 0) - (held[partition] ?? 0)
+    for (const partition of unfilled) rows += rowsIn(answers, partition) - (held[partition] ?? 0)
   }
-  return extrapolate(startedMs, rowsMoved, rowsLeft)
+  return rows
 }
