@@ -21,7 +21,9 @@ async function logShortage(node: Node): Promise<void> {
   await sleep(peersStartWithinMs)
   if (node.shortage === null || node.isStopping) return
   // If peers refuse this node, the advice to run a smaller cluster would be wrong.
-  node.log.warn({ reason: node.peers.refusals[0]?.detail ?? node.shortage }, 'too few nodes')
+  const reason = node.peers.refusals[0]?.detail ?? (node.isReady ? node.shortage : null)
+  if (reason === null) node.log.info({ reason: node.unreadiness }, 'waiting for the other nodes')
+  else node.log.warn({ reason }, 'too few nodes')
 }
 
 async function logCatchUp(node: Node): Promise<void> {

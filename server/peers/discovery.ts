@@ -3,7 +3,7 @@ import type { Channel, Log } from '../../core/ports.ts'
 import type { Greeting } from '../../wire/handshake-codec.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
-import { identityOf, isNowForeign } from './foreign-cluster.ts'
+import { identityOf, idsMustBeCompared, isNowForeign } from './foreign-cluster.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
@@ -61,7 +61,7 @@ export class Discovery {
   dropForeign(): void {
     for (const link of this.links) {
       if (!isNowForeign(this.#options.cluster.identity, link.peer)) continue
-      link.reconnect('the cluster ids must be compared again')
+      link.reconnect(idsMustBeCompared)
       this.#found.delete(link.address)
     }
   }
@@ -124,7 +124,11 @@ export class Discovery {
       onDown: (reason) => {
         remote.hasFailed = true
         const peer = this.#unlink(remote)
-        if (peer !== undefined) log.warn({ peer, address, reason }, 'peer is down')
+        if (peer === undefined) return
+        if (remote.pong?.stopping) log.info({ peer, address }, 'peer has stopped')
+        else if (reason.endsWith(idsMustBeCompared))
+          log.info({ peer, address }, 'reconnecting to compare the cluster ids')
+        else log.warn({ peer, address, reason }, 'peer is down')
       },
       onRefused: (code, detail) => {
         if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')

@@ -64,6 +64,9 @@ export function foreignSeedReason(
   return `${describe(self, own)}, which does not know the seed ${seed} of the empty node ${peer.nodeId} at ${peer.peerAddress}. If that node should join this cluster, add ${self.peerAddress} to its seeds`
 }
 
+/** Why a connection is closed if `isNowForeign`. This happens at the first start of every node that joins. */
+export const idsMustBeCompared = 'the cluster ids must be compared again'
+
 /**
  * Whether an open connection may lead to another cluster now that this node has data. The peer
  * may have taken writes too since its greeting.

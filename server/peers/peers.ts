@@ -8,7 +8,7 @@ import type { FullDisk, NodeCondition, Ping, Request } from '../../wire/frames.t
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import { Discovery } from './discovery.ts'
-import { identityOf, isNowForeign } from './foreign-cluster.ts'
+import { identityOf, idsMustBeCompared, isNowForeign } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
@@ -429,7 +429,7 @@ export class Peers {
     this.#discovery.dropForeign()
     for (const { peer, connection } of this.#accepted) {
       if (!isNowForeign(this.#cluster.identity, peer)) continue
-      connection.close('the cluster ids must be compared again')
+      connection.close(idsMustBeCompared)
     }
     this.#discovery.refresh()
     for (const remote of this.#linked.values()) gossip(this.#cluster, remote)

@@ -1,4 +1,5 @@
 import { toHex } from '../../core/bytes.ts'
+import { describeSteps } from '../../overview/wording.ts'
 import { advance, announce, type Proposal, propose } from '../../ring/changes/transitions.ts'
 import type { Progress } from '../../wire/frames.ts'
 import { type Holdups, holdupsOf } from './holdups.ts'
@@ -146,7 +147,7 @@ export class ChangeDriver {
     const newest = cluster.metadata.layouts.at(-1)
     if (newest === undefined || this.#logged === this.#describeNewest()) return
     this.#logged = this.#describeNewest()
-    const fields = { layout: newest.number, changes: JSON.stringify(newest.steps) }
+    const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
     log.info(fields, `the change of the members is ${stateWords[newest.state]}`)
   }
 }

@@ -94,7 +94,7 @@ export class SimEndpoint implements Connection {
   close(reason: string): void {
     if (this.#state === 'closed' || !this.host.isAlive) return
     this.#outgoing.keepFirst(this.#network.survivors(this.#outgoing.length))
-    this.#outgoing.send({ kind: 'close', reason: 'closed by the other side' })
+    this.#outgoing.send({ kind: 'close', reason: `closed by the other side: ${reason}` })
     this.finish(reason)
   }
 
