@@ -85,12 +85,11 @@ function progress(fraction, etaSeconds, label) {
 
 /** @type {(repair: Repair, nowMs: number) => Element} */
 function repairItem(repair, nowMs) {
-  const { kind, node, peers, partitions, differences, rows, bytes } = repair
+  const { kind, node, peers, differences, rows, bytes } = repair
   const name =
     kind === 'dry run' ? 'Dry run' : `${kind.charAt(0).toUpperCase()}${kind.slice(1)} repair`
   const others = peers.length > 4 ? plural(peers.length, 'peer') : list(...peers)
   const details = list(
-    `${count(partitions.done)} of ${plural(partitions.total, peers.length > 1 ? 'comparison' : 'partition')} done`,
     plural(differences, 'difference'),
     kind !== 'dry run' && `${plural(rows, 'row')} shipped (${size(bytes)})`,
     `running for ${duration(Math.max(1, (nowMs - Date.parse(repair.startedAt)) / 1000))}`
@@ -108,14 +107,11 @@ function repairItem(repair, nowMs) {
 function changeItem(change, nowMs) {
   const { phase, partitions, etaSeconds } = change
   const seconds = Math.max(1, (nowMs - Date.parse(change.started)) / 1000)
-  // Partitions are confirmed in batches, so the time is the finer measure.
-  const byTime = phase === 'filling' && etaSeconds !== null ? seconds / (seconds + etaSeconds) : 0
-  const fraction = Math.min(0.99, Math.max(partitions.done / (partitions.total || 1), byTime))
   const steps = Object.entries(phases).map(([name, [label = '']]) =>
     element('li', name === phase ? { 'aria-current': 'step' } : {}, label)
   )
   const details = list(
-    `${count(partitions.done)} of ${plural(partitions.total, 'partition')} confirmed`,
+    `${count(partitions.done)} of ${plural(partitions.total, 'partition')} have finished this step`,
     `${plural(change.rowsMoved, 'row')} moved (${size(change.bytesMoved)})`,
     `running for ${duration(seconds)}`
   )
@@ -124,7 +120,7 @@ function changeItem(change, nowMs) {
     { class: 'work' },
     paragraph(bold(`Changing the members: ${describeSteps(change.changes)}`)),
     element('ol', {}, ...steps),
-    ...progress(fraction, etaSeconds, 'Progress of this phase'),
+    ...progress(change.progress, etaSeconds, 'Progress of the change'),
     note(`${phases[phase][1]} ${details}.`)
   )
 }

@@ -15,7 +15,23 @@ let listing = { bucket: '', prefix: '', cursor: '', keys: /** @type {string[]} *
 let buckets = []
 let about = ''
 
-export async function openBrowser() {
+/** Shows what the address names, so that a key can be linked to, reloaded and gone back to. */
+export function openBrowser() {
+  void listBuckets()
+  const { bucket, key } = Object.fromEntries(new URLSearchParams(location.hash.split('?')[1]))
+  if (!bucket) return
+  bucketInput.value = bucket
+  if (listing.bucket !== bucket) void listKeys(bucket, '')
+  if (key) void open(bucket, key)
+}
+
+/** @param {Record<string, string>} place */
+function remember(place) {
+  const hash = `#data?${new URLSearchParams(place)}`
+  if (location.hash !== hash) history.pushState(null, '', hash)
+}
+
+async function listBuckets() {
   try {
     const census = await call('GET', '/admin/buckets')
     buckets = census.buckets
@@ -60,6 +76,7 @@ function showBuckets() {
     choice(bucket, about + count(keys), () => {
       bucketInput.value = bucket
       keyInput.value = ''
+      remember({ bucket })
       void listKeys(bucket, '')
     })
   )
@@ -97,8 +114,9 @@ async function listMore() {
 
 /** @type {(bucket: string, key: string) => Promise<void>} */
 function open(bucket, key) {
+  remember({ bucket, key })
   return openKey({ bucket, key }, () => {
-    void openBrowser()
+    void listBuckets()
     if (listing.bucket === bucket) void listKeys(bucket, listing.prefix)
   })
 }

@@ -63,5 +63,6 @@ function showStatus(state, text) {
   pill.dataset['state'] = state
   byId('connection-text').textContent = text
   byId('lost').hidden = state === 'live'
+  if (state === 'lost') document.title = `${text} · Anneal`
   document.body.classList.toggle('stale', state !== 'live')
 }

@@ -47,7 +47,7 @@ export async function openKey(name, onListChange) {
     if (own !== shown) return
     own.context = result.context ?? ''
     own.values = result.status === 404 ? [] : (result.siblings ?? [result])
-    showValues(own.values)
+    showValues(own.values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)))
   } catch (thrown) {
     if (own === shown) show('key-state', element('p', { class: 'error' }, messageOf(thrown)))
   }
@@ -58,7 +58,7 @@ export async function openKey(name, onListChange) {
 function showValues(values) {
   const conflict = paragraph(
     mark('warn', `${values.length} siblings.`),
-    ' These writes had not seen each other. Keep one, or edit one to merge them.'
+    ' These writes had not seen each other; the latest is first. Keep one, or edit one to merge them.'
   )
   show(
     'key-state',

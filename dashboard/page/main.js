@@ -20,13 +20,13 @@ const views = ['overview', 'data', 'members']
 let current = null
 
 function showView() {
-  const name = views.find((view) => location.hash === `#${view}`) ?? 'overview'
+  const name = views.find((view) => location.hash.split('?')[0] === `#${view}`) ?? 'overview'
   for (const view of views) {
     byId(`${view}-view`).hidden = view !== name
     byId(`${view}-tab`).ariaCurrent = view === name ? 'page' : null
   }
   document.body.dataset['view'] = name
-  if (name === 'data') void openBrowser()
+  if (name === 'data') openBrowser()
 }
 
 await signIn()

@@ -41,7 +41,7 @@ export function showNodes({ nodes, state }) {
     ])
   const figures = [
     'Keys',
-    'Data',
+    'On disk',
     'Free disk',
     'Memory',
     'CPU',

@@ -12,6 +12,8 @@ import { list, millis } from './format.js'
 const height = 150
 const pointsMax = 180
 const secondsMin = 300
+/** Nodes that start within this time have started together. */
+const restartSecondsMin = 30
 /** Every node answers each refresh, so a large cluster is asked less often. */
 const refreshMs = { min: 4000, perNode: 300 }
 const lineColours = ['--accent', '--second-line', '--bad']
@@ -47,8 +49,8 @@ range.addEventListener('change', () => {
 export async function showLoad({ nodes, state }) {
   if (performance.now() < dueMs || document.hidden) return
   dueMs = performance.now() + Math.max(refreshMs.min, refreshMs.perNode * nodes.length)
-  const uptime = Math.max(secondsMin, ...nodes.map(({ uptimeSeconds }) => uptimeSeconds ?? 0))
-  const span = Math.min(Number(range.value), uptime)
+  const uptime = Math.max(...nodes.map(({ uptimeSeconds }) => uptimeSeconds ?? 0))
+  const span = Math.min(Number(range.value), Math.max(secondsMin, uptime))
   const step = Math.ceil(span / pointsMax / 10) * 10
   const now = state.at / 1000
   const since = step === stepShown ? (samples.at(-1)?.at ?? 0) - 10 : 0
@@ -61,13 +63,30 @@ export async function showLoad({ nodes, state }) {
     step === stepShown ? samples.filter(({ at }) => at < from && at >= now - span - step) : []
   samples = [...kept, ...load.samples]
   stepShown = step
-  for (const draw of plots) draw()
-  const missing = load.missing.length > 6 ? `${load.missing.length} nodes` : list(...load.missing)
-  show('load-note', `Averages over ${step} s.`, missing && ` Without ${missing}.`)
+  for (const draw of plots) draw(now - uptime - step)
+  const covered = Math.min(span, uptime) - restartSecondsMin
+  const young = nodes.filter((node) => !node.waiting && (node.uptimeSeconds ?? covered) < covered)
+  show(
+    'load-note',
+    `Averages over ${step} s${uptime < Number(range.value) ? ', since the oldest node started' : ''}.`,
+    load.missing.length > 0 ? ` Without ${some(load.missing)}.` : null,
+    young.length > 0 ? ` Without ${some(young.map(({ id }) => id))} before the last start.` : null
+  )
+}
+
+/** @param {readonly string[]} ids */
+function some(ids) {
+  return ids.length > 6 ? `${ids.length} nodes` : list(...ids)
+}
+
+/** @type {(plot: uPlot, series: number) => number[]} */
+function isolatedPoints({ data }, series) {
+  const isValue = (/** @type {number} */ i) => typeof data[series]?.[i] === 'number'
+  return [...data[0].keys()].filter((i) => isValue(i) && !isValue(i - 1) && !isValue(i + 1))
 }
 
 /**
- * Returns the function that draws the samples.
+ * Returns the function that draws the samples from a time on. Before it, no node ran.
  * @param {string} id
  * @param {Partial<Record<keyof Sample, string>>} labels
  * @param {(value: number) => string} format
@@ -107,7 +126,8 @@ function createPlot(id, labels, format) {
         stroke: colour(lineColours[i]),
         width: 2,
         dash: i === 0 ? [] : [6 / i, 3],
-        points: { show: false },
+        // A line needs two points, so a value between two gaps is a dot.
+        points: { show: false, size: 5, fill: colour(lineColours[i]), filter: isolatedPoints },
         value: (/** @type {uPlot} */ _plot, /** @type {number | null} */ value) =>
           value === null ? '' : format(value)
       }))
@@ -115,8 +135,10 @@ function createPlot(id, labels, format) {
   }
   const plot = new uPlot(options, [[], ...fields.map(() => [])], target)
   new ResizeObserver(() => plot.setSize({ width: target.clientWidth, height })).observe(target)
-  return () => {
-    const lines = fields.map((field) => samples.map((sample) => sample[field]))
+  return (/** @type {number} */ from) => {
+    const lines = fields.map((field) =>
+      samples.map((each) => (each.at < from ? null : each[field]))
+    )
     plot.setData([samples.map(({ at }) => at), ...lines])
     const peaks = fields.map(
       (field, i) => `${labels[field]} up to ${format(Math.max(0, ...(lines[i] ?? []).map(Number)))}`

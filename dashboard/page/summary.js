@@ -53,6 +53,7 @@ export function showSummary({ summary, nodes, state }) {
   show('open-pause', isPaused ? 'Resume…' : 'Pause…')
   const nothing = element('li', { class: 'answer' }, 'Nothing.')
   show('findings', findings.length === 0 ? nothing : null, ...findings.map(findingItem))
+  show('lost-at', new Date(state.at).toLocaleTimeString())
   const others = running.filter(({ id }) => id !== state.node).slice(0, othersShown)
   show(
     'lost-others',

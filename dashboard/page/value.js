@@ -51,6 +51,7 @@ export function valueView(stored) {
   const facts = list(
     stored.contentType,
     size(bytes.length),
+    `version ${stored.etag.replaceAll('"', '').slice(0, 10)}`,
     `written ${new Date(stored.lastModified).toLocaleString()}`,
     stored.expires !== null && `expires ${new Date(stored.expires).toLocaleString()}`
   )

@@ -59,6 +59,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.locator('#buckets button', { hasText: bucket }).click()
     await page.locator('#keys button', { hasText: nastyKey }).click()
     await untilText(page, '#key-state', /2 siblings/)
+    await page.reload()
+    await untilText(page, '.value:first-child', /two.*version \w{10}/s)
     await untilText(page, '.value', /"n": 12345678901234567890/)
     await page.locator('.value', { hasText: 'two' }).getByText('Keep this one').click()
     await page.click('#confirm-go')
@@ -194,6 +196,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await node.end('SIGKILL')
     await untilText(page, '#connection', /Connection lost/, 8000)
     await untilText(page, '#lost', /old data.*Other nodes: n2 n3/)
+    assert.match(await page.title(), /^Connection lost/)
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
     await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready/s)
@@ -212,6 +215,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       const width = await page.evaluate('document.documentElement.scrollWidth')
       assert.equal(width, 360, `nothing makes the view ${view} wider than the screen`)
     }
+    const hidden = await page.locator('#history').evaluate((e) => e.scrollWidth - e.clientWidth)
+    assert.equal(hidden, 0, 'the history shows its outcomes and times without scrolling sideways')
     const unnamed = await page.evaluate(
       `[...document.querySelectorAll('button, input, a, main section')].filter((e) => {
         const label = e.getAttribute('aria-label') ?? e.getAttribute('aria-labelledby') ?? e.textContent.trim()
