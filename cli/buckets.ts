@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { BucketProperties, NamedBucket } from '../client/index.ts'
+import { AnnealClientError, type BucketProperties, type NamedBucket } from '../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
@@ -7,14 +7,40 @@ import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
+const defaults: BucketProperties = { conflict: 'siblings', ttl: null, r: null, w: null }
+const head = ['bucket', 'conflict', 'values expire', 'r', 'w']
+
 export function registerBuckets(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'buckets', {
-    summary: 'list the buckets with non-default properties',
+    summary: 'list the buckets, with their keys and properties',
+    details:
+      'Counting needs a scan. With more than 40,000 rows on a node, the counts are estimates and small buckets may be missing.',
     examples: ['buckets']
   })
-  clusterAction(command, terminal, async ({ client, print }) => {
-    const buckets = await client.buckets()
-    await print({ buckets }, () => formatBuckets(buckets))
+  clusterAction(command, terminal, list)
+}
+
+async function list({ client, terminal, print }: Invocation): Promise<void> {
+  const configured = new Map((await client.buckets()).map((each) => [each.bucket, each]))
+  const census = await client.countBuckets().catch((thrown: unknown) => {
+    if (!(thrown instanceof AnnealClientError)) throw thrown
+    const reason = printable(thrown.message)
+    terminal.err(
+      `anneal: only the buckets with properties are listed, because the keys cannot be counted: ${reason}\n`
+    )
+    return null
+  })
+  const counts = new Map(census?.buckets.map(({ bucket, keys }) => [bucket, keys]))
+  const isComplete = census?.isComplete === true
+  const buckets = [...new Set([...configured.keys(), ...counts.keys()])].sort().map((bucket) => ({
+    ...(configured.get(bucket) ?? { bucket, ...defaults }),
+    keys: counts.get(bucket) ?? (isComplete ? 0 : null)
+  }))
+  await print({ buckets, isComplete }, () => {
+    const rows = buckets.map(({ keys, ...named }) =>
+      rowOf(named).toSpliced(1, 0, keys === null ? '-' : `${isComplete ? '' : 'about '}${keys}`)
+    )
+    return rows.length === 0 ? 'no bucket was found\n' : table(head.toSpliced(1, 0, 'keys'), rows)
   })
 }
 
@@ -42,17 +68,10 @@ async function showOrChange({ client, options, print }: Invocation<BucketOptions
     properties = await client.setBucket(bucket, { ...properties, ...Object.fromEntries(given) })
   }
   const named = { bucket, ...properties }
-  await print(named, () => formatBuckets([named]))
+  await print(named, () => table(head, [rowOf(named)]))
 }
 
-function formatBuckets(buckets: readonly NamedBucket[]): string {
-  if (buckets.length === 0) return 'all buckets use the default properties\n'
-  const rows = buckets.map(({ bucket, conflict, ttl, r, w }) => [
-    printable(bucket),
-    conflict,
-    ttl === null ? 'never' : `after ${showDuration(ttl)}`,
-    String(r ?? 'default'),
-    String(w ?? 'default')
-  ])
-  return table(['bucket', 'conflict', 'values expire', 'r', 'w'], rows)
+function rowOf({ bucket, conflict, ttl, r, w }: NamedBucket): string[] {
+  const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`
+  return [printable(bucket), conflict, expiry, String(r ?? 'default'), String(w ?? 'default')]
 }

@@ -2,8 +2,8 @@ import type { Finding } from '../../api/overview.ts'
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { showProgress, showSteps } from '../node/wording.ts'
-import { fetchReport, type StatusReport } from '../status/report.ts'
-import { showRepair, showReplicas } from '../status/wording.ts'
+import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
+import { showRepairs, showReplicas } from '../status/wording.ts'
 import { type Check, clusterCheck, grade, machineCheck } from './check.ts'
 
 /** The name of each check, and what it says if nothing is wrong. */
@@ -40,7 +40,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   ],
   repair: [
     'repair',
-    ({ repairs }) => repairs.map(showRepair).join('; ') || 'runs in the background everywhere'
+    ({ repairs }) => showRepairs(repairs).join('; ') || 'runs in the background everywhere'
   ],
   hints: ['hints', () => 'none are overdue']
 }
@@ -72,7 +72,7 @@ export async function checkCluster(client: AnnealClient) {
 }
 
 function showAnswers({ members }: StatusReport): string {
-  const counted = members.filter(({ waiting }) => !waiting)
+  const counted = members.filter(isMember)
   return `${counted.filter(({ reachable }) => reachable).length} of ${counted.length} members answer`
 }
 

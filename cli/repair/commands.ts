@@ -1,9 +1,11 @@
 import type { Command } from 'commander'
 import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { addCommand, clusterAction } from '../common/command.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
+import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { statusReport } from '../status/report.ts'
 import {
   activityLines,
@@ -18,13 +20,15 @@ import { runSummary } from './progress.ts'
 export function registerRepairCommands(repair: Command, terminal: Terminal): void {
   for (const name of ['pause', 'resume'] as const) {
     const command = addCommand(repair, name, {
-      summary: `${name} background repair on one node`,
-      examples: [`repair ${name} --node http://127.0.0.1:8802`]
-    })
-    clusterAction(
+      summary: `${name} background repair on one node, or on all`,
+      examples: [`repair ${name} --node http://127.0.0.1:8802`, `repair ${name} --all`]
+    }).option('--all', 'do so on every reachable member')
+    clusterAction<{ readonly all?: boolean }>(
       command,
       terminal,
-      async ({ client, print }) => {
+      async (invocation) => {
+        const { client, options, print } = invocation
+        if (options.all) return switchAll(invocation, name)
         const background = await client.switchRepair(name)
         await print(background, (paint) => `${formatBackground(background, paint)}\n`)
       },
@@ -54,8 +58,27 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
   )
 }
 
+async function switchAll(invocation: Invocation, to: 'pause' | 'resume'): Promise<void> {
+  const replies = await askDataHolders(invocation, (client) => client.switchRepair(to))
+  const nodes = replies.map(({ member, answer, failure }) => ({
+    node: member.id,
+    background: answer,
+    failure
+  }))
+  await invocation.print({ nodes }, (paint) => {
+    const lines = nodes.map(({ node, background }) =>
+      background ? `${printable(node)}: ${formatBackground(background, paint)}\n` : ''
+    )
+    return lines.join('') + showFailures(replies, paint)
+  })
+  if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+  if (replies.some(({ failure }) => failure !== null)) throw new CliExit(exitCodes.failed)
+}
+
 function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): string {
-  const why = reason === null ? '' : ` (${printable(reason)})`
+  // Some reasons repeat the state.
+  const rest = printable(reason ?? '').replace(new RegExp(`^${state}:? `), '')
+  const why = rest === '' ? '' : rest.startsWith('by ') ? ` ${rest}` : ` (${rest})`
   return `background repair is ${paint(state === 'running' ? 'good' : 'warning', state)}${why}`
 }
 
@@ -81,7 +104,7 @@ function formatStatus(status: RepairStatus, paint: Paint): string {
     return [printable(peer), state, String(partitions), String(priority), printable(activity)]
   })
   return [
-    `${formatBackground(background, paint)}, ${rate}\n`,
+    `${formatBackground(background, paint)}${background.state === 'paused' ? '' : `, ${rate}`}\n`,
     table(['peer', 'seen', 'partitions', 'priority', 'now'], rows)
   ].join('')
 }

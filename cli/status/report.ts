@@ -4,6 +4,10 @@ import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
 export type StatusReport = ReturnType<typeof statusReport>
 export type NodeOverview = Overview['nodes'][number]
 
+export function isMember({ waiting, membership }: NodeOverview): boolean {
+  return !waiting && membership !== 'left'
+}
+
 /** Asks one node, which asks the others. */
 export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
   return statusReport(await client.status())

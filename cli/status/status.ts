@@ -6,7 +6,7 @@ import { addCommand, clusterAction, type Invocation } from '../common/command.ts
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count, printable, showDuration, table } from '../common/format.ts'
 import { isStyled, onStopSignal, type Paint, painter, type Terminal } from '../common/terminal.ts'
-import { fetchReport, type NodeOverview, type StatusReport } from './report.ts'
+import { fetchReport, isMember, type NodeOverview, type StatusReport } from './report.ts'
 import { activityLines, historyShown, historyTable, sentence, showReplicas } from './wording.ts'
 
 interface StatusOptions {
@@ -71,7 +71,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const versions = new Set(members.flatMap(({ version }) => version ?? []))
   const facts = [
     paint(tones[health.state], printable(health.state)),
-    count(members.filter(({ waiting }) => !waiting).length, 'member'),
+    count(members.filter(isMember).length, 'member'),
     ...(versions.size === 1 ? [...versions].map(printable) : []),
     `ring ${printable(report.epoch)}`
   ]
@@ -82,9 +82,10 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     sentence(showReplicas(report.replicas))
   ]
   const findings = report.findings.flatMap(({ severity, text, advice }) => [
-    severity === 'problem'
-      ? paint('bad', `problem: ${printable(text)}`)
-      : paint('warning', `note: ${printable(text)}`),
+    paint(
+      severity === 'problem' ? 'bad' : 'warning',
+      `${severity === 'info' ? 'note' : severity}: ${printable(text)}`
+    ),
     ...(advice === '' ? [] : [`  ${printable(advice)}`])
   ])
   const sections = [
@@ -104,7 +105,7 @@ function memberTable(members: readonly NodeOverview[], isMixed: boolean, paint: 
   const hasZones = members.some(({ zone, region }) => zone + region !== '')
   const head = [
     ...['node', 'state', ...(hasZones ? ['zone'] : []), ...(isMixed ? ['version'] : [])],
-    ...['uptime', 'keys', 'data', 'hints', 'verified', 'http']
+    ...['uptime', 'keys', 'on disk', 'hints', 'verified', 'http']
   ]
   const rows = members.map((member) => [
     printable(member.id),

@@ -30,12 +30,25 @@ export function showReplicas({ summary, verifiedAt, differing }: Overview['repli
     : `${summary}; last verified ${ago(verifiedAt)}`
 }
 
-export function showRepair(repair: Overview['repairs'][number]): string {
-  const { kind, node, peers, progress, etaSeconds, partitions, differences, rows } = repair
+type Repair = Overview['repairs'][number]
+
+/** A line for each repair, and one for all background sessions that have found nothing. */
+export function showRepairs(repairs: readonly Repair[]): string[] {
+  const isRoutine = ({ id, differences, progress }: Repair) =>
+    id === null && differences + progress === 0
+  const routine = repairs.filter(isRoutine).length
+  const comparing = `${amount(routine, 'pair')} of nodes ${routine === 1 ? 'is' : 'are'} comparing in the background`
+  return [
+    ...repairs.filter((each) => !isRoutine(each)).map(showRepair),
+    ...(routine > 0 ? [comparing] : [])
+  ]
+}
+
+function showRepair(repair: Repair): string {
+  const { kind, node, peers, progress, etaSeconds, differences, rows } = repair
   const parts = [
     `${Math.floor(progress * 100)} %`,
     ...(etaSeconds === null ? [] : [`${showDuration(Math.ceil(etaSeconds))} left`]),
-    `${partitions.done}/${partitions.total} partitions`,
     amount(differences, 'difference'),
     ...(kind === 'dry run' ? [] : [`${amount(rows, 'row')} shipped`])
   ]
@@ -51,7 +64,7 @@ export function activityLines({
 }: Pick<Overview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showProgress(change)}`] : []),
-    ...repairs.map((repair) => `running: ${showRepair(repair)}`),
+    ...showRepairs(repairs).map((text) => `running: ${text}`),
     ...entropy.map(({ summary }) => `entropy: ${summary}`),
     ...waits.map(({ what, waitsFor }) => `waiting: ${what}, for ${waitsFor}`)
   ].map(printable)

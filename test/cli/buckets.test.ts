@@ -6,21 +6,39 @@ import { run } from './fake-terminal.ts'
 const carts = { bucket: 'carts', conflict: 'siblings', ttl: null, r: null, w: 'all' }
 const sessions = { bucket: 'sess\u001b[2Jions', conflict: 'lww', ttl: 5400, r: 1, w: null }
 
-test('buckets lists the configured buckets as text and as JSON', async (t) => {
-  const node = await startFakeNode(t, (_, response) =>
-    sendJson(response, 200, { buckets: [carts, sessions] })
+test('buckets lists the buckets that have keys or properties, as text and as JSON', async (t) => {
+  const counts = [
+    { bucket: 'carts', keys: 1200 },
+    { bucket: 'plain', keys: 3 }
+  ]
+  let census: [number, object] = [200, { buckets: counts, isComplete: true }]
+  const node = await startFakeNode(t, ({ url }, response) =>
+    url === '/admin/buckets'
+      ? sendJson(response, ...census)
+      : sendJson(response, 200, { buckets: [carts, sessions] })
   )
   const env = { ANNEAL_NODE: node.url }
   const { stdout, exitCode } = await run(['buckets'], { env })
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /^bucket +conflict +values expire +r +w\ncarts +siblings +never +default +all\n/
+    /^bucket +keys +conflict +values expire +r +w\ncarts +1200 +siblings +never +default +all\nplain +3 +siblings /
   )
-  assert.match(stdout, /ions +lww +after 1h 30m +1 +default\n$/)
+  assert.match(stdout, /ions +0 +lww +after 1h 30m +1 +default\n$/)
   assert.ok(!stdout.includes('\u001b'), 'a name cannot steer the terminal')
-  const document = JSON.parse((await run(['buckets', '--json'], { env })).stdout)
-  assert.deepEqual(document, { buckets: [carts, sessions] })
+  const { buckets } = JSON.parse((await run(['buckets', '--json'], { env })).stdout)
+  assert.deepEqual(
+    [buckets[0], buckets[2]],
+    [
+      { ...carts, keys: 1200 },
+      { ...sessions, keys: 0 }
+    ]
+  )
+
+  census = [503, { code: 'quorum_unavailable', title: 't', detail: 'n2 is down' }]
+  const uncounted = await run(['buckets'], { env })
+  assert.match(uncounted.stdout, /\ncarts +- +siblings/)
+  assert.match(uncounted.stderr, /only the buckets with properties .*n2 is down/)
 })
 
 test('bucket shows the properties and changes only the given ones', async (t) => {

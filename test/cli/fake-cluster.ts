@@ -41,6 +41,8 @@ export async function startCluster(
     const node = await startFakeNode(t, (request, response) => {
       response.setHeader('x-coordinator', `n${index + 1}`)
       if (request.url === '/admin/hints') return sendJson(response, 200, [])
+      if (request.url === '/admin/repair/resume')
+        return sendJson(response, 200, { state: 'running', reason: null })
       if (request.url === '/livez') return sendJson(response, 200, {})
       if (request.url === '/admin/ring') {
         return sendJson(response, 200, ring)

@@ -70,6 +70,7 @@ test('status shows a repair of another node, a change, and what waits', async (t
   const change = {
     ...filling,
     changes: [...filling.changes],
+    progress: 0.15,
     waitingFor: [{ node: 'n3', partitions: 2, reason: 'is busy' }]
   }
   const partitions = { ...filling.partitions, waiting: [] }
@@ -85,9 +86,9 @@ test('status shows a repair of another node, a change, and what waits', async (t
   )
   assert.match(
     stdout,
-    /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 2\/8 part/
+    /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 1,000 diff/
   )
-  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions/)
+  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % in all, 1m 30s left, /)
   assert.match(stdout, /waiting: the change of the members, for n3, which is busy/)
 })
 
@@ -108,7 +109,7 @@ test('status of a node of an earlier release shows what that node sees', async (
   const { urls } = await startCluster(t, [{ doubts: ['n2'] }, {}])
   const { exitCode, stdout } = await run(['status', '--node', urls[0] ?? ''])
   assert.equal(exitCode, 3)
-  assert.match(stdout, /problem: n2 is down\n.*\nnote: n1 runs 1\.0\.0, which does not describe/)
+  assert.match(stdout, /problem: n2 is down\n.*\nwarning: n1 runs 1\.0\.0, which does not describe/)
 })
 
 test('colours are for terminals without NO_COLOR', async (t) => {
@@ -119,4 +120,22 @@ test('colours are for terminals without NO_COLOR', async (t) => {
   assert.equal(await isColoured(true, { NO_COLOR: '1' }), false)
   assert.equal(await isColoured(false, { FORCE_COLOR: '1' }), false)
   assert.equal((await run([...args, '--watch', '--json'])).exitCode, 2)
+})
+
+test('status sums up routine comparisons, and does not count a node that has left', async (t) => {
+  const routine = {
+    ...repair,
+    id: '',
+    kind: 'background',
+    progress: 0,
+    differences: 0,
+    sessions: []
+  }
+  const comparing = { answer: { repairs: [routine] } }
+  const node = await startDescribedCluster(t, [comparing, comparing, { member: { state: 'left' } }])
+  const { stdout } = await run(['status', '--node', node.url])
+  assert.match(stdout, /^cluster c: healthy, 2 members,/)
+  assert.deepEqual(stdout.match(/^running: .*/gm), [
+    'running: 2 pairs of nodes are comparing in the background'
+  ])
 })

@@ -20,7 +20,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     assert.deepEqual(candidates('anneal repair '), ['cancel', 'pause', 'resume', 'status'])
     assert.deepEqual(candidates('anneal repair --node http://127.0.0.1:8801 p'), ['pause'])
     assert.deepEqual(long('anneal ring --'), clusterOptions)
-    assert.deepEqual(long('anneal repair pause --'), clusterOptions)
+    assert.deepEqual(long('anneal repair status --'), clusterOptions)
     assert.deepEqual(long('anneal repair --'), [
       '--all',
       '--dry-run',

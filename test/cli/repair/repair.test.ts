@@ -4,6 +4,7 @@ import { progressLine, RepairProgress } from '../../../cli/repair/progress.ts'
 import type { RepairRunStatus } from '../../../client/admin-types.ts'
 import { describeCluster } from '../../../overview/describe-cluster.ts'
 import { fakeView } from '../../overview/fake-view.ts'
+import { startCluster } from '../fake-cluster.ts'
 import { sendJson, sendProblem, startFakeNode } from '../fake-node.ts'
 import { run } from '../fake-terminal.ts'
 
@@ -159,7 +160,7 @@ test('the exit code of repair says how it ended', async (t) => {
 test('repair pause, status and cancel', async (t) => {
   const node = await startNode(t, [{}])
   const paused = await run(['repair', 'pause', '--node', node.url])
-  assert.equal(paused.stdout, 'background repair is paused (paused by an operator)\n')
+  assert.equal(paused.stdout, 'background repair is paused by an operator\n')
   const status = await run(['repair', 'status', '--node', node.url])
   assert.match(
     status.stdout,
@@ -229,4 +230,11 @@ test('with --json, a failed command prints one error document', async (t) => {
     assert.ok(outcome.stderr.includes(error.detail), outcome.stderr)
     assert.equal((await run([...args, '--node', node.url])).stdout, '')
   }
+})
+
+test('repair resume --all reaches every member, and names one that is down', async (t) => {
+  const { urls } = await startCluster(t, [{}, {}], ['127.0.0.1:2'])
+  const { exitCode, stdout } = await run(['repair', 'resume', '--all', '--node', urls[0] ?? ''])
+  assert.equal(exitCode, 3)
+  assert.match(stdout, /^n1: background repair is running\nn2: .* running\ngone does not answer/)
 })
