@@ -16,7 +16,7 @@ import { guardRoutes, strangerRefusal } from './auth/guard-routes.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { Drain } from './connections/drain.ts'
 import { certificateRefusal, serveHttps } from './connections/https.ts'
-import { refuseMalformedRequest } from './connections/malformed-request.ts'
+import { onClientError } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
 import { stalledSocketMs } from './connections/socket-timeout.ts'
 import { answerExpectation, discardBody } from './connections/unread-body.ts'
@@ -61,7 +61,7 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
   const app: App = Fastify({
     ...serverOptions(config),
     genReqId: requestId,
-    clientErrorHandler: refuseMalformedRequest,
+    clientErrorHandler: onClientError,
     frameworkErrors: (error, request, reply) => {
       request.arrivedMs = performance.now()
       refuse(http, reply, strangerRefusal(http, request) ?? error)
@@ -116,8 +116,7 @@ function serverOptions({ limits, http }: Config) {
       // A request without a body skips the events of its stream. Node.js 22 ignores this option.
       optimizeEmptyRequests: true,
       headersTimeout: Math.min(10_000, http.requestTimeoutMs),
-      // Check often: timing out thousands of slow requests at once would block all others for seconds.
-      connectionsCheckingInterval: Math.min(50, http.requestTimeoutMs),
+      connectionsCheckingInterval: Math.ceil(Math.min(1000, http.requestTimeoutMs / 10)),
       maxHeaderSize: 2 * encodedKeyBytes + tokenCharactersMax + 16 * 1024
     }
   } as const

@@ -3,12 +3,27 @@ import type { Socket } from 'node:net'
 import { AnnealError } from '../../../core/errors.ts'
 import { problemOf, problemType } from '../problem.ts'
 
+type ClientError = Error & { code?: string }
+
 const lingerMs = 1000
 /** Connections on which earlier requests must be answered before the malformed one. */
 const waiting = new WeakSet<Socket>()
+const refusalsPerTick = 32
+const timedOut: (readonly [ClientError, Socket])[] = []
+
+/** Handles the server's `clientError`. Thousands of requests can time out at once, so their refusals are spread over ticks. */
+export function onClientError(thrown: ClientError, socket: Socket): void {
+  if (thrown.code !== 'ERR_HTTP_REQUEST_TIMEOUT') refuseMalformedRequest(thrown, socket)
+  else if (timedOut.push([thrown, socket]) === 1) setImmediate(refuseTimedOut)
+}
+
+function refuseTimedOut(): void {
+  for (const refusal of timedOut.splice(0, refusalsPerTick)) refuseMalformedRequest(...refusal)
+  if (timedOut.length > 0) setImmediate(refuseTimedOut)
+}
 
 /** Responds with a problem document to input that is not valid HTTP, and closes the connection. */
-export function refuseMalformedRequest(thrown: Error & { code?: string }, socket: Socket): void {
+function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
   // Browsers open connections in advance. An unused one needs no response.
   if (thrown.code === 'ECONNRESET' || !socket.writable || socket.bytesRead === 0) {
     socket.destroy()
@@ -42,7 +57,7 @@ export function closingResponse(error: AnnealError): string {
   )
 }
 
-function describe({ code, message }: Error & { code?: string }): AnnealError {
+function describe({ code, message }: ClientError): AnnealError {
   switch (code) {
     case 'HPE_HEADER_OVERFLOW':
       return new AnnealError('headers_too_large', 'the headers are too large')
