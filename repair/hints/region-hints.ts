@@ -35,7 +35,7 @@ export class RegionHints {
     this.#options = options
   }
 
-  /** Splits receivers into those that share a message: the nodes of each other region, and single nodes of this one. */
+  /** Splits receivers into groups that share a message: the nodes of each other region, and single nodes of this one. */
   group(receivers: readonly string[]): string[][] {
     const { otherRegionOf } = this.#options
     return [...Map.groupBy(receivers, (id, index) => otherRegionOf(id) ?? index).values()]

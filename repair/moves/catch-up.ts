@@ -32,13 +32,13 @@ class Findings {
 }
 
 const runName = 'topology'
-/** A session locks its partitions on both nodes, and a restart repeats the comparison of all of them. */
+/** Few, because a session locks its partitions on both nodes, and a restart repeats the whole session. */
 const fillsPerSession = 16
 const retry = { minMs: 100, maxMs: 3000 }
 
 /**
- * Runs the sessions that a change of the members needs from this node. A new replica is filled by the nearest one that
- * is. While several layouts are in force, a replica of the newest also catches up with a majority of each older one.
+ * Runs the sessions that a change of the members needs from this node. A new replica is filled from the nearest
+ * filled one. While several layouts are in force, a replica of the newest also catches up with a majority of each older one.
  * Otherwise it would miss a write that the old replicas confirmed after it was filled.
  */
 export class CatchUp {
@@ -49,7 +49,7 @@ export class CatchUp {
   #findings = new Map<number, Findings>()
   readonly #backoffs = new Map<string, { failures: number; untilMs: number }>()
   #lastProblem = ''
-  /** Since the node started. */
+  /** The rows received since the node started. */
   rowsReceived = 0
 
   constructor(options: CatchUpOptions, outgoing: OutgoingSessions) {

@@ -58,7 +58,7 @@ export class Handover {
   readonly #compared = new Map<number, Compared>()
   /** What holds the partitions up; empty if they make progress. */
   problem = ''
-  /** Since the node started. */
+  /** The rows deleted since the node started. */
   rowsDeleted = 0
 
   constructor(options: HandoverOptions) {

@@ -35,7 +35,7 @@ const returnMs = 5000
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
  * - Between two regions, only the two *gateways* of a partition compare it. The other pairs do so once after the start
- *   and in the full round, when the rows have spread, as a check that needs no word of a third node.
+ *   and in the full round, when the rows have spread, as a check that does not rely on a third node.
  */
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
@@ -82,7 +82,7 @@ export class RoundPlanner {
   }
 
   /**
-   * Whether a session of the peer stands for this node's next round. The peer does not know of the comparisons that this
+   * Whether a session of the peer stands for this node's next round. The peer does not know of the sessions that this
    * node needs after its start, and under load its rounds would put them off until the full round.
    */
   isWholeRound(peer: string, shared: readonly number[], equal: ReadonlySetLike<number>): boolean {
@@ -120,7 +120,7 @@ export class RoundPlanner {
   #isRegular(peer: string, partition: number): boolean {
     const { selfId, regionOf } = this.#options
     if (regionOf(peer) === regionOf(selfId)) return true
-    // The links to a region return one by one. If the first to return stood in for the others, rows would cross twice.
+    // The links to a region return one by one. If the first to return became the gateway for all, rows would cross twice.
     const isReturning = this.#options.upForMs(peer) < returnMs
     return (
       this.#isGateway(selfId, partition, false) && this.#isGateway(peer, partition, isReturning)

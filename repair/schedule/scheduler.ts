@@ -18,7 +18,7 @@ export interface PeerFacts {
   readonly incompatibility: string | null
   /** The partitions that both nodes replicate. */
   readonly partitions: readonly number[]
-  /** Those that a round has to compare now. */
+  /** The partitions that a round has to compare now. */
   readonly round: () => readonly number[]
   /** See `RoundPlanner.stageWith`. Each new stage brings the next round forward. */
   readonly stage: number

@@ -61,25 +61,13 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
 /** Assembles the background work: anti-entropy, report gossip, changes of the members, the scrub, tombstone collection. */
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
-  const { keeper } = core
-  const reports = createReportGossip({
-    ...core,
-    ...replica,
-    timers: core.peers.polls,
-    hinted: (ids) => withLeftovers(core, ids, handoff.store.ownDotsByPartition(ids)),
-    remoteHints: handoff.remoteHints
-  })
+  const reports = openReports(core, parts)
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
   const { tasks, collection, scrubbed } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
   const { store: hints, remoteHints } = handoff
-  const topology = new TopologyAdmin({
-    ...core,
-    hints,
-    remoteHints,
-    handover,
-    catchUp: service.catchUp
-  })
+  const { catchUp } = service
+  const topology = new TopologyAdmin({ ...core, hints, remoteHints, handover, catchUp })
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     ...core,
@@ -120,13 +108,23 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
       service.stop()
       governor.close()
       // Stop both at once: the scrub may be waiting for a tree that cannot be rebuilt.
-      await Promise.all([backgroundTasks.stop(), keeper.stopCounting()])
+      await Promise.all([backgroundTasks.stop(), core.keeper.stopCounting()])
       // Without this checkpoint, the next start rescans the dirty leaves.
-      await keeper.close().catch((error: unknown) => {
+      await core.keeper.close().catch((error: unknown) => {
         core.log.warn({ error: String(error) }, 'could not checkpoint the hash trees')
       })
     }
   }
+}
+
+function openReports(core: NodeCore, { replica, handoff }: RepairParts) {
+  return createReportGossip({
+    ...core,
+    ...replica,
+    timers: core.peers.polls,
+    hinted: (ids) => withLeftovers(core, ids, handoff.store.ownDotsByPartition(ids)),
+    remoteHints: handoff.remoteHints
+  })
 }
 
 /**

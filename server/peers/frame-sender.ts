@@ -50,7 +50,7 @@ export class FrameSender {
     return this.#scheduled
   }
 
-  /** Sends the frames that `produce` adds as soon as it returns, which saves a turn of the event loop. */
+  /** Sends the frames that `produce` adds as soon as it returns, which saves a tick. */
   batch(produce: () => void): void {
     if (this.#scheduled) return produce()
     this.#scheduled = true
