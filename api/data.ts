@@ -208,7 +208,8 @@ const batchOperation = Type.Object(
     contentType: Type.Optional(Type.String()),
     ttl: Type.Optional(nullable(ttl)),
     siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
-    ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add']))
+    ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add'])),
+    copies: Type.Optional(Type.Integer({ minimum: 1, maximum: siblingsCeiling }))
   },
   { additionalProperties: false }
 )

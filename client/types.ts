@@ -112,6 +112,8 @@ export interface SetOperation {
   readonly siblings: readonly NewSibling[]
   /** If the key has a value: `replace` it (the default), `keep` it, or `add` the siblings that it lacks. */
   readonly ifPresent?: 'replace' | 'keep' | 'add' | undefined
+  /** With `add`: the key lacks a sibling until it has its value this many times. Default: 1. */
+  readonly copies?: number | undefined
 }
 
 /** A `Sibling` of a read is a valid NewSibling. */

@@ -6,6 +6,7 @@ import {
   type Quorum,
   type SetOperation
 } from '../../client/index.ts'
+import { equalBytes } from '../../core/bytes.ts'
 import type { LineSibling } from './line-format.ts'
 import { errorOf, withRetries } from './retry.ts'
 
@@ -108,15 +109,18 @@ export class KeyWriter {
       return { status: 200, outcome: 'kept' }
     const timeOf = ({ lastModified = '' }: LineSibling) => Date.parse(lastModified) || 0
     let whole: BatchResult = { status: 200, outcome: 'expired', written: 0 }
+    const sent: Uint8Array[] = []
     for (const sibling of siblings.toSorted((a, b) => timeOf(a) - timeOf(b))) {
       const ifPresent = whole.outcome === 'expired' && !this.#options.ifAbsent ? 'replace' : 'add'
+      const copies = 1 + sent.filter((value) => equalBytes(value, sibling.value)).length
       const [part = { status: 0 }] = await this.#set([
-        { op: 'set', bucket, key, siblings: [sibling], ifPresent }
+        { op: 'set', bucket, key, siblings: [sibling], ifPresent, copies }
       ])
       if (part.outcome === undefined) return part
+      if (part.outcome === 'expired') continue
+      sent.push(sibling.value)
       const written = (whole.written ?? 0) + (part.written ?? 0)
-      if (part.outcome !== 'expired')
-        whole = { ...part, written, outcome: written > 0 ? 'written' : 'kept' }
+      whole = { ...part, written, outcome: written > 0 ? 'written' : 'kept' }
     }
     return whole
   }
@@ -127,9 +131,7 @@ export class KeyWriter {
       const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
       if (read.status >= 500) throw errorOf(read, this.#client)
       const held = read.siblings?.map(({ value }) => value) ?? (read.value ? [read.value] : [])
-      return held.some((value) =>
-        siblings.every((given) => Buffer.compare(value, given.value) !== 0)
-      )
+      return held.some((value) => !siblings.some((given) => equalBytes(value, given.value)))
     })
   }
 

@@ -71,6 +71,7 @@ export interface SetRequest
     Pick<WriteRequest, 'stillWanted'> {
   readonly siblings: readonly GivenSibling[]
   readonly ifPresent: IfPresent
+  readonly copies?: number | undefined
 }
 
 /** A key as a client sees it. */
@@ -151,7 +152,7 @@ export class DataService {
     const nowMs = clock.now()
     const held = versions.filter((version) => isLive(version, nowMs))
     const { ttlSeconds } = cluster.propertiesOf(bucket)
-    const [first, ...siblings] = siblingsToWrite(given, held, request.ifPresent).map((sibling) => ({
+    const [first, ...siblings] = siblingsToWrite(given, held, request).map((sibling) => ({
       ...sibling,
       expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
     }))

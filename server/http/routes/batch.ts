@@ -92,8 +92,8 @@ async function runOne(
 
 async function write(node: Node, operation: BatchOperation, options: WriteRequest) {
   const { op, bucket, key, value, contentType = defaultContentType, ttl } = operation
-  if (operation.siblings !== undefined || operation.ifPresent !== undefined) {
-    throw new AnnealError('bad_body', `a ${op} takes neither siblings nor ifPresent: use a set`)
+  if ((operation.siblings ?? operation.ifPresent ?? operation.copies) !== undefined) {
+    throw new AnnealError('bad_body', `a ${op} takes no siblings, ifPresent or copies: use a set`)
   }
   if (op === 'delete') {
     const { context, etag } = await node.data.delete(bucket, key, options)
@@ -107,14 +107,14 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
 }
 
 async function set(node: Node, operation: BatchOperation, options: WriteRequest) {
-  const { op: _, bucket, key, siblings = [], ifPresent = 'replace', ...others } = operation
+  const { op: _, bucket, key, siblings = [], ifPresent = 'replace', copies, ...others } = operation
   if (siblings.length === 0 || Object.keys(others).length > 0) {
     throw new AnnealError(
       'bad_body',
-      'a set needs at least one sibling, and takes no field but bucket, key, siblings and ifPresent'
+      'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent and copies'
     )
   }
-  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent }
+  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies }
   return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 

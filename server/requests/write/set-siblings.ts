@@ -1,13 +1,13 @@
 /** Decides what a `set` writes. Import and restore use it to give a key the siblings that it had elsewhere. */
 import { equalBytes } from '../../../core/bytes.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
-import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
+import type { ConflictMode, Versions } from '../../../storage/versions/version.ts'
 
 /**
  * What happens if the key has a value.
  * - `replace`: the given siblings supersede it.
  * - `keep`: nothing is written.
- * - `add`: the given siblings join it, except those that the key already has.
+ * - `add`: the given siblings join it, except those whose value the key already has.
  */
 export type IfPresent = 'replace' | 'keep' | 'add'
 
@@ -36,23 +36,15 @@ export function survivorsOf(
   return live.toSorted((a, b) => (a.timeMs ?? 0) - (b.timeMs ?? 0)).slice(-1)
 }
 
-/** The siblings to write to a key whose live versions are `held`. */
+/** The siblings to write to a key whose live versions are `held`. `add` skips a value that it has `copies` times. */
 export function siblingsToWrite(
   given: readonly GivenSibling[],
   held: Versions,
-  ifPresent: IfPresent
+  { ifPresent, copies = 1 }: { readonly ifPresent: IfPresent; readonly copies?: number | undefined }
 ): readonly GivenSibling[] {
   if (ifPresent === 'replace' || held.length === 0) return given
   if (ifPresent === 'keep') return []
-  return given.filter((sibling) => !held.some((version) => isSame(sibling, version)))
-}
-
-/** Ignores the expiry, which an earlier attempt may have taken from the bucket's TTL. */
-function isSame({ value, contentType, meta }: GivenSibling, version: Version): boolean {
-  return (
-    version.value !== null &&
-    equalBytes(value, version.value) &&
-    contentType === version.contentType &&
-    JSON.stringify(meta) === JSON.stringify(version.meta)
-  )
+  const copiesOf = (wanted: Uint8Array) =>
+    held.filter(({ value }) => value !== null && equalBytes(value, wanted)).length
+  return given.filter(({ value }) => copiesOf(value) < copies)
 }

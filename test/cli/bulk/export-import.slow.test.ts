@@ -66,7 +66,9 @@ test('an export and two imports copy every key, sibling, header and expiry', asy
     { value: '' }
   ]
   await client.batch(keys.map((key) => ({ op: 'set', bucket: 'from', key, siblings })))
-  for (const _ of siblings) await client.put('from', 'large', randomBytes(1024 * 1024))
+  const twice = randomBytes(1024 * 1024)
+  for (const value of [twice, randomBytes(1024 * 1024), twice])
+    await client.put('from', 'large', value)
   await client.put('from', 'deleted', 'x')
   await client.delete('from', 'deleted')
   await client.setBucket('to', { ttl: 3600 })
