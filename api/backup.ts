@@ -26,7 +26,8 @@ export const listBody = optionalFields(access)
 export const createBody = optionalFields({
   ...job,
   keep: text(`The backups to keep: ${keepWords}. Default: all`),
-  full: flag('Use no pack of an earlier backup')
+  full: flag('Use no pack of an earlier backup'),
+  verify: flag('Read the backup back before it counts and older ones are deleted')
 })
 
 export const verifyBody = optionalFields({

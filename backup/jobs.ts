@@ -30,6 +30,7 @@ export interface JobRequest extends Partial<Access> {
 export interface CreateRequest extends JobRequest {
   readonly keep?: string
   readonly full?: boolean
+  readonly verify?: boolean
 }
 
 const runningMax = 8
@@ -67,11 +68,11 @@ export class Jobs {
 
   /** Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateRequest): Job {
-    const { keep = null, full = false } = request
+    const { keep = null, full = false, verify = false } = request
     if (keep !== null) checkKeepRule(keep)
-    const { source } = this.#options
+    const { source, giveWay } = this.#options
     return this.#start('create', request, (archive, job) =>
-      createBackup({ archive, job, source, keep, full })
+      createBackup({ archive, job, giveWay, source, keep, full, verify })
     )
   }
 

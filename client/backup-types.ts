@@ -18,7 +18,11 @@ interface JobOptions extends BackupAccess {
 
 /** The options of each kind of job. */
 export interface BackupRequests {
-  readonly create: JobOptions & { readonly keep?: string; readonly full?: boolean }
+  readonly create: JobOptions & {
+    readonly keep?: string
+    readonly full?: boolean
+    readonly verify?: boolean
+  }
   readonly verify: JobOptions & { readonly backup?: string }
   readonly restore: JobOptions & {
     readonly backup?: string

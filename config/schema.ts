@@ -207,6 +207,7 @@ export const configSchema = {
     ),
     at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
     keep: optional(keepRule, 'The backups that a scheduled backup keeps. Default: all.'),
+    verify: setting(flag, true, 'A scheduled backup is read back whole before it counts as good.'),
     key: optional(backupKey, 'Encrypts backups, unless the command gives another key.')
   },
   limits: {

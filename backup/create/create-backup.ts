@@ -9,7 +9,8 @@ import {
   writeManifest
 } from '../format/manifest.ts'
 import { type Archive, numberOf } from '../format/pack.ts'
-import { forEachAtOnce, type Job } from '../job.ts'
+import { forEachAtOnce } from '../job.ts'
+import { BackupReader, openBackup, type ReadOptions } from '../read/read-backup.ts'
 import { TargetLock } from '../target/lock.ts'
 import { backupFailed } from '../target/target.ts'
 import { cleanUp, isSameCluster } from './clean-up.ts'
@@ -18,14 +19,14 @@ import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
-export interface CreateOptions {
-  readonly archive: Archive
+export interface CreateOptions extends ReadOptions {
   readonly source: ClusterSource
-  readonly job: Job
   /** Null keeps all backups. */
   readonly keep: string | null
   /** Uses no pack of an earlier backup. */
   readonly full: boolean
+  /** Reads the backup back before it counts, and before retention deletes an older one for it. */
+  readonly verify: boolean
 }
 
 interface Run extends CreateOptions {
@@ -57,6 +58,7 @@ export function createBackup(options: CreateOptions): Promise<void> {
     job.enter('copying')
     const manifest = await copy({ ...options, lock }, catalog)
     await commit({ ...options, lock }, manifest)
+    if (options.verify) await readBack(options, manifest)
     job.enter('cleaning')
     const backups = catalog.backups.filter(({ id }) => !job.removed.includes(id))
     await clean({ ...catalog, backups: [...backups, manifest] })
@@ -129,4 +131,15 @@ async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<
     throw thrown
   }
   job.backup = manifest.id
+}
+
+/** The reader marks a damaged pack, so the next run stores its leaves again. */
+async function readBack(options: ReadOptions, manifest: Manifest): Promise<void> {
+  const { archive, job } = options
+  job.enter('checking')
+  const reader = new BackupReader(options, await openBackup(archive, manifest.id))
+  const { problems } = await reader.read((_, bytes) => job.pace(bytes))
+  for (const problem of problems) job.problem(problem)
+  if (problems.size === 0) return
+  throw backupFailed(`backup ${manifest.id} is damaged; run the command again for an intact one`)
 }

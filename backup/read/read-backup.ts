@@ -95,7 +95,7 @@ export class BackupReader {
     const { archive, job } = this.#options
     for (const block of (await this.#unlessDamaged(pack, readPack(archive, pack))) ?? []) {
       job.signal.throwIfAborted()
-      job.counts.bytes += block.length
+      if (job.action !== 'create') job.counts.bytes += block.length
       const isWanted = ({ leaf }: Leaf) => this.#take(number, block.partition, leaf)
       const decoding = block.read().then((leaves) => this.#decode(leaves.filter(isWanted)))
       const keys = await this.#unlessDamaged(pack, decoding)

@@ -25,7 +25,10 @@ interface Flags {
 type Call<Action extends keyof BackupRequests> = Invocation<Flags & BackupRequests[Action]>
 
 export async function create(call: Call<'create'>, target?: string): Promise<void> {
-  const request = { ...(await jobRequest(call, target)), ...pick(call.options, 'keep', 'full') }
+  const request = {
+    ...(await jobRequest(call, target)),
+    ...pick(call.options, 'keep', 'full', 'verify')
+  }
   await follow(call, await onNode(call.client, 'create', request))
 }
 

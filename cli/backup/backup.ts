@@ -42,6 +42,7 @@ function createCommand(backup: Command): Command {
   })
     .option('--keep <rule>', 'delete older backups except these, such as 7d,4w', keepRule)
     .option('--full', 'send all rows again')
+    .option('--verify', 'read the backup back before older ones are deleted')
   return addJobOptions(command)
 }
 

@@ -62,13 +62,13 @@ export function openBackup(node: Parts): NodeBackup {
 
 function openSchedule(node: Parts, jobs: Jobs): Schedule {
   const { cluster, peers, store } = node
-  const { target, keep, intervalMs, at } = node.config.backup
+  const { target, keep, intervalMs, at, verify } = node.config.backup
   return new Schedule({
     ...node,
     plan: target === null ? null : { intervalMs, at },
     canRun: () => node.isReady && cluster.metadata.sealed,
     run: async () =>
-      (await jobs.ended(jobs.create(keep === null ? {} : { keep }))).state === 'done',
+      (await jobs.ended(jobs.create({ verify, ...(keep !== null && { keep }) }))).state === 'done',
     peers: () => cluster.others.map(({ id }) => id),
     async exchange(peer, times) {
       if (peers.versionOf(peer) < versionOfRelease03) return null

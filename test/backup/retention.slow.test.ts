@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { rm } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -22,6 +22,22 @@ test('a damaged backup does not take the place of an intact one', async (t) => {
   await cluster.startNodes('n2', 'n3')
   assert.ok((await create(cluster, { target, keep: '2' })).removed.every((id) => id !== intact))
   assert.equal((await create(cluster, { target, keep: '1' })).removed.length, 3)
+})
+
+test('a backup that is read back damaged does not count, and deletes no older one', async (t) => {
+  const [cluster, target] = [await OperatedCluster.start({ keys: 5 }), temporaryTarget(t)]
+  const { jobs, schedule } = cluster.node('n1').backup
+  await create(cluster, { target })
+  await cluster.sim.time.advance(60_000)
+  const pack = join(target, 'packs', (await filesIn(target, 'packs'))[0] ?? '')
+  const flipped = (await readFile(pack)).map((byte, at) => (at === 20 ? byte ^ 1 : byte))
+  await writeFile(pack, flipped)
+  const request = { target, keep: '1', verify: true }
+  const { state, problems, removed } = await finish(cluster, jobs.create(request))
+  assert.deepEqual([state, removed], ['failed', []])
+  assert.match(problems.join(), /^packs\/000001-\w+ cannot be read/)
+  assert.ok((schedule.ageMs ?? 0) >= 60_000)
+  assert.equal((await create(cluster, request)).rowsSent, 5)
 })
 
 test('retention keeps a backup until its restore is complete', async (t) => {
