@@ -10,7 +10,8 @@ import type { ScannedRow, Store } from '../storage/rows/store.ts'
 import type { HashTrees } from '../storage/trees/hash-trees.ts'
 import { LeafSums } from '../storage/trees/leaf-sums.ts'
 import type { LeavesRead, SourceRequest, SourceResponse } from '../wire/frames.ts'
-import { writeRow } from './format/rows.ts'
+import { writeRow } from './format/block.ts'
+import { compress } from './format/compression.ts'
 
 export interface LeafSourceOptions {
   readonly selfId: string
@@ -25,17 +26,18 @@ export interface LeafSourceOptions {
 }
 
 /** A response ends with the leaf that reaches this size. */
-const responseBytes = 2 * 1024 * 1024
-const leafBytesMax = messageBytesMax - 4 * responseBytes
+const responseBytes = 1024 * 1024
+const sparesMax = 4
+const leafBytesMax = messageBytesMax - 8 * responseBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
 const budgetWaitMs = 2000
-/** A backup has an end, so it rests less than repair: at most as long as it works. */
-const restPerWorkMax = 1
 
 /** The replica's side of a backup. It keeps no state between requests. */
 export class LeafSource {
   readonly #options: LeafSourceOptions
+  /** The memory of earlier responses. V8 starts a full collection for every 8 MiB of buffers that await one. */
+  readonly #spare: ByteWriter[] = []
 
   constructor(options: LeafSourceOptions) {
     this.#options = options
@@ -43,7 +45,7 @@ export class LeafSource {
 
   /** `asking` is null for this node. Errors: `not_ready`; `overloaded` while clients need the node; DecodeError. */
   async answer(request: SourceRequest, asking: string | null): Promise<SourceResponse> {
-    const { trees, checkReadable, budget, selfId } = this.#options
+    const { trees, checkReadable, selfId } = this.#options
     const { partition } = request
     if (partition >= trees.partitions) throw new DecodeError(`there is no partition ${partition}`)
     if (request.kind === 'listHints') return this.#listHints(request)
@@ -52,10 +54,7 @@ export class LeafSource {
     if (request.kind === 'sumLeaves') {
       return { kind: 'leavesSummed', sums: trees.of(partition).leaves.toBytes() }
     }
-    const response = await this.#readLeaves(partition, request.leaves)
-    // The next request waits until these bytes are paid for.
-    void budget.take(response.rows.length, asking ?? selfId)
-    return response
+    return this.#readLeaves(partition, request.leaves, asking ?? selfId)
   }
 
   async #listHints({ partition, target, from }: SourceRequest & { kind: 'listHints' }) {
@@ -78,13 +77,18 @@ export class LeafSource {
     })
   }
 
-  async #readLeaves(partition: number, leaves: readonly number[]): Promise<LeavesRead> {
+  async #readLeaves(
+    partition: number,
+    leaves: readonly number[],
+    peer: string
+  ): Promise<LeavesRead> {
     const { store, trees, budget, clock } = this.#options
     const isAscending = leaves.every((leaf, i) => leaf > (leaves[i - 1] ?? -1))
     if (!isAscending || (leaves.at(-1) ?? leavesPerPartition) >= leavesPerPartition) {
       throw new DecodeError('the leaves must be ascending and exist')
     }
-    const response = new ResponseBuilder(this.#options, leaves)
+    const writer = this.#spare.pop() ?? new ByteWriter()
+    const response = new ResponseBuilder(this.#options, leaves, writer)
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of rangesOf(leaves, gapMax)) {
       const { from, to } = trees.rangeOf(partition, first, end)
@@ -99,11 +103,16 @@ export class LeafSource {
           return slice.next
         }
         next = await store.visitSlice({ from: next, to }, visit, isWanted)
-        if (sinceMs > 0) budget.worked(sinceMs, restPerWorkMax)
+        if (sinceMs > 0) budget.worked(sinceMs)
         await budget.rest()
       }
     }
-    return response.finish()
+    // The next request waits until these bytes are paid for.
+    void budget.take(writer.length, peer)
+    const finished = await response.finish()
+    if (writer.length <= responseBytes && this.#spare.length < sparesMax)
+      this.#spare.push(writer.clear())
+    return finished
   }
 }
 
@@ -122,19 +131,20 @@ function rangesOf(leaves: readonly number[], gapMax: number) {
 class ResponseBuilder {
   readonly #options: LeafSourceOptions
   readonly #positions = new Int16Array(leavesPerPartition).fill(-1)
-  readonly #writer = new ByteWriter(256 * 1024)
+  readonly #writer: ByteWriter
   readonly #sums: LeafSums
   readonly #damaged = new Set<number>()
-  /** Has an entry for each leaf of the response. */
-  readonly #sizes: number[]
+  /** The number of leaves in the response. */
+  #count: number
   /** The position of the leaf of the last row. */
   #position = 0
   isFull = false
 
-  constructor(options: LeafSourceOptions, leaves: readonly number[]) {
+  constructor(options: LeafSourceOptions, leaves: readonly number[], writer: ByteWriter) {
     this.#options = options
     this.#sums = new LeafSums(leaves.length)
-    this.#sizes = leaves.map(() => 0)
+    this.#count = leaves.length
+    this.#writer = writer
     for (const [position, leaf] of leaves.entries()) this.#positions[leaf] = position
   }
 
@@ -149,7 +159,7 @@ class ResponseBuilder {
     const before = this.#writer.length
     if (!this.isFull && position > this.#position && before >= responseBytes) {
       this.isFull = true
-      this.#sizes.length = position
+      this.#count = position
     }
     if (this.isFull) return
     this.#position = position
@@ -160,13 +170,12 @@ class ResponseBuilder {
       throw new AnnealError('value_too_large', message)
     }
     writeRow(this.#writer, key, object)
-    this.#sizes[position] = (this.#sizes[position] ?? 0) + this.#writer.length - before
     this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
   }
 
-  finish(): LeavesRead {
-    const [sizes, damaged] = [this.#sizes, [...this.#damaged]]
-    const sums = this.#sums.toBytes(0, sizes.length)
-    return { kind: 'leavesRead', sizes, rows: this.#writer.finish(), sums, damaged }
+  async finish(): Promise<LeavesRead> {
+    const frame = await compress(this.#writer.finish())
+    const sums = this.#sums.toBytes(0, this.#count)
+    return { kind: 'leavesRead', frame, sums, damaged: [...this.#damaged] }
   }
 }

@@ -1,6 +1,6 @@
-import { lengthOf } from '../format/envelope.ts'
+import { ByteWriter } from '../../core/bytes.ts'
+import { type Block, rowCountOf } from '../format/block.ts'
 import { type Archive, PackBuilder } from '../format/pack.ts'
-import { type Leaf, rowCountOf } from '../format/rows.ts'
 import type { Job } from '../job.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
@@ -15,59 +15,64 @@ export interface PackWriterOptions {
 }
 
 const packBytes = 16 * 1024 * 1024
+/** Room for the block that fills a pack, and the index. */
+const lastBlockBytes = 2 * 1024 * 1024
 /** A slow run writes smaller packs, so that an interruption loses little. */
 const packAgeMsMax = 10_000
 
-/** Puts leaves into packs. One pack is written while the next is filled. */
+/** Puts blocks into packs. One pack is written while the next is filled. */
 export class PackWriter {
   readonly #options: PackWriterOptions
+  /** The memory of written packs. New memory for each would cause a full garbage collection for each. */
+  readonly #spare: ByteWriter[] = []
   #open: PackBuilder | null = null
   #openedMs = 0
   /** The latest write. It stays rejected after a failure. */
   #writing: Promise<void> = Promise.resolve()
+  /** The write before that one. */
+  #previous: Promise<void> = Promise.resolve()
 
   constructor(options: PackWriterOptions) {
     this.#options = options
   }
 
-  /** Adds a block. A run must add each leaf at most once. Errors: `backup_failed`. */
-  async add(partition: number, leaves: readonly Leaf[]): Promise<void> {
+  /** A run must add each leaf at most once. Errors: `backup_failed`. */
+  async add(partition: number, block: Block): Promise<void> {
     const { archive, backupNumber, partitions, job } = this.#options
-    if (leaves.length === 0) return
     if (this.#open === null) {
-      this.#open = new PackBuilder(archive.envelope, backupNumber, partitions)
+      const memory = this.#spare.pop() ?? new ByteWriter(packBytes + lastBlockBytes)
+      this.#open = new PackBuilder(archive.envelope, backupNumber, partitions, memory)
       this.#openedMs = performance.now()
     }
     const pack = this.#open
-    await pack.add(partition, leaves)
-    for (const leaf of leaves) job.counts.rowsSent += rowCountOf(leaf)
-    const isDue = pack.bytes >= packBytes || performance.now() - this.#openedMs > packAgeMsMax
-    // Each caller that fills a pack waits for the previous one, which bounds the memory.
-    if (pack === this.#open && isDue) await this.#close(pack)
+    pack.add(partition, block)
+    job.counts.rowsSent += rowCountOf(block)
+    const isOld = performance.now() - this.#openedMs > packAgeMsMax
+    if (pack.memory.length >= packBytes || isOld) this.#close(pack)
+    // This bounds the memory if the target is slower than the cluster.
+    await this.#previous
   }
 
   /** Resolves when all leaves are in the target. */
-  async flush(): Promise<void> {
-    if (this.#open !== null) await this.#close(this.#open)
-    await this.#writing
+  flush(): Promise<void> {
+    if (this.#open !== null) this.#close(this.#open)
+    return this.#writing
   }
 
-  /** Starts to write the pack after the previous one, and returns the write of that one. */
-  #close(pack: PackBuilder): Promise<void> {
-    const previous = this.#writing
+  #close(pack: PackBuilder): void {
     this.#open = null
-    this.#writing = previous.then(() => this.#write(pack))
+    this.#previous = this.#writing
+    this.#writing = this.#previous.then(() => this.#write(pack))
     this.#writing.catch(() => {})
-    return previous
   }
 
   async #write(pack: PackBuilder): Promise<void> {
     const { archive, stored, job, beforeWrite } = this.#options
-    const { parts, index } = await pack.finish()
+    const content = await pack.finish()
     await beforeWrite()
-    await archive.target.write(`packs/${pack.name}`, parts)
-    const bytes = lengthOf(parts)
-    stored.add({ name: pack.name, bytes }, index)
-    job.counts.bytes += bytes
+    await archive.target.write(`packs/${pack.name}`, content)
+    stored.add({ name: pack.name, bytes: content.length }, pack.index)
+    job.counts.bytes += content.length
+    this.#spare.push(pack.memory.clear())
   }
 }

@@ -1,16 +1,16 @@
-import { ByteWriter, compareBytes, equalBytes } from '../../core/bytes.ts'
+import { compareBytes, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { LeafSums } from '../../storage/trees/leaf-sums.ts'
 import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import { hashObject } from '../../storage/versions/version.ts'
-import { keyOfRow, type Leaf, readRows, writeRow } from '../format/rows.ts'
+import { blockOf, keyOfRow, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
 import { forEachAtOnce, type Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
 import type { ClusterSource } from './cluster-source.ts'
 import type { PackWriter } from './pack-writer.ts'
-import { type FetchedLeaf, PartitionView } from './partition-view.ts'
+import { PartitionView } from './partition-view.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
 export interface CopyParts {
@@ -20,15 +20,15 @@ export interface CopyParts {
   readonly packs: PackWriter
 }
 
-const rowsPerRequest = 2048
+const rowsPerRequest = 512
 const leavesMergedAtOnce = 8
 /** Outlasts the restart of a replica. */
 const retryForMs = 20_000
 const retryEveryMs = 500
 
 /**
- * Takes one partition into the backup. A leaf on which the replicas agree is copied from one of them as bytes, unless
- * the target has it. Any other leaf is read from all of them and merged.
+ * Takes one partition into the backup. A leaf on which the replicas agree is copied from one of them, unless the
+ * target has it. Any other leaf is read from all of them and merged.
  */
 export class PartitionCopy {
   readonly #parts: CopyParts
@@ -75,13 +75,19 @@ export class PartitionCopy {
       else wanted.push(leaf)
     }
     while (wanted.length > 0) {
-      const fetched = await view.fetch(node, firstLeaves(wanted, tree))
-      wanted.splice(0, fetched.length)
+      const block = await view.fetch(node, firstLeaves(wanted, tree))
+      wanted.splice(0, block.leaves.length)
       // Rows that add up to something else were written meanwhile, or are damaged.
-      const proven = fetched.filter(({ leaf, sums }, i) => tree.isEqual(leaf, sums, i))
-      await packs.add(this.#partition, proven)
-      for (const { leaf } of proven) this.#open.delete(leaf)
+      const sums = LeafSums.fromBytes(block.sums)
+      const isProven = (leaf: number, position: number) => tree.isEqual(leaf, sums, position)
+      if (block.leaves.every(isProven)) await packs.add(this.#partition, block)
+      else await this.#store((await leavesIn(block)).filter(({ leaf }, i) => isProven(leaf, i)))
+      for (const leaf of block.leaves.filter(isProven)) this.#open.delete(leaf)
     }
+  }
+
+  async #store(leaves: readonly Leaf[]): Promise<void> {
+    if (leaves.length > 0) await this.#parts.packs.add(this.#partition, await blockOf(leaves))
   }
 
   /** Spreads the partitions over the replicas of this region. */
@@ -93,39 +99,39 @@ export class PartitionCopy {
   }
 
   async #mergeRest(view: PartitionView): Promise<void> {
-    const { stored, packs } = this.#parts
+    const { stored } = this.#parts
     const [, tree] = this.#chooseReplica(view)
     while (this.#open.size > 0) {
       const wanted = firstLeaves([...this.#open], tree)
-      const fetch = async (node: string) => ({ node, leaves: await view.fetch(node, wanted) })
+      const fetch = async (node: string) => {
+        const block = await view.fetch(node, wanted)
+        return { node, damaged: block.damaged, leaves: await leavesIn(block) }
+      }
       const answers = await Promise.all([...view.trees.keys()].map(fetch))
       view.checkEpoch()
       const leaves = wanted.slice(0, Math.min(...answers.map(({ leaves }) => leaves.length)))
       const merged: Leaf[] = []
       await forEachAtOnce(leaves.entries(), leavesMergedAtOnce, async ([i, leaf]) => {
-        const copies = answers.flatMap(({ node, leaves }) => {
+        const copies = answers.flatMap(({ node, damaged, leaves }) => {
           const copy = leaves[i]
-          return copy === undefined || copy.isDamaged ? [] : [[node, copy] as const]
+          return copy === undefined || damaged.includes(leaf) ? [] : [[node, copy] as const]
         })
         merged[i] = await this.#merge(view, leaf, new Map(copies))
       })
       const isStored = ({ leaf, sum }: Leaf) =>
         stored.choose(this.#partition, leaf, LeafSums.fromBytes(sum), 0)
-      await packs.add(
-        this.#partition,
-        merged.filter((leaf) => !isStored(leaf))
-      )
+      await this.#store(merged.filter((leaf) => !isStored(leaf)))
       for (const leaf of leaves) this.#open.delete(leaf)
     }
   }
 
   /** Takes the rows on which all copies agree, and reads the other keys as a client does. */
-  async #merge(view: PartitionView, leaf: number, copies: Map<string, FetchedLeaf>): Promise<Leaf> {
+  async #merge(view: PartitionView, leaf: number, copies: Map<string, Leaf>): Promise<Leaf> {
     const { source, job } = this.#parts
     const r = view.readQuorum([...copies.keys()])
     if (r === null)
       throw new AnnealError('not_ready', `leaf ${leaf} is damaged on too many replicas`)
-    const writer = new ByteWriter()
+    const rows: PackedRow[] = []
     const sums = new LeafSums(1)
     for (const { key, objects } of byKey(copies.values(), view.hinted.get(leaf) ?? [])) {
       job.signal.throwIfAborted()
@@ -136,10 +142,11 @@ export class PartitionCopy {
         objects.every((object) => equalBytes(object, first))
       const versions = isAgreed ? decodeObject(first) : await source.read(key, r)
       if (versions.length === 0) continue
-      writeRow(writer, key, isAgreed ? first : encodeObject(versions, 'whole'))
+      const object = isAgreed ? first : encodeObject(versions, 'whole')
+      rows.push({ bucket: key.bucket, key: key.key, object })
       sums.change(0, null, source.entryDigest(key.row, hashObject(versions)))
     }
-    return { leaf, rows: writer.finish(), sum: sums.toBytes() }
+    return { leaf, rows, sum: sums.toBytes() }
   }
 }
 
@@ -156,7 +163,7 @@ function firstLeaves(leaves: readonly number[], tree: LeafSums): number[] {
 /** Groups the objects of several copies by key, in key order. A hinted key has none, so that it is always read. */
 function byKey(copies: Iterable<Leaf>, hinted: readonly ObjectKey[]) {
   const groups = new Map<string, { key: ObjectKey; objects: Uint8Array[] }>()
-  for (const row of [...copies].flatMap(({ rows }) => readRows(rows))) {
+  for (const row of [...copies].flatMap(({ rows }) => rows)) {
     const key = keyOfRow(row)
     groups.set(key.id, { key, objects: [...(groups.get(key.id)?.objects ?? []), row.object] })
   }

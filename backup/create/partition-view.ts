@@ -5,15 +5,13 @@ import type { Ring } from '../../ring/ring.ts'
 import { leafOf } from '../../ring/token.ts'
 import { type ObjectKey, parseObjectKey } from '../../storage/rows/keys.ts'
 import { LeafSums, leafBytes } from '../../storage/trees/leaf-sums.ts'
-import { sumAt } from '../format/pack.ts'
-import type { Leaf } from '../format/rows.ts'
+import type { Block } from '../format/block.ts'
 import type { Job } from '../job.ts'
 import type { ClusterSource } from './cluster-source.ts'
 
-export interface FetchedLeaf extends Leaf {
-  readonly isDamaged: boolean
-  /** Those of the whole response, in its order. */
-  readonly sums: LeafSums
+export interface FetchedBlock extends Block {
+  /** The leaves from which a damaged row is missing. */
+  readonly damaged: readonly number[]
 }
 
 /** The replicas of one partition in one ring epoch: their trees, and the keys for which they await hints. */
@@ -82,7 +80,7 @@ export class PartitionView {
   }
 
   /** Reads the first of these leaves from a replica, at least one. Waits while the replica yields to clients. */
-  async fetch(node: string, leaves: readonly number[]): Promise<FetchedLeaf[]> {
+  async fetch(node: string, leaves: readonly number[]): Promise<FetchedBlock> {
     const request = { kind: 'readLeaves', partition: this.partition, leaves } as const
     const response = await this.#source.ask(node, request).catch((thrown: unknown) => {
       if (AnnealError.from(thrown).code === 'overloaded') return null
@@ -91,21 +89,11 @@ export class PartitionView {
     this.#job.reason = response === null ? `node ${node} yields to client requests` : null
     if (response === null) return this.#job.sleep(250).then(() => this.fetch(node, leaves))
     if (response.kind !== 'leavesRead') throw malformed(node)
-    const { sizes, rows, damaged } = response
-    if (sizes.length === 0 || sizes.length > leaves.length) throw malformed(node)
-    if (response.sums.length !== sizes.length * leafBytes) throw malformed(node)
-    const sumBytes = asBuffer(response.sums)
-    const sums = LeafSums.fromBytes(sumBytes)
-    let end = 0
-    const fetched = leaves.slice(0, sizes.length).map((leaf, i) => {
-      const start = end
-      end += sizes[i] ?? 0
-      const isDamaged = damaged.includes(leaf)
-      return { leaf, rows: rows.subarray(start, end), sum: sumAt(sumBytes, i), sums, isDamaged }
-    })
-    if (end !== rows.length) throw malformed(node)
-    await this.#job.pace(rows.length)
-    return fetched
+    const { frame, sums, damaged } = response
+    const count = sums.length / leafBytes
+    if (!Number.isInteger(count) || count === 0 || count > leaves.length) throw malformed(node)
+    await this.#job.pace(frame.length)
+    return { leaves: leaves.slice(0, count), sums: asBuffer(sums), frame, damaged }
   }
 
   async #sumLeaves(node: string): Promise<void> {

@@ -82,11 +82,10 @@ export class StoredLeaves {
 
   /** Takes all leaves of a pack that this run has written into the backup. */
   add(pack: PackFile, index: PackIndex): void {
-    this.#learn(pack, index, (at) => {
+    const number = this.#packs.push(pack)
+    visitLeaves(index, (at, sums, position) => {
+      this.#packOfLeaf[at] = number
       this.#isChosen[at] = 1
-      return true
-    })
-    visitLeaves(index, (_, sums, position) => {
       this.rows += sums.count(position)
     })
   }

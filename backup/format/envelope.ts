@@ -1,12 +1,10 @@
-import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from 'node:crypto'
-import { promisify } from 'node:util'
-import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
+import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
+import { type ByteWriter, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { messageBytesMax } from '../../core/limits.ts'
+import { checksum64, checksumBytes } from '../../core/hash.ts'
 
 const plainFormat = 0x01
 const encryptedFormat = 0x02
-const checksumBytes = 32
 const keyIdBytes = 8
 const saltBytes = 32
 const headBytes = 1 + keyIdBytes + saltBytes
@@ -14,19 +12,14 @@ const tagBytes = 16
 const keyCharactersMin = 32
 /** Each key encrypts one message, so the nonce need not vary. */
 const iv = new Uint8Array(12)
-/** The default of 16 KiB would return to the event loop for every few rows. */
-const chunkBytesMax = 1024 * 1024
-
-const compress = promisify(zstdCompress)
-const decompress = promisify(zstdDecompress)
 
 /** The part is encrypted with another key, or only one of the part and the reader has a key. */
 export class KeyMismatch extends DecodeError {}
 
 /**
- * Compresses and protects the parts of a backup: blocks, indexes and manifests. Compression runs off the event loop.
+ * Protects the parts of a backup: blocks, indexes and manifests. Each is a Zstandard frame.
  *
- *   plain       0x01 | Zstandard frame | SHA-256 of (place | 0x00 | frame)
+ *   plain       0x01 | frame | XXH3-64 of (place | 0x00 | frame)
  *   encrypted   0x02 | key id 8 | salt 32 | AES-256-GCM of the frame, with its tag
  *
  * The AES key is HKDF-SHA256(the operator's key, salt, place). `place` names the file and the part within it, so a part
@@ -50,33 +43,26 @@ export class Envelope {
     return this.#key !== null
   }
 
-  /** Returns the part in pieces, to save a copy. */
-  async seal(place: string, content: Uint8Array): Promise<Buffer[]> {
-    const chunkSize = Math.min(chunkBytesMax, content.length + 1024)
-    const params = { [constants.ZSTD_c_compressionLevel]: 1 }
-    const frame = await compress(content, { chunkSize, params })
-    if (this.#key === null) return [Buffer.of(plainFormat), frame, checksumOf(place, frame)]
+  /** Appends the part to `writer`. */
+  seal(place: string, frame: Uint8Array, writer: ByteWriter): ByteWriter {
+    if (this.#key === null)
+      return writer.uint8(plainFormat).bytes(frame).bytes(checksumOf(place, frame))
     const salt = randomBytes(saltBytes)
     const aes = createCipheriv('aes-256-gcm', aesKey(this.#key, salt, place), iv)
-    const head = Buffer.concat([Buffer.of(encryptedFormat), this.#keyId, salt])
-    return [head, aes.update(frame), Buffer.concat([aes.final(), aes.getAuthTag()])]
+    writer.uint8(encryptedFormat).bytes(this.#keyId).bytes(salt)
+    return writer.bytes(aes.update(frame)).bytes(aes.final()).bytes(aes.getAuthTag())
   }
 
-  /** Errors: KeyMismatch; DecodeError if the part is damaged. */
-  async open(place: string, part: Buffer): Promise<Buffer> {
-    if (part[0] !== plainFormat && part[0] !== encryptedFormat) {
-      throw new DecodeError('it has an unknown format')
-    }
-    const frame = part[0] === plainFormat ? this.#check(place, part) : this.#decrypt(place, part)
-    const chunkSize = Math.min(chunkBytesMax, 4 * frame.length + 1024)
-    return decompress(frame, { chunkSize, maxOutputLength: messageBytesMax }).catch(() => {
-      throw new DecodeError('it cannot be decompressed')
-    })
+  /** Returns the frame. Errors: KeyMismatch; DecodeError if the part is damaged. */
+  open(place: string, part: Buffer): Buffer {
+    if (part[0] === plainFormat) return this.#check(place, part)
+    if (part[0] === encryptedFormat) return this.#decrypt(place, part)
+    throw new DecodeError('it has an unknown format')
   }
 
   #check(place: string, part: Buffer): Buffer {
     const frame = part.subarray(1, -checksumBytes)
-    if (!checksumOf(place, frame).equals(part.subarray(-checksumBytes))) {
+    if (!equalBytes(checksumOf(place, frame), part.subarray(-checksumBytes))) {
       throw new DecodeError('its checksum does not match')
     }
     // With access to the target, an attacker could forge a plain part.
@@ -103,12 +89,8 @@ export class Envelope {
   }
 }
 
-export function lengthOf(pieces: readonly Uint8Array[]): number {
-  return pieces.reduce((sum, { length }) => sum + length, 0)
-}
-
-function checksumOf(place: string, frame: Uint8Array): Buffer {
-  return createHash('sha256').update(`${place}\0`).update(frame).digest()
+function checksumOf(place: string, frame: Uint8Array): Uint8Array {
+  return checksum64(Buffer.from(`${place}\0`), frame)
 }
 
 function aesKey(key: string, salt: Uint8Array, place: string): Buffer {

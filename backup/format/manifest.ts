@@ -6,7 +6,8 @@ import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { quorumNames, validateBucketRecord } from '../../ring/bucket-record.ts'
 import { timeMsMax } from '../../storage/versions/version.ts'
-import { KeyMismatch, lengthOf } from './envelope.ts'
+import { compress, decompress } from './compression.ts'
+import { KeyMismatch } from './envelope.ts'
 import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
 
 const format = 1
@@ -79,9 +80,10 @@ export async function writeManifest(
   const json = Buffer.from(JSON.stringify({ format, ...summary }))
   const leaves = littleEndian(Buffer.from(packOfLeaf.slice().buffer))
   const content = new ByteWriter().lengthPrefixed(json).bytes(leaves).finish()
-  const sealed = await envelope.seal(`manifests/${id}`, content)
-  await target.write(`manifests/${id}`, sealed)
-  return lengthOf(sealed)
+  const path = `manifests/${id}` as const
+  const sealed = envelope.seal(path, await compress(content), new ByteWriter()).finish()
+  await target.write(path, sealed)
+  return sealed.length
 }
 
 /** The ids of all backups, oldest first. */
@@ -94,7 +96,8 @@ export async function readManifest(archive: Archive, id: string): Promise<Manife
   try {
     const sealed = await archive.target.read(`manifests/${id}`)
     if (sealed === null) throw new DecodeError('it has just been deleted')
-    return { ...decodeManifest(await archive.envelope.open(`manifests/${id}`, sealed)), id }
+    const content = await decompress(archive.envelope.open(`manifests/${id}`, sealed))
+    return { ...decodeManifest(content), id }
   } catch (thrown) {
     if (!(thrown instanceof DecodeError)) throw thrown
     const problem = `manifests/${id} cannot be read: ${thrown.message}`

@@ -1,17 +1,18 @@
 import { randomBytes } from 'node:crypto'
-import { ByteReader, ByteWriter, varintRoom } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, messageBytesMax } from '../../core/limits.ts'
 import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import type { Target } from '../target/target.ts'
-import { type Envelope, lengthOf } from './envelope.ts'
-import type { Leaf } from './rows.ts'
+import { type Block, leavesIn } from './block.ts'
+import { compress, decompress } from './compression.ts'
+import type { Envelope } from './envelope.ts'
 
 /**
  * A pack is a file of leaves. It is written once and describes itself. Blocks and index are in envelopes.
  *
  *   pack    block* | index | length of the index 4
- *   block   for each leaf: length | rows
+ *   block   row*
  *   index   partitions | for each block: length | partition | count | leaf* | sum*
  */
 export interface PackIndex {
@@ -19,12 +20,9 @@ export interface PackIndex {
   readonly blocks: readonly BlockEntry[]
 }
 
-export interface BlockEntry {
+export interface BlockEntry extends Omit<Block, 'frame'> {
   readonly length: number
   readonly partition: number
-  readonly leaves: readonly number[]
-  /** `leafBytes` for each leaf. */
-  readonly sums: Buffer
 }
 
 export interface PackFile {
@@ -52,45 +50,37 @@ export function showNumber(number: number): string {
   return String(number).padStart(6, '0')
 }
 
-/** Collects the blocks of one pack in memory. */
+/** Collects the blocks of one pack in `memory`, which must be empty. */
 export class PackBuilder {
   readonly name: string
-  /** The size of the blocks that are sealed. */
-  bytes = 0
+  readonly memory: ByteWriter
+  readonly index: { readonly partitions: number; readonly blocks: BlockEntry[] }
   readonly #envelope: Envelope
-  readonly #partitions: number
-  readonly #blocks: Promise<{ readonly sealed: Buffer[]; readonly entry: BlockEntry }>[] = []
 
-  constructor(envelope: Envelope, backupNumber: number, partitions: number) {
+  constructor(envelope: Envelope, backupNumber: number, partitions: number, memory: ByteWriter) {
     this.name = `${showNumber(backupNumber)}-${randomBytes(12).toString('hex')}`
+    this.memory = memory
+    this.index = { partitions, blocks: [] }
     this.#envelope = envelope
-    this.#partitions = partitions
   }
 
-  async add(partition: number, leaves: readonly Leaf[]): Promise<void> {
-    const writer = new ByteWriter(
-      leaves.reduce((sum, { rows }) => sum + rows.length + varintRoom, 0)
-    )
-    for (const { rows } of leaves) writer.lengthPrefixed(rows)
-    const numbers = leaves.map(({ leaf }) => leaf)
-    const sums = Buffer.concat(leaves.map(({ sum }) => sum))
-    const place = blockPlace(this.name, this.#blocks.length)
-    const block = this.#envelope.seal(place, writer.finish()).then((sealed) => {
-      const length = lengthOf(sealed)
-      this.bytes += length
-      return { sealed, entry: { length, partition, leaves: numbers, sums } }
-    })
-    this.#blocks.push(block)
-    await block
+  add(partition: number, { leaves, sums, frame }: Block): void {
+    const { blocks } = this.index
+    const length = this.#append(blockPlace(this.name, blocks.length), frame)
+    // A view of the sums would keep the peer's whole message alive.
+    blocks.push({ length, partition, leaves, sums: ownBytes(sums) })
   }
 
-  /** Returns the content of the file, and its index. */
-  async finish(): Promise<{ readonly parts: readonly Buffer[]; readonly index: PackIndex }> {
-    const blocks = await Promise.all(this.#blocks)
-    const index = { partitions: this.#partitions, blocks: blocks.map(({ entry }) => entry) }
-    const sealedIndex = await this.#envelope.seal(indexPlace(this.name), encodeIndex(index))
-    const trailer = new ByteWriter().uint32(lengthOf(sealedIndex)).finish()
-    return { parts: [...blocks.flatMap(({ sealed }) => sealed), ...sealedIndex, trailer], index }
+  /** Returns the content of the file. */
+  async finish(): Promise<Buffer> {
+    const length = this.#append(indexPlace(this.name), await compress(encodeIndex(this.index)))
+    return this.memory.uint32(length).finish()
+  }
+
+  /** Returns the size of the sealed part. */
+  #append(place: string, frame: Uint8Array): number {
+    const start = this.memory.length
+    return this.#envelope.seal(place, frame, this.memory).length - start
   }
 }
 
@@ -115,24 +105,9 @@ export async function readPack({ target, envelope }: Archive, pack: PackFile) {
     const sealed = file.subarray(offset, offset + entry.length)
     offset += entry.length
     const read = async () =>
-      leavesIn(entry, await envelope.open(blockPlace(pack.name, number), sealed))
+      leavesIn({ ...entry, frame: envelope.open(blockPlace(pack.name, number), sealed) })
     return { ...entry, read }
   })
-}
-
-export function sumAt(sums: Buffer, position: number): Buffer {
-  return sums.subarray(position * leafBytes, (position + 1) * leafBytes)
-}
-
-function leavesIn({ leaves, sums }: BlockEntry, block: Buffer): Leaf[] {
-  const reader = new ByteReader(block)
-  const found = leaves.map((leaf, i) => ({
-    leaf,
-    rows: reader.lengthPrefixed(),
-    sum: sumAt(sums, i)
-  }))
-  reader.finish()
-  return found
 }
 
 async function openIndex(
@@ -144,7 +119,8 @@ async function openIndex(
   if (end <= 0 || bytes > packBytesMax) throw new DecodeError(`it has ${bytes} bytes`)
   const length = new ByteReader(await read(end, trailerBytes)).uint32()
   if (length === 0 || length > end) throw new DecodeError('its index cannot be found')
-  const index = decodeIndex(await envelope.open(indexPlace(name), await read(end - length, length)))
+  const frame = envelope.open(indexPlace(name), await read(end - length, length))
+  const index = decodeIndex(await decompress(frame))
   if (index.blocks.reduce((sum, block) => sum + block.length, length) === end) return index
   throw new DecodeError('its size does not match its index')
 }
@@ -178,8 +154,8 @@ function decodeIndex(bytes: Buffer): PackIndex {
   return { partitions, blocks }
 }
 
-/** More than fit a pack: a block with one empty value has about 100 bytes. */
-const blocksMax = 2 ** 18
+/** More than fit a pack: a block with one empty value has about 70 bytes. */
+const blocksMax = 2 ** 19
 
 const blockPlace = (name: string, number: number) => `packs/${name} ${number}`
 const indexPlace = (name: string) => `packs/${name} index`

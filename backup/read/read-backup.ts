@@ -4,15 +4,8 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
-import {
-  type Archive,
-  numberOf,
-  type PackFile,
-  readIndex,
-  readPack,
-  sumAt
-} from '../format/pack.ts'
-import { type Leaf, readRows, rowCountOf } from '../format/rows.ts'
+import { type Leaf, type PackedRow, rowCountAt } from '../format/block.ts'
+import { type Archive, numberOf, type PackFile, readIndex, readPack } from '../format/pack.ts'
 import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
 
@@ -86,7 +79,7 @@ export class BackupReader {
     const index = await this.#unlessDamaged(pack, readIndex(this.#options.archive, pack))
     for (const { partition, leaves, sums } of index?.blocks ?? []) {
       for (const [i, leaf] of leaves.entries()) {
-        if (this.#take(number, partition, leaf)) this.rows += rowCountOf({ sum: sumAt(sums, i) })
+        if (this.#take(number, partition, leaf)) this.rows += rowCountAt(sums, i)
       }
     }
   }
@@ -116,8 +109,8 @@ export class BackupReader {
   async #decode(leaves: readonly Leaf[]): Promise<BackedUpKey[]> {
     const keys: BackedUpKey[] = []
     let sinceMs = performance.now()
-    for (const leaf of leaves) {
-      for (const key of keysOf(leaf)) keys.push(key)
+    for (const { rows } of leaves) {
+      for (const row of rows) keys.push(decodeRow(row))
       sinceMs = await this.#options.giveWay(sinceMs)
     }
     return keys
@@ -130,21 +123,15 @@ export class BackupReader {
       if (!(thrown instanceof DecodeError)) throw thrown
       this.problems.add(`packs/${name} cannot be read: ${thrown.message}`)
       // The next backup then stores these leaves again. The target may be read-only.
-      await this.#options.archive.target.write(`damaged/${name}`, []).catch(() => {})
+      await this.#options.archive.target.write(`damaged/${name}`).catch(() => {})
       return null
     }
   }
 }
 
 /** Errors: DecodeError, also if a value does not match the hash that it got when it was written. */
-function keysOf(leaf: Leaf): BackedUpKey[] {
-  const rows = readRows(leaf.rows)
-  if (rows.length !== rowCountOf(leaf)) throw new DecodeError('a leaf does not match the index')
-  return rows.map(({ bucket, key, object }) => ({
-    bucket: nameOf(bucket),
-    key: nameOf(key),
-    versions: decodeForeignObject(object)
-  }))
+function decodeRow({ bucket, key, object }: PackedRow): BackedUpKey {
+  return { bucket: nameOf(bucket), key: nameOf(key), versions: decodeForeignObject(object) }
 }
 
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true })

@@ -6,6 +6,8 @@ import { type ByteRange, backupFailed, type FilePath, type Folder, type Target }
 /** The ending of a file that is being written. */
 export const partialSuffix = '.partial'
 
+const pieceBytes = 512 * 1024
+
 const advice: Readonly<Record<string, string>> = {
   ENOSPC: 'the target is full; free some space and run the command again',
   EDQUOT: 'the target is full (quota); free some space and run the command again',
@@ -48,14 +50,14 @@ export class DirectoryTarget implements Target {
     })
   }
 
-  write(path: FilePath, parts: readonly Uint8Array[]): Promise<void> {
+  write(path: FilePath, content?: Uint8Array): Promise<void> {
     return this.#attempt('write', path, async (file) => {
       const folder = dirname(file)
       await makeDirectory(folder)
-      if (parts.length === 0) return writeFile(file, '')
+      if (content === undefined) return writeFile(file, '')
       const partial = file + partialSuffix
       try {
-        await writeSynced(partial, parts)
+        await writeSynced(partial, content)
         await rename(partial, file)
       } catch (thrown) {
         await rm(partial, { force: true })
@@ -83,15 +85,14 @@ export class DirectoryTarget implements Target {
   }
 }
 
-async function writeSynced(file: string, parts: readonly Uint8Array[]): Promise<void> {
+/** Syncs piece by piece. If the database shares the disk, each write of a client would wait for a whole pack. */
+async function writeSynced(file: string, content: Uint8Array): Promise<void> {
   const handle = await open(file, 'w', 0o600)
   try {
-    const { bytesWritten } = await handle.writev(parts)
-    // A full disk ends the call early. Only a further write reports why.
-    if (bytesWritten < parts.reduce((sum, { length }) => sum + length, 0)) {
-      await handle.writeFile(Buffer.concat(parts).subarray(bytesWritten))
+    for (let start = 0; start < content.length; start += pieceBytes) {
+      await handle.appendFile(content.subarray(start, start + pieceBytes))
+      await handle.datasync()
     }
-    await handle.sync()
   } finally {
     await handle.close()
   }

@@ -94,7 +94,7 @@ export class TargetLock {
 
   async #tryToTake(): Promise<boolean> {
     this.#renewals++
-    await this.#target.write(`locks/${this.#name}`, [])
+    await this.#target.write(`locks/${this.#name}`)
     if ((await this.#others()).length === 0) return true
     await this.#target.remove(`locks/${this.#name}`)
     return false
@@ -121,7 +121,7 @@ export class TargetLock {
     const previous = this.#name
     this.#renewals++
     try {
-      await this.#target.write(`locks/${this.#name}`, [])
+      await this.#target.write(`locks/${this.#name}`)
       if ((await this.#target.list('locks')).has(previous)) return
     } finally {
       await this.#target.remove(`locks/${previous}`)

@@ -20,7 +20,7 @@ export interface Pin {
 
 /** Errors, also of the other functions: `backup_failed`. */
 export function writePin(target: Target, { backup, clusterId }: Pin): Promise<void> {
-  return target.write(`locks/restore.${backup}.${clusterId}.${Date.now()}`, [])
+  return target.write(`locks/restore.${backup}.${clusterId}.${Date.now()}`)
 }
 
 /** Returns the pins that have not expired. */

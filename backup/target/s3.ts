@@ -1,7 +1,7 @@
 import { subtle } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AwsV4Signer } from 'aws4fetch'
-import { toHex } from '../../core/bytes.ts'
+import { noBytes, toHex } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { S3Access } from './s3-access.ts'
 import { type ByteRange, backupFailed, type FilePath, type Folder, type Target } from './target.ts'
@@ -87,8 +87,8 @@ export class S3Target implements Target {
     return answer.status === 404 ? null : answer.body
   }
 
-  async write(path: FilePath, parts: readonly Uint8Array[]): Promise<void> {
-    const body = Buffer.concat(parts)
+  async write(path: FilePath, content: Uint8Array = noBytes): Promise<void> {
+    const body = Buffer.from(content)
     // The store then refuses a body that was changed on the way.
     const digest = toHex(new Uint8Array(await subtle.digest('SHA-256', body)))
     const headers = { 'x-amz-content-sha256': digest }

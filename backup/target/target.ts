@@ -16,8 +16,8 @@ export interface Target {
   list(folder: Folder): Promise<ReadonlyMap<string, number>>
   /** Null if the file is missing. A range must not be empty. */
   read(path: FilePath, range?: ByteRange): Promise<Buffer | null>
-  /** Resolves once the file is durable. */
-  write(path: FilePath, parts: readonly Uint8Array[]): Promise<void>
+  /** Resolves once the file is durable. Without content, it is an empty mark. */
+  write(path: FilePath, content?: Uint8Array): Promise<void>
   /** Ignores a missing file. Works after a cancel too, so that a lock can be released. */
   remove(path: FilePath): Promise<void>
 }

@@ -112,13 +112,8 @@ test('a backup holds every earlier write while keys change, members change and a
       phases.add(cluster.node('n1').cluster.ring.phase)
       await put(cluster, `hot-${i % 20}`, 'x', { precondition: () => {}, replacesChecked: true })
       if (i % 10 === 0) await cluster.put('n1')
-      await runUntil(
-        cluster,
-        (
-          (ticks) => () =>
-            ticks-- === 0
-        )(3)
-      )
+      let ticks = 3
+      await runUntil(cluster, () => ticks-- === 0)
     }
     await succeed(cluster, job)
     await assertHoldsAll(target, before)

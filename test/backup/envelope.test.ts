@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { createDecipheriv, hkdfSync } from 'node:crypto'
 import { test } from 'node:test'
-import { zstdDecompressSync } from 'node:zlib'
 import { Envelope, KeyMismatch } from '../../backup/format/envelope.ts'
+import { ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
 const key = 'k'.repeat(32)
@@ -12,37 +12,37 @@ for (const [name, envelope] of Object.entries({
   plain: new Envelope(null),
   encrypted: new Envelope(key)
 })) {
-  test(`${name}: a part is refused if a byte changes, its end is cut off, or it is moved`, async () => {
-    const part = Buffer.concat(await envelope.seal('here', content))
-    assert.deepEqual(await envelope.open('here', part), content)
-    await assert.rejects(envelope.open('there', part), DecodeError)
+  test(`${name}: a part is refused if a byte changes, its end is cut off, or it is moved`, () => {
+    const part = envelope.seal('here', content, new ByteWriter()).finish()
+    assert.deepEqual(envelope.open('here', part), content)
+    assert.throws(() => envelope.open('there', part), DecodeError)
     for (let at = 0; at < part.length; at++) {
       const changed = Buffer.from(part.map((byte, i) => (i === at ? byte ^ (1 << (at % 8)) : byte)))
-      await assert.rejects(envelope.open('here', changed), DecodeError)
-      await assert.rejects(envelope.open('here', part.subarray(0, at)), DecodeError)
+      assert.throws(() => envelope.open('here', changed), DecodeError)
+      assert.throws(() => envelope.open('here', part.subarray(0, at)), DecodeError)
     }
   })
 }
 
-test('an encrypted part can be read as the decision record describes it', async () => {
-  const part = Buffer.concat(await new Envelope(key).seal('here', content))
+test('an encrypted part can be read as the decision record describes it', () => {
+  const part = new Envelope(key).seal('here', content, new ByteWriter()).finish()
   assert.ok(!part.includes('compresses'))
   const aesKey = hkdfSync('sha256', key, part.subarray(9, 41), 'anneal backup here', 32)
   const aes = createDecipheriv('aes-256-gcm', Buffer.from(aesKey), Buffer.alloc(12)).setAuthTag(
     part.subarray(-16)
   )
   const frame = Buffer.concat([aes.update(part.subarray(41, -16)), aes.final()])
-  assert.deepEqual(zstdDecompressSync(frame), content)
+  assert.deepEqual(frame, content)
 })
 
-test('a missing, wrong or needless key is told apart from damage', async () => {
+test('a missing, wrong or needless key is told apart from damage', () => {
   for (const [sealer, opener] of [
     [key, null],
     [key, `${key}!`],
     [null, key]
   ] as const) {
-    const part = Buffer.concat(await new Envelope(sealer).seal('here', content))
-    await assert.rejects(new Envelope(opener).open('here', part), KeyMismatch)
+    const part = new Envelope(sealer).seal('here', content, new ByteWriter()).finish()
+    assert.throws(() => new Envelope(opener).open('here', part), KeyMismatch)
   }
   assert.throws(() => new Envelope('hunter2'), /at least 32 characters/)
 })

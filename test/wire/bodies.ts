@@ -237,8 +237,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     {
       kind: kind('leavesRead'),
-      sizes: fc.array(uint32),
-      rows: bytes,
+      frame: bytes,
       sums: bytes,
       damaged: fc.array(uint32)
     },

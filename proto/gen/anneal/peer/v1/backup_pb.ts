@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/backup.proto.
  */
 export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIkgKCkxlYXZlc1JlYWQSDQoFc2l6ZXMYASADKA0SDAoEcm93cxgCIAEoDBIMCgRzdW1zGAMgASgMEg8KB2RhbWFnZWQYBCADKA0iPAoJTGlzdEhpbnRzEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZ0YXJnZXQYAiABKAkSDAoEZnJvbRgDIAEoDCIpCgtIaW50c0xpc3RlZBIMCgRrZXlzGAEgAygMEgwKBG5leHQYAiABKAwiYAoLQmFja3VwVGltZXMSEQoJbGF0ZXN0X21zGAEgASgBEhQKDHNjaGVkdWxlZF9tcxgCIAEoARIUCgxoYXNfc2NoZWR1bGUYAyABKAgSEgoKaXNfcnVubmluZxgEIAEoCGIGcHJvdG8z");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIjoKCkxlYXZlc1JlYWQSDQoFZnJhbWUYASABKAwSDAoEc3VtcxgCIAEoDBIPCgdkYW1hZ2VkGAMgAygNIjwKCUxpc3RIaW50cxIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMImAKC0JhY2t1cFRpbWVzEhEKCWxhdGVzdF9tcxgBIAEoARIUCgxzY2hlZHVsZWRfbXMYAiABKAESFAoMaGFzX3NjaGVkdWxlGAMgASgIEhIKCmlzX3J1bm5pbmcYBCABKAhiBnByb3RvMw");
 
 /**
  * Asks a replica for all leaves of a partition's hash tree.
@@ -83,30 +83,23 @@ export const ReadLeavesSchema: GenMessage<ReadLeaves> = /*@__PURE__*/
  */
 export type LeavesRead = Message<"anneal.peer.v1.LeavesRead"> & {
   /**
-   * The bytes of each leaf in `rows`.
+   * A Zstandard frame with the rows, in key order. A row is its bucket, key and whole object, each with a length prefix.
    *
-   * @generated from field: repeated uint32 sizes = 1;
+   * @generated from field: bytes frame = 1;
    */
-  sizes: number[];
-
-  /**
-   * In key order. A row is its bucket, key and whole object, each with a length prefix.
-   *
-   * @generated from field: bytes rows = 2;
-   */
-  rows: Uint8Array;
+  frame: Uint8Array;
 
   /**
    * What the rows of each leaf add up to, as in LeavesSummed.
    *
-   * @generated from field: bytes sums = 3;
+   * @generated from field: bytes sums = 2;
    */
   sums: Uint8Array;
 
   /**
    * The leaves from which a damaged row is missing.
    *
-   * @generated from field: repeated uint32 damaged = 4;
+   * @generated from field: repeated uint32 damaged = 3;
    */
   damaged: number[];
 };

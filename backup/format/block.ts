@@ -1,0 +1,73 @@
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { tokenOf } from '../../ring/token.ts'
+import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import { leafBytes } from '../../storage/trees/leaf-sums.ts'
+import { compress, decompress } from './compression.ts'
+
+/** Some leaves of one partition. A replica compresses them, and they usually go into a pack as they arrive. */
+export interface Block {
+  readonly leaves: readonly number[]
+  /** What the rows of each leaf add up to, as `LeafSums.toBytes`. The row counts tell where a leaf ends. */
+  readonly sums: Buffer
+  /** The rows of all the leaves, compressed. */
+  readonly frame: Uint8Array
+}
+
+export interface Leaf {
+  readonly leaf: number
+  readonly sum: Buffer
+  /** In key order. */
+  readonly rows: readonly PackedRow[]
+}
+
+/** `object` is in the canonical encoding, with all its values. */
+export interface PackedRow {
+  readonly bucket: Uint8Array
+  readonly key: Uint8Array
+  readonly object: Uint8Array
+}
+
+export function writeRow(
+  writer: ByteWriter,
+  { bucket, key }: Pick<PackedRow, 'bucket' | 'key'>,
+  object: Uint8Array
+): void {
+  writer.lengthPrefixed(bucket).lengthPrefixed(key).lengthPrefixed(object)
+}
+
+export async function blockOf(leaves: readonly Leaf[]): Promise<Block> {
+  const writer = new ByteWriter()
+  for (const { rows } of leaves) for (const row of rows) writeRow(writer, row, row.object)
+  return {
+    leaves: leaves.map(({ leaf }) => leaf),
+    sums: Buffer.concat(leaves.map(({ sum }) => sum)),
+    frame: await compress(writer.finish())
+  }
+}
+
+/** Errors: DecodeError. */
+export async function leavesIn({ leaves, sums, frame }: Block): Promise<Leaf[]> {
+  const reader = new ByteReader(await decompress(frame))
+  const found = leaves.map((leaf, position) => {
+    const rows: PackedRow[] = []
+    for (let left = rowCountAt(sums, position); left > 0; left--) {
+      const [bucket, key] = [reader.lengthPrefixed(), reader.lengthPrefixed()]
+      rows.push({ bucket, key, object: reader.lengthPrefixed() })
+    }
+    return { leaf, rows, sum: sums.subarray(position * leafBytes, (position + 1) * leafBytes) }
+  })
+  reader.finish()
+  return found
+}
+
+export function rowCountAt(sums: Buffer, position: number): number {
+  return sums.readUInt32BE(position * leafBytes)
+}
+
+export function rowCountOf({ leaves, sums }: Pick<Block, 'leaves' | 'sums'>): number {
+  return leaves.reduce((count, _, position) => count + rowCountAt(sums, position), 0)
+}
+
+export function keyOfRow({ bucket, key }: PackedRow): ObjectKey {
+  return makeObjectKey(tokenOf(bucket, key), bucket, key)
+}
