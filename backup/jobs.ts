@@ -7,12 +7,13 @@ import { checkKeepRule } from './create/keep-rule.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
-import type { ReadOptions } from './read/read-backup.ts'
+import type { Courtesy } from './read/read-backup.ts'
 import { type Destination, Restore, type RestoreRequest } from './read/restore-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 import { type Environment, s3AccessOf } from './target/s3-access.ts'
 
-export interface JobsOptions extends Pick<ReadOptions, 'giveWay'> {
+export interface JobsOptions {
+  readonly courtesy: Courtesy
   readonly settings: { readonly target: string | null; readonly key: string | null }
   readonly environment: Environment
   readonly source: ClusterSource
@@ -70,21 +71,21 @@ export class Jobs {
   create(request: CreateRequest): Job {
     const { keep = null, full = false, verify = false } = request
     if (keep !== null) checkKeepRule(keep)
-    const { source, giveWay } = this.#options
+    const { source, courtesy } = this.#options
     return this.#start('create', request, (archive, job) =>
-      createBackup({ archive, job, giveWay, source, keep, full, verify })
+      createBackup({ archive, job, courtesy, source, keep, full, verify })
     )
   }
 
   verify(request: JobRequest & Pick<RestoreRequest, 'backup'>): Job {
-    const { giveWay } = this.#options
+    const { courtesy } = this.#options
     return this.#start('verify', request, (archive, job) =>
-      verifyBackups({ archive, job, giveWay }, request.backup)
+      verifyBackups({ archive, job, courtesy }, request.backup)
     )
   }
 
   restore(request: JobRequest & RestoreRequest): Job {
-    const { giveWay, destination } = this.#options
+    const { courtesy, destination } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
       throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
     }
@@ -93,7 +94,7 @@ export class Jobs {
       // Two restores at once could each give a key its siblings.
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(({ state }) => state === 'running')) await job.sleep(100)
-      await new Restore({ archive, job, giveWay }, destination, request).run()
+      await new Restore({ archive, job, courtesy }, destination, request).run()
     })
   }
 

@@ -2,6 +2,7 @@
 import { type Access, openArchive } from './access.ts'
 import { Job } from './job.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
+import { noCourtesy } from './read/read-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 
 export function listHere(access: Access): Promise<BackupList> {
@@ -14,7 +15,6 @@ export function verifyHere(
   const job = new Job('verify', request.maxBytesPerSecond)
   const archive = openArchive(request, job.signal)
   job.target = archive.target.name
-  const giveWay = async (sinceMs: number) => sinceMs
-  void job.run(() => verifyBackups({ archive, job, giveWay }, request.backup))
+  void job.run(() => verifyBackups({ archive, job, courtesy: noCourtesy }, request.backup))
   return job
 }

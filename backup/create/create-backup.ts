@@ -10,7 +10,7 @@ import {
 } from '../format/manifest.ts'
 import { type Archive, numberOf } from '../format/pack.ts'
 import { forEachAtOnce } from '../job.ts'
-import { BackupReader, openBackup, type ReadOptions } from '../read/read-backup.ts'
+import { BackupReader, openBackup, pace, type ReadOptions } from '../read/read-backup.ts'
 import { TargetLock } from '../target/lock.ts'
 import { backupFailed } from '../target/target.ts'
 import { cleanUp, isSameCluster } from './clean-up.ts'
@@ -138,7 +138,7 @@ async function readBack(options: ReadOptions, manifest: Manifest): Promise<void>
   const { archive, job } = options
   job.enter('checking')
   const reader = new BackupReader(options, await openBackup(archive, manifest.id))
-  const { problems } = await reader.read((_, bytes) => job.pace(bytes))
+  const { problems } = await reader.read((_, bytes) => pace(options, bytes))
   for (const problem of problems) job.problem(problem)
   if (problems.size === 0) return
   throw backupFailed(`backup ${manifest.id} is damaged; run the command again for an intact one`)

@@ -3,8 +3,8 @@ import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { type Leaf, type PackedRow, rowCountAt } from '../format/block.ts'
+import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { type Archive, numberOf, type PackFile, readIndex, readPack } from '../format/pack.ts'
 import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
@@ -16,11 +16,27 @@ export interface BackedUpKey {
   readonly versions: Versions
 }
 
+/** How a job leaves room for the node's clients. */
+export interface Courtesy {
+  /** Lets other work on the event loop go first. See `Budget.giveWay`. */
+  giveWay(sinceMs: number): Promise<number>
+  /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
+  take(bytes: number, signal: AbortSignal): Promise<void>
+}
+
+/** For a process that serves no clients. */
+export const noCourtesy: Courtesy = { giveWay: async (sinceMs) => sinceMs, take: async () => {} }
+
 export interface ReadOptions {
   readonly archive: Archive
   readonly job: Job
-  /** Lets other work on the event loop go first. See `Budget.giveWay`. */
-  readonly giveWay: (sinceMs: number) => Promise<number>
+  readonly courtesy: Courtesy
+}
+
+/** Waits until the job's rate limit and the node's clients allow these bytes. */
+export async function pace({ job, courtesy }: ReadOptions, bytes: number): Promise<void> {
+  await job.pace(bytes)
+  await courtesy.take(bytes, job.signal)
 }
 
 /** Returns the ids of all backups, or of the one with this id or number. Errors: `backup_failed` if there is none. */
@@ -111,7 +127,7 @@ export class BackupReader {
     let sinceMs = performance.now()
     for (const { rows } of leaves) {
       for (const row of rows) keys.push(decodeRow(row))
-      sinceMs = await this.#options.giveWay(sinceMs)
+      sinceMs = await this.#options.courtesy.giveWay(sinceMs)
     }
     return keys
   }

@@ -13,6 +13,7 @@ import {
   BackupReader,
   findBackups,
   openBackup,
+  pace,
   type ReadOptions
 } from './read-backup.ts'
 
@@ -41,8 +42,6 @@ export interface Destination {
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, ifAbsent: boolean, r?: 'all'): Promise<boolean>
-  /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
-  yieldToClients(bytes: number, signal: AbortSignal): Promise<void>
 }
 
 const keysAtOnce = 128
@@ -197,9 +196,7 @@ export class Restore {
       keys,
       Math.min(keysAtOnce, Math.ceil(bytesAtOnce / largest)),
       async (key) => {
-        const bytes = key.key.length + sizeOf(key.versions)
-        await job.pace(bytes)
-        await destination.yieldToClients(bytes, job.signal)
+        await pace(this.#options, key.key.length + sizeOf(key.versions))
         try {
           const isNew = await this.#retry(async () =>
             dryRun ? !(await destination.has(key)) : this.#set(key, ifAbsent)

@@ -1,7 +1,7 @@
 import { isLive } from '../../storage/versions/version.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'
-import { BackupReader, findBackups, type ReadOptions } from './read-backup.ts'
+import { BackupReader, findBackups, pace, type ReadOptions } from './read-backup.ts'
 
 /**
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the
@@ -46,7 +46,7 @@ async function check(options: ReadOptions, manifest: Manifest, intactPacks: Set<
       job.counts.rows++
       if (versions.some((version) => isLive(version, manifest.startedMs))) job.counts.keys++
     }
-    return job.pace(bytes)
+    return pace(options, bytes)
   }, intactPacks)
   return [...problems]
 }

@@ -38,7 +38,10 @@ export function openBackup(node: Parts): NodeBackup {
     environment: node.environment ?? {},
     source: sourceOf(node, leaves),
     destination: destinationOf(node),
-    giveWay: (sinceMs) => budget.giveWay(sinceMs, 1),
+    courtesy: {
+      giveWay: (sinceMs) => budget.giveWay(sinceMs),
+      take: (bytes, signal) => budget.take(bytes, node.selfId, () => !signal.aborted)
+    },
     onChange(job) {
       const { id, action, state, startedMs, target, reason, backup } = job
       const subject = `backup ${action} ${target}`
@@ -122,7 +125,7 @@ async function ask({ peers }: Parts, id: string, request: SourceRequest): Promis
 }
 
 function destinationOf(node: Parts): Destination {
-  const { cluster, selfId } = node
+  const { cluster } = node
   const { data } = node.requests
   return {
     cluster: () => clusterOf(node),
@@ -140,9 +143,7 @@ function destinationOf(node: Parts): Destination {
       })
       const ifPresent = ifAbsent ? 'keep' : 'replace'
       return (await data.set(bucket, key, { siblings, ifPresent, r })).outcome === 'written'
-    },
-    yieldToClients: (bytes, signal) =>
-      node.repair.governor.budget.take(bytes, selfId, () => !signal.aborted)
+    }
   }
 }
 

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { openArchive } from '../../backup/access.ts'
 import { Job, type JobStatus } from '../../backup/job.ts'
 import type { CreateRequest } from '../../backup/jobs.ts'
-import { BackupReader, findBackups, openBackup } from '../../backup/read/read-backup.ts'
+import { BackupReader, findBackups, noCourtesy, openBackup } from '../../backup/read/read-backup.ts'
 import type { OperatedCluster } from '../server/topology/operated-cluster.ts'
 
 export function temporaryTarget(t: TestContext): string {
@@ -50,7 +50,7 @@ export async function contentOf(target: string): Promise<Map<string, string[]>> 
   const archive = openArchive({ target }, job.signal)
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   const content = new Map<string, string[]>()
-  const reader = new BackupReader({ archive, job, giveWay: async () => 0 }, manifest)
+  const reader = new BackupReader({ archive, job, courtesy: noCourtesy }, manifest)
   await reader.read(async (keys) => {
     for (const { key, versions } of keys) {
       assert.ok(!content.has(key), key)
