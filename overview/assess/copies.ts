@@ -25,12 +25,14 @@ interface Pair {
   /** From a running session. */
   now: 'differs' | 'repairing' | 'copied' | null
   receiver?: string
+  /** How many more keys `b` has than `a`, in all partitions in which that session has found differences. */
+  surplus?: number
 }
 
 /** Combines the ledgers and the running sessions of all members into the state of each copy. */
 export function assessCopies({ ring }: ClusterView, liveness: Liveness): PartitionState[] {
   const pairs = Array.from({ length: ring.partitions }, (): Pair[] => [])
-  for (const member of liveness.answered) addPairs(pairs, member)
+  for (const member of liveness.answered) addPairs(pairs, member, liveness)
   const listed = (name: 'behind' | 'unfilled') =>
     new Map(liveness.answered.map(({ id, answer }) => [id, new Set(answer.facts[name])]))
   const [behind, unfilled] = [listed('behind'), listed('unfilled')]
@@ -56,7 +58,7 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
   })
 }
 
-function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered): void {
+function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered, liveness: Liveness): void {
   for (const { peer: b, partitions, equalMs, differsMs } of answer.ledger.peers) {
     for (const [i, partition] of partitions.entries()) {
       const times = { equalMs: equalMs[i] ?? 0, differsMs: differsMs[i] ?? 0 }
@@ -65,15 +67,23 @@ function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered): void {
   }
   for (const { kind, sessions } of answer.repairs) {
     for (const { peer: b, differing, copied, receiver } of sessions) {
+      const surplus = [...differing, ...copied].reduce(
+        (sum, id) => sum + keysIn(liveness, b, id) - keysIn(liveness, a, id),
+        0
+      )
       const mark = (partition: number, now: Pair['now']) => {
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
-        if (pair !== undefined) Object.assign(pair, { now, receiver })
-        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver })
+        if (pair !== undefined) Object.assign(pair, { now, receiver, surplus })
+        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver, surplus })
       }
       for (const id of differing) mark(id, kind === 'dry run' ? 'differs' : 'repairing')
       for (const id of copied) mark(id, 'copied')
     }
   }
+}
+
+function keysIn(liveness: Liveness, node: string, partition: number): number {
+  return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
 }
 
 /** A replica that has come back with fewer keys than another has missed writes, even if no session has shown it yet. */
@@ -124,11 +134,11 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
     ({ a, b, now, differsMs }) =>
       liveness.isUp(b) && (now !== null || (differsMs > 0 && linkedMs(pairs, a, b) <= differsMs))
   )
-  const keysOn = (id: string) => liveness.member(id)?.answer?.keys.counts[partition] ?? 0
+  const keysOn = (id: string) => keysIn(liveness, id, partition)
   const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
   const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
   // Running sessions come last, because they know best.
-  for (const { a, b, now, differsMs, receiver } of disputes.toSorted(
+  for (const { a, b, now, differsMs, receiver, surplus = 0 } of disputes.toSorted(
     (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
   )) {
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
@@ -138,7 +148,7 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
       continue
     }
     const received = Number(receiver === a) - Number(receiver === b)
-    const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b)
+    const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
     const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
     if (lead >= 0) suspects.set(a, state)
     if (lead <= 0) suspects.set(b, state)

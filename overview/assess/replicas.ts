@@ -1,4 +1,4 @@
-import type { CopyState, Finding, Overview } from '../../api/overview.ts'
+import type { CopyState, Finding, Overview, PartitionMap } from '../../api/overview.ts'
 import { foundByDryRun } from '../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import { amount, names, namesThat, roughDuration } from '../wording.ts'
@@ -61,6 +61,15 @@ export function assessReplicas(
   ]
   const lacks = [...new Set([...differences.nodes, ...hinted.filter(liveness.isUp)])].sort()
   return { replicas, findings, lacks }
+}
+
+/** Returns a test of whether a copy is known to lack rows. */
+export function lackingIn(map: PartitionMap) {
+  const byId = new Map(map.nodes.map((node) => [node.id, node]))
+  return (id: string, partition: number): boolean => {
+    const node = byId.get(id)
+    return lacking.includes(node?.states[node.partitions.indexOf(partition)] ?? 'unverified')
+  }
 }
 
 /** The hints of all nodes. */

@@ -1,5 +1,4 @@
 import { contextEntriesMax } from '../../core/limits.ts'
-import { sharedResult } from '../../overview/collect/shared-result.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -7,7 +6,7 @@ import { knowsHeads } from './context-token.ts'
 import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
-import { countBuckets, takeCensus } from './list/bucket-census.ts'
+import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
 import { KeyScan } from './list/key-scan.ts'
 import { resolveQuorum } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
@@ -38,11 +37,7 @@ export function openRequests(parts: RequestParts) {
     writes,
     data: new DataService(context, reads, writes),
     keyScan: new KeyScan(context, reads),
-    census: sharedResult(
-      parts.clock,
-      () => 0,
-      () => takeCensus(context)
-    ),
+    census: (isLacking: IsLacking) => takeCensus(context, isLacking),
     countBuckets: (partitions: readonly number[]) => countBuckets(context, partitions),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
     defaultQuorum(name: 'r' | 'w', partition: number, region: string) {

@@ -139,6 +139,10 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await victim.start()
     await cluster.settled()
 
+    await untilText(page, '#equal', /n3 differs/)
+    const census = await send(victim.url, 'GET', '/admin/buckets')
+    assert.match(census.text, /"keys":43\b/, 'the keys are counted on the replicas that have them')
+
     await send(victim.url, 'POST', '/admin/repair')
     await untilText(page, '#history', /incremental repair on n3.*40 rows shipped.*done/s)
     await untilText(page, '#history', /n3 is down.*resolved/s)

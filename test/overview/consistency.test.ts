@@ -48,3 +48,10 @@ test('a dry run is no reason why a difference stays', () => {
   assert.match(found('a dry run ships nothing'), /no repair is working on$/)
   assert.match(found('a row was refused'), /no repair is working on \(a row was refused\)$/)
 })
+
+test('the sender of a repair is not blamed for a partition whose receipt is not counted yet', () => {
+  const sessions = [{ peer: 'n3', differing: [0, 3], copied: [], receiver: '' }]
+  const repairs = halfDone.repairs.map((repair) => ({ ...repair, sessions }))
+  const { health } = overviewOf({}, { answer: { repairs } }, { answer: { keys: halfDone.keys } })
+  assert.match(health.summary, /, and n3 is catching up$/)
+})

@@ -3,7 +3,9 @@ import { censusSchema, inspectionSchema, ringSchema, statusSchema } from '../../
 import { json, operation, optionalFields } from '../../../api/common.ts'
 import { keyParams } from '../../../api/data.ts'
 import { loadSchema } from '../../../api/overview.ts'
+import { lackingIn } from '../../../overview/assess/replicas.ts'
 import { loadKeptSeconds } from '../../../overview/collect/load-recorder.ts'
+import { sharedResult } from '../../../overview/collect/shared-result.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
 import { hasBucket } from '../../../ring/access/grant.ts'
 import { describeTls } from '../../../tls/node-tls.ts'
@@ -58,8 +60,10 @@ export function registerAdminRoutes(app: App, node: Node): void {
     node.overview.collectLoad(seconds, step)
   )
 
+  const count = async () => node.requests.census(lackingIn((await node.overview.collect()).map))
+  const sharedCount = sharedResult(node.clock, () => 0, count)
   app.get('/admin/buckets', { schema: census }, async ({ grant }) => {
-    const { buckets, isComplete } = await node.requests.census()
+    const { buckets, isComplete } = await sharedCount()
     return { buckets: buckets.filter(({ bucket }) => hasBucket(grant, bucket)), isComplete }
   })
 

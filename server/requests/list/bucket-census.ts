@@ -9,13 +9,17 @@ const rowsPerNodeMax = 40_000
 const bucketsMax = 1000
 const timeoutMs = 20_000
 
+/** Whether a copy is known to lack rows. */
+export type IsLacking = (node: string, partition: number) => boolean
+
 /** Counts the keys of each bucket, on one replica of every partition. No other record says which buckets exist. */
-export async function takeCensus(context: CoordinatorContext) {
+export async function takeCensus(context: CoordinatorContext, isLacking: IsLacking) {
   const { cluster, selfId, peers, isUp } = context
   const { ring } = cluster
-  const shares = Map.groupBy(Array(ring.partitions).keys(), (partition) =>
-    ring.replicas(partition).find(isUp)
-  )
+  const shares = Map.groupBy(Array(ring.partitions).keys(), (partition) => {
+    const running = ring.replicas(partition).filter(isUp)
+    return running.find((id) => !isLacking(id, partition)) ?? running[0]
+  })
   const answers = await Promise.all(
     [...shares].map(async ([id = '', partitions]) => {
       if (id === selfId) return countBuckets(context, partitions)
