@@ -2,8 +2,13 @@ import type { Node } from '../server/node/node.ts'
 import type { EventTexts } from './event-feed.ts'
 import type { StateEvent } from './event-schemas.ts'
 
-/** Asking a node and describing a partition take time, so a large cluster is described less often. */
-const refreshMs = { perNode: 100, perPartition: 1, max: 20_000 }
+/**
+ * Asking a node takes over a millisecond of CPU, so a large cluster is described less often: a hundred nodes every 24
+ * seconds. That keeps this node below 1 % of a core.
+ */
+const refreshMs = { perNode: 250, nodesFree: 5, perPartition: 1, max: 60_000 }
+/** News shortens the wait to this share. */
+const newsShare = 0.1
 
 /** Turns the cluster's overview into the dashboard's events. */
 export class DashboardState {
@@ -12,7 +17,7 @@ export class DashboardState {
   #collected: EventTexts = new Map()
   #dueMs = 0
   #isCollecting = false
-  #peersUp = 0
+  #news = ''
 
   constructor(node: Node, onCollected: (events: EventTexts) => void) {
     this.#node = node
@@ -21,27 +26,46 @@ export class DashboardState {
 
   /** Returns the latest events, and asks the cluster for new ones if they are due. */
   read(): EventTexts {
-    const { clock, cluster, peers } = this.#node
-    const peersUp = cluster.others.filter(({ id }) => peers.isUp(id)).length
-    // A failure shows sooner.
-    if (peersUp !== this.#peersUp)
-      this.#dueMs = Math.min(this.#dueMs, clock.monotonic() + (peersUp * refreshMs.perNode) / 4)
-    this.#peersUp = peersUp
-    if (!this.#isCollecting && clock.monotonic() >= this.#dueMs) void this.#collect()
+    const nowMs = this.#node.clock.monotonic()
+    const news = this.#readNews()
+    if (news !== this.#news) this.#dueMs = Math.min(this.#dueMs, nowMs + this.#waitMs * newsShare)
+    this.#news = news
+    if (!this.#isCollecting && nowMs >= this.#dueMs) void this.#collect()
     return this.#events
+  }
+
+  get #waitMs(): number {
+    const { others, ring } = this.#node.cluster
+    const { perNode, nodesFree, perPartition, max } = refreshMs
+    const nodes = Math.max(0, others.length - nodesFree)
+    return Math.min(max, perNode * nodes + perPartition * ring.partitions)
+  }
+
+  /** What this node knows without asking. It changes with a failure, an alarm and an operator's action. */
+  #readNews(): string {
+    const { cluster, peers, history, repair } = this.#node
+    const up = cluster.others.filter(({ id }) => peers.isUp(id)).length
+    const events = history.entries.flatMap(({ kind, id, outcome }) =>
+      kind === 'background' ? [] : id + outcome
+    )
+    return `${up} ${cluster.digest} ${repair.service.isPaused} ${events}`
   }
 
   get #events(): EventTexts {
     const { id, clock, config } = this.#node
-    const state: StateEvent = { at: clock.now(), node: id, cluster: config.cluster.name }
+    const refreshSeconds = Math.ceil(this.#waitMs / 1000)
+    const state: StateEvent = {
+      at: clock.now(),
+      node: id,
+      cluster: config.cluster.name,
+      refreshSeconds
+    }
     return new Map(this.#collected).set('state', JSON.stringify(state))
   }
 
   async #collect(): Promise<void> {
-    const { overview, topology, cluster, clock, log } = this.#node
-    const { perNode, perPartition, max } = refreshMs
-    const waitMs = perNode * cluster.others.length + perPartition * cluster.ring.partitions
-    this.#dueMs = clock.monotonic() + Math.min(max, waitMs)
+    const { overview, topology, clock, log } = this.#node
+    this.#dueMs = clock.monotonic() + this.#waitMs
     this.#isCollecting = true
     try {
       const described = await overview.collect()

@@ -14,7 +14,8 @@ export const eventSchemas = {
   state: Type.Object({
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),
-    cluster: Type.String()
+    cluster: Type.String(),
+    refreshSeconds: count('How often the other events are renewed, unless there is news')
   })
 }
 

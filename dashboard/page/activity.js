@@ -90,7 +90,7 @@ function repairItem(repair, nowMs) {
     kind === 'dry run' ? 'Dry run' : `${kind.charAt(0).toUpperCase()}${kind.slice(1)} repair`
   const others = peers.length > 4 ? plural(peers.length, 'peer') : list(...peers)
   const details = list(
-    plural(differences, 'difference'),
+    `${plural(differences, 'difference')} found`,
     kind !== 'dry run' && `${plural(rows, 'row')} shipped (${size(bytes)})`,
     `running for ${duration(Math.max(1, (nowMs - Date.parse(repair.startedAt)) / 1000))}`
   )

@@ -15,7 +15,7 @@ const secondsMin = 300
 /** Nodes that start within this time have started together. */
 const restartSecondsMin = 30
 /** Every node answers each refresh, so a large cluster is asked less often. */
-const refreshMs = { min: 4000, perNode: 300 }
+const refreshMs = { min: 4000, perNode: 600 }
 const lineColours = ['--accent', '--second-line', '--bad']
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
   .format
@@ -70,7 +70,7 @@ export async function showLoad({ nodes, state }) {
     'load-note',
     `Averages over ${step} s${uptime < Number(range.value) ? ', since the oldest node started' : ''}.`,
     load.missing.length > 0 ? ` Without ${some(load.missing)}.` : null,
-    young.length > 0 ? ` Without ${some(young.map(({ id }) => id))} before the last start.` : null
+    young.length > 0 ? ` Without ${some(young.map(({ id }) => id))} before a restart.` : null
   )
 }
 

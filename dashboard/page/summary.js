@@ -38,7 +38,8 @@ export function showSummary({ summary, nodes, state }) {
   show('health-summary', sentence(health.summary))
   show(
     'health-facts',
-    `${running.length} of ${plural(members.length, 'node')} up · ${plural(replicas.keys, 'key')}`
+    `${running.length} of ${plural(members.length, 'node')} up · ${plural(replicas.keys, 'key')}`,
+    state.refreshSeconds > 2 ? ` · updated every ${state.refreshSeconds} s` : null
   )
   const isVerified = replicas.verifiedAt !== null && replicas.differing === 0
   show(

@@ -1,0 +1,20 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { DashboardState } from '../../dashboard/dashboard-state.ts'
+import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+
+test('a large cluster is described rarely, but soon after a repair starts on another node', async () => {
+  const cluster = await OperatedCluster.start({ founders: 12, keys: 1 })
+  const { time } = cluster.sim
+  let refreshes = 0
+  const state = new DashboardState(cluster.node('n1'), () => refreshes++)
+  const refreshesWithin = async (ms: number) => {
+    const before = refreshes
+    for (const endMs = time.nowMs + ms; time.nowMs < endMs; await time.advance(50)) state.read()
+    return refreshes - before
+  }
+  assert.equal(await refreshesWithin(3300), 3)
+  assert.equal(await refreshesWithin(100), 0)
+  cluster.node('n7').history.record({ kind: 'repair', subject: 'repair on n7', outcome: 'running' })
+  assert.equal(await refreshesWithin(400), 1)
+})
