@@ -60,6 +60,29 @@ test('values that fill several responses arrive whole', async (t) => {
   for (const i of inOnePartition) assert.ok(content.get(`k${i}`)?.[0] === textOf(i))
 })
 
+test('a leaf that changes after the comparison is stored once, and the rest of its block too', async (t) => {
+  const cluster = await OperatedCluster.start({ keys: 60, partitions: 8 })
+  const target = temporaryTarget(t)
+  const [changed = ''] = cluster.keys
+  const { data, trees } = cluster.node('n1')
+  const { partition } = trees.leafOf(data.checkKey('b', changed))
+  let writing: Promise<unknown> | undefined
+  for (const { backup } of cluster.running) {
+    const answer = backup.leaves.answer.bind(backup.leaves)
+    backup.leaves.answer = async (request, asking) => {
+      const sibling = { value: Buffer.from('late'), contentType: 'text/plain', meta: [] }
+      if (request.kind === 'readLeaves' && request.partition === partition) {
+        writing ??= data.put('b', changed, { ...sibling, w: 'all' })
+        await writing
+      }
+      return answer(request, asking)
+    }
+  }
+  assert.equal((await create(cluster, { target })).rowsSent, 60)
+  assert.deepEqual((await contentOf(target)).get(changed), [changed, 'late'])
+  await assertHoldsAll(target, cluster.keys)
+})
+
 test('replicas that differ are merged', async (t) => {
   const cluster = await OperatedCluster.start({
     settings: [...withoutRepair, 'hints.enabled=false']
