@@ -5,7 +5,7 @@ import { stateOf } from '../../../ring/access/token-record.ts'
 import type { Node } from '../../node/node.ts'
 import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
 import { RootTokens } from './root-tokens.ts'
-import { hashOfToken } from './token-hash.ts'
+import { sentToken } from './token-hash.ts'
 
 /** Why a request has no grant. */
 export interface Rejection {
@@ -33,7 +33,6 @@ const notYet: Rejection = {
     'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token',
   name: null
 }
-const bearer = /^bearer +([!-~]+)$/i
 /** Compared in place of an unknown token, which then takes as long as a wrong secret. */
 const noHash = Buffer.alloc(32)
 
@@ -41,7 +40,7 @@ export function isRejection(identity: Grant | Rejection): identity is Rejection 
   return 'code' in identity
 }
 
-/** Finds out what the sender of a request may do. It caches nothing, so a revocation applies to the next request. */
+/** Finds out what the sender of a request may do. It keeps no verdict, so a revocation applies to the next request. */
 export class Authenticator {
   readonly #node: Node
   /** Null on a node without authentication. */
@@ -61,14 +60,13 @@ export class Authenticator {
     })
   }
 
-  identify({ headers }: IncomingMessage): Grant | Rejection {
+  identify(request: IncomingMessage): Grant | Rejection {
     if (this.#root === null) return openGrant
-    const text = bearer.exec(headers.authorization ?? '')?.[1]
-    if (text === undefined) return missing
-    const hash = hashOfToken(text)
-    if (this.#root.has(hash)) return rootGrant
-    const token = this.#node.cluster.tokens.get(text.slice(0, text.indexOf('.')))
-    const isGenuine = timingSafeEqual(token?.hash ?? noHash, hash)
+    const sent = sentToken(request)
+    if (sent === null) return missing
+    if (this.#root.has(sent.hash)) return rootGrant
+    const token = this.#node.cluster.tokens.get(sent.id)
+    const isGenuine = timingSafeEqual(token?.hash ?? noHash, sent.hash)
     if (token === undefined || !isGenuine) return this.#knowsTokens ? wrong : notYet
     const state = stateOf(token, this.#node.clock.now())
     if (state === 'active') return this.#knowsTokens ? token : notYet
