@@ -19,6 +19,8 @@ const perAddress: Rate = { burst: 100, perSecond: 1 }
 const allAddresses: Rate = { burst: 300, perSecond: 5 }
 const summaryMs = 10_000
 const summarySourcesMax = 16
+/** The budgets count lines, so a client must not choose their length. */
+const pathCharsMax = 256
 /** A token that a user has put into a path by mistake. */
 const tokenInText = /([0-9a-f]{16})\.[\w-]{20,}/g
 /** A name that is long enough to be the root token, which has no form to know it by. */
@@ -111,6 +113,7 @@ function addressOf({ request }: Call): string {
 function describe(call: Call, tokenName: string | null) {
   const { method, url = '' } = call.request
   const [given = ''] = url.split('?', 1)
-  const path = given.replace(longTokenName, '[redacted]').replace(tokenInText, '$1.[redacted]')
+  const redacted = given.replace(longTokenName, '[redacted]').replace(tokenInText, '$1.[redacted]')
+  const path = redacted.length > pathCharsMax ? `${redacted.slice(0, pathCharsMax)}...` : redacted
   return { tokenName, address: addressOf(call), requestId: call.id, method, path }
 }

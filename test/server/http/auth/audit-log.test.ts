@@ -15,8 +15,8 @@ function auditLog() {
     { now: () => time.ms, monotonic: () => time.ms },
     { set: () => ({}), clear: () => {}, atEndOfTick: () => {} }
   )
-  const refuse = (remoteAddress: string, name: string | null = null) => {
-    const call = { id: 'r', request: { url: '/', socket: { remoteAddress } } } as Call
+  const refuse = (remoteAddress: string, name: string | null = null, url = '/') => {
+    const call = { id: 'r', request: { url, socket: { remoteAddress } } } as Call
     audit.refusal(call, name, error)
   }
   return { audit, lines, time, refuse }
@@ -41,4 +41,10 @@ test('a flood from many addresses is bounded too', () => {
   audit.summarize()
   assert.ok(lines.length <= 351, `${lines.length} lines`)
   assert.ok(JSON.stringify(lines.at(-1)).length < 2000)
+})
+
+test('a long path does not make a long line', () => {
+  const { lines, refuse } = auditLog()
+  refuse('10.0.0.1', null, `/kv/cart/${'x'.repeat(20_000)}`)
+  assert.match(String(lines[0]?.['path']), /^\/kv\/cart\/x{247}\.\.\.$/)
 })
