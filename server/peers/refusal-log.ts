@@ -32,11 +32,18 @@ export class RefusalLog {
     direction: Refusal['direction']
   ): void {
     if (code === 'itself') return
-    const key = `${code} ${detail}`
+    // A stranger chooses its port and its node id, and must not get a line for each.
+    const isStranger = direction === 'incoming' && (code === 'secret' || code === 'malformed')
+    const key = `${code} ${isStranger ? remote.replace(/:\d+$/, '') : detail}`
     const nowMs = this.#clock.monotonic()
     const known = this.#remembered.get(key)
     const isQuiet = known !== undefined && nowMs - known.loggedMs < quietMs
-    if (known === undefined && this.#remembered.size >= rememberedMax) this.#remembered.clear()
+    if (known === undefined && this.#remembered.size >= rememberedMax) {
+      for (const [old, { lastMs }] of this.#remembered) {
+        if (!isStranger || nowMs - lastMs >= quietMs) this.#remembered.delete(old)
+      }
+      if (this.#remembered.size >= rememberedMax) return
+    }
     const loggedMs = isQuiet ? known.loggedMs : nowMs
     this.#remembered.set(key, { code, detail, direction, loggedMs, lastMs: nowMs })
     if (!isQuiet) this.#log.error({ remote, code, detail }, 'peer refused')
