@@ -1,6 +1,5 @@
 import { describeReplication, replicationOf } from '../../config/replicas-setting.ts'
 import type { Config } from '../../config/schema.ts'
-import { tlsSettingsOf } from '../../config/tls-settings.ts'
 import { toHex } from '../../core/bytes.ts'
 import type { Member } from '../../ring/cluster-metadata.ts'
 import { regionIn } from '../../ring/topology.ts'
@@ -95,9 +94,7 @@ function openPeers(
   }
   const addresses = { listenAddress: config.node.peer, seeds: config.seeds }
   const compression = config.replication.regionCompression
-  const { cert, allowPlain } = tlsSettingsOf(config, 'peer')
-  const links = { heartbeatMs, compression, needsTls: cert !== null && !allowPlain }
-  return new Peers({ ...ports, ...addresses, ...links, self, directory }, cluster)
+  return new Peers({ ...ports, ...addresses, heartbeatMs, compression, self, directory }, cluster)
 }
 
 function describeSelf({ node, replication }: Config): Omit<Member, 'version' | 'state'> {

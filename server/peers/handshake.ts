@@ -43,8 +43,11 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   readonly clock: Clock
   /** Whether another process with this node id is up. */
   isTaken(nodeId: string, process: Uint8Array): boolean
-  /** Whether a peer may run a release that shows its secret only after this node has answered. */
-  expectsOlderPeers(): boolean
+  /**
+   * Whether this node is linked to a peer whose release shows its secret only after it was answered. That peer gives its
+   * greeting to any stranger, so this node has nothing left to hide.
+   */
+  hasOlderPeer(): boolean
 }
 
 export interface AgreedPeer {
@@ -57,7 +60,16 @@ export interface AgreedPeer {
 export type HandshakeOutcome =
   | { kind: 'continue'; send: Uint8Array }
   | ({ kind: 'ready'; send: Uint8Array | null; acceptorClockMs: number } & AgreedPeer)
-  | { kind: 'refused'; send: Uint8Array | null; code: RefusalCode; detail: string }
+  | Refusal
+
+interface Refusal {
+  readonly kind: 'refused'
+  readonly send: Uint8Array | null
+  readonly code: RefusalCode
+  readonly detail: string
+  /** The same message may be accepted once this node has dialed the sender. */
+  readonly isEarly?: boolean
+}
 
 const refusalCodes = [
   'protocol',
@@ -128,16 +140,19 @@ export class AcceptorHandshake {
 
   receive(message: Uint8Array): HandshakeOutcome {
     const step = decode(message)
-    if (step?.step === 'hello' && this.#agreed === null) return this.#onHello(step.greeting)
-    if (step?.step !== 'proof' || this.#agreed === null) return unexpected(step)
-    return this.#onProof(this.#agreed, step.proof)
+    if (this.#agreed !== null) {
+      return step?.step === 'proof' ? this.#onProof(this.#agreed, step.proof) : unexpected(step)
+    }
+    if (step?.step === 'hello') return this.#onHello(step.greeting)
+    // The text of a stranger's refusal must not reach the log or the status.
+    return unexpected(step?.step === 'refused' ? null : step)
   }
 
   #onHello(peer: Greeting): HandshakeOutcome {
-    const { cluster, keys, isTaken, expectsOlderPeers } = this.#options
+    const { cluster, keys, isTaken, hasOlderPeer } = this.#options
     const self = this.greeting
-    const mayBeOlder = !namesSecrets(peer) && expectsOlderPeers()
-    if (!mayBeOlder && sharedKeys(keys, peer, self) === undefined) return refuseStranger(peer)
+    const isKnown = namesSecrets(peer) ? sharedKeys(keys, peer, self) !== undefined : hasOlderPeer()
+    if (!isKnown) return refuseStranger(peer)
     if (equalBytes(peer.process, self.process)) return refuse('itself', 'a node has dialed itself')
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
@@ -213,10 +228,14 @@ function prove(
 }
 
 /** Tells a dialer without the secret nothing about this node. */
-function refuseStranger(peer: Greeting): HandshakeOutcome {
-  const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
-  const upgrade = namesSecrets(peer) ? '' : ' and release'
-  return refuse('secret', `${problem}: give both the same cluster.secret${upgrade}`)
+function refuseStranger(peer: Greeting): Refusal {
+  const advice = 'give both the same cluster.secret'
+  if (namesSecrets(peer)) {
+    const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
+    return refuse('secret', `${problem}: ${advice}`)
+  }
+  const problem = `node ${peer.nodeId} runs an earlier release, and the node that it dialed could not check its secret`
+  return { ...refuse('secret', `${problem}: upgrade it, and ${advice}`), isEarly: true }
 }
 
 function wrongSecret(self: Greeting, peer: Greeting): HandshakeOutcome {
@@ -235,7 +254,7 @@ function unexpected(step: HandshakeStep | null): HandshakeOutcome {
   return { kind: 'refused', code, detail: step.detail.slice(0, detailCharsMax), send: null }
 }
 
-function refuse(code: RefusalCode, detail: string): HandshakeOutcome {
+function refuse(code: RefusalCode, detail: string): Refusal {
   return { kind: 'refused', code, detail, send: encodeHandshake({ step: 'refused', code, detail }) }
 }
 

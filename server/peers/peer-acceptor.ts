@@ -47,6 +47,9 @@ export interface PeerAcceptorOptions {
 }
 
 const unknownRequest = 'unknown request: this node runs another release'
+/** A peer of an earlier release proves its secret when this node dials it, which takes at most one backoff. */
+const earlyHelloMsMax = 3000
+const earlyHelloStepMs = 250
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ports.ConnectionEvents {
@@ -59,7 +62,8 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   #peer: AgreedPeer | null = null
   #inFlight = 0
   #closed = false
-  #refused = false
+  /** After a refusal, and while an early hello waits. */
+  #ignoresHandshake = false
 
   constructor(connection: ports.Connection, options: PeerAcceptorOptions) {
     this.#options = options
@@ -78,8 +82,8 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   onOpen(): void {}
 
   onMessage(message: Uint8Array): void {
-    if (this.#peer === null) this.#shakeHands(message)
-    else this.#receiveFrames(this.#peer, message)
+    if (this.#peer !== null) this.#receiveFrames(this.#peer, message)
+    else if (!this.#ignoresHandshake) this.#shakeHands(message, 0)
   }
 
   onDrain(): void {
@@ -92,9 +96,14 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (this.#peer !== null) this.#options.onGone(this)
   }
 
-  #shakeHands(message: Uint8Array): void {
-    if (this.#refused) return
+  #shakeHands(message: Uint8Array, waitedMs: number): void {
+    if (this.#closed) return
     const outcome = this.#handshake.receive(message)
+    this.#ignoresHandshake = outcome.kind === 'refused'
+    if (outcome.kind === 'refused' && outcome.isEarly && waitedMs < earlyHelloMsMax) {
+      const retry = () => this.#shakeHands(message, waitedMs + earlyHelloStepMs)
+      return void this.#options.timers.set(retry, earlyHelloStepMs)
+    }
     if (outcome.send !== null) this.connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
@@ -107,7 +116,6 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
       // A close can overtake the refusal, so the side that receives the refusal closes.
       if (outcome.send === null) this.connection.close(outcome.detail)
-      else this.#refused = true
     }
   }
 

@@ -30,8 +30,6 @@ interface PeersOptions {
   readonly heartbeatMs: number
   /** Whether messages to other regions are compressed. */
   readonly compression: boolean
-  /** Whether peers must use TLS, which releases before 0.3 do not speak. */
-  readonly needsTls: boolean
   readonly transport: ports.Transport
   readonly clock: ports.Clock
   readonly timers: ports.Timers
@@ -71,7 +69,6 @@ export class Peers {
   readonly #silenceMs: number
   /** Null once the start is over. */
   #awaitUntilMs: number | null
-  #isStarted = false
   #handler: PeerHandler | null = null
   #listener: ports.Listener | null = null
 
@@ -126,7 +123,6 @@ export class Peers {
   }
 
   start(): void {
-    this.#isStarted = true
     this.#heartbeats.run(() => {
       this.#cluster.admitNextMember((id) => this.isUp(id))
       this.#cluster.assignId((id) => this.#isUpgradedAndInSync(id))
@@ -387,7 +383,7 @@ export class Peers {
 
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
-    const { directory, seeds, self, needsTls } = this.#options
+    const { directory, seeds, self } = this.#options
     return {
       ...this.#options,
       cluster: {
@@ -404,10 +400,8 @@ export class Peers {
         member: (id) => cluster.member(id),
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },
-      expectsOlderPeers: () =>
-        !needsTls &&
-        (!this.#isStarted ||
-          [...this.#discovery.dialed.values()].some(({ small }) => !namesSecrets(small.peer))),
+      hasOlderPeer: () =>
+        this.#discovery.links.some(({ peer }) => peer !== null && !namesSecrets(peer)),
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
   }

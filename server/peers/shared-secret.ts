@@ -12,8 +12,8 @@ export function secretDigests(keys: ClusterKeys, nonce: Uint8Array): Uint8Array[
 }
 
 /** Whether the sender's release names its secrets. An earlier release has one secret. */
-export function namesSecrets(greeting: Greeting | null): boolean {
-  return greeting !== null && greeting.secretDigests.length > 0
+export function namesSecrets(greeting: Greeting): boolean {
+  return greeting.secretDigests.length > 0
 }
 
 /** Returns the keys of the first secret that both greetings name, in the order of the dialer's. */

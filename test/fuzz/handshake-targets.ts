@@ -53,7 +53,7 @@ const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)
 
 const clock = { now: () => 0, monotonic: () => 0 }
-const withoutPeers = { clock, isTaken: () => false, expectsOlderPeers: () => true }
+const withoutPeers = { clock, isTaken: () => false, hasOlderPeer: () => true }
 
 /** The accepting node of all targets. */
 export const acceptorOptions: AcceptorHandshakeOptions = {

@@ -36,7 +36,7 @@ function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHan
     random: { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 },
     clock: { now: () => 0, monotonic: () => 7 },
     isTaken: () => false,
-    expectsOlderPeers: () => true
+    hasOlderPeer: () => true
   }
 }
 
@@ -193,7 +193,7 @@ describe('secrets', () => {
   })
 
   test('a dialer without the secret learns nothing about the node', async () => {
-    const own = { ...(await withSecrets('hidden', 2, ['x'])), expectsOlderPeers: () => false }
+    const own = { ...(await withSecrets('hidden', 2, ['x'])), hasOlderPeer: () => false }
     const stranger = await withSecrets('a', 1, ['y'])
     for (const change of [{}, { clusterName: 'guess' }, { partitions: 8 }, { secretDigests: [] }]) {
       const greeting = { ...new DialerHandshake(stranger).greeting, ...change }

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
 import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
 import { exchangePath, passThrough } from '../../../server/peers/grpc/options.ts'
-import { encodeHandshake } from '../../../wire/handshake-codec.ts'
+import { createGreeting, decodeHandshake, encodeHandshake } from '../../../wire/handshake-codec.ts'
 import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'
@@ -148,4 +148,20 @@ test('a thousand idle connections do not lock out a peer', async () => {
   } finally {
     for (const connection of silent) connection.destroy()
   }
+})
+
+test('a refusal from a stranger reaches neither the log nor the status', async () => {
+  await exchange([encodeHandshake({ step: 'refused', code: 'cluster_id', detail: 'planted' })])
+  const status = await get(node.url, '/admin/status')
+  assert.doesNotMatch(`${JSON.stringify(node.log)}${status.body}`, /planted/)
+})
+
+test('a stranger that poses as an older release is not greeted while a member is down', async () => {
+  await cluster.node(2).end('SIGKILL')
+  await node.until('sees n2 down', async () => (await membersOf(node)).some(({ up }) => !up))
+  const guess = { clusterName: 'guess', nodeId: 'old', release: '0.2.0', protocolVersion: 3 }
+  const hello = encodeHandshake({ step: 'hello', greeting: createGreeting(guess) })
+  const [reply] = (await exchange([hello])).received.map(decodeHandshake)
+  assert.ok(reply?.step === 'refused' && reply.code === 'secret', JSON.stringify(reply))
+  assert.doesNotMatch(reply.detail, /anneal|n1/)
 })
