@@ -90,7 +90,7 @@ export class TlsEndpoint {
         const advice = 'check its certificate, and the CA file of this node'
         throw new TlsRefusal(`the peer's certificate is refused (${reasonOf(thrown)}): ${advice}`)
       }
-      if (!notTls.has(String(Reflect.get(Object(thrown), 'code')))) throw thrown
+      if (!notTls.has(codeOf(thrown))) throw thrown
     }
     if (!this.options.allowPlain) {
       const advice = 'give it a certificate, or set tls.allowPlain here until it has one'
@@ -139,7 +139,10 @@ export class TlsEndpoint {
       else onSecure(secure)
     })
     tls.on('tlsClientError', (error, secure) => {
-      this.#refused(secure.remoteAddress, String(secure.authorizationError ?? reasonOf(error)))
+      // A node that no longer needs a link hangs up, even in the handshake.
+      const hasHungUp = codeOf(error) === 'ECONNRESET' && !secure.authorizationError
+      const reason = String(secure.authorizationError ?? reasonOf(error))
+      if (!hasHungUp) this.#refused(secure.remoteAddress, reason)
       secure.destroy()
     })
     this.#server = { credentials: files.current, tls }
@@ -154,6 +157,10 @@ export class TlsEndpoint {
     this.#quietUntilMs = nowMs + quietMs
     log.warn({ listener, remote, reason, total }, 'TLS connection refused')
   }
+}
+
+function codeOf(thrown: unknown): string {
+  return String(Reflect.get(Object(thrown), 'code'))
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {
