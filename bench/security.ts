@@ -102,7 +102,14 @@ async function compare(
   for (const operation of ['put', 'get'] as const) {
     const run = ({ nodes, access }: Side, turn: number, seconds: number) => {
       const keys = { kind: 'random', count, seed: options.seed + turn } as const
-      const plan = { ...shared, urls: [nodes[0].url], access, operation, keys }
+      const plan = {
+        ...shared,
+        urls: [nodes[0].url],
+        access,
+        operation,
+        keys,
+        keepsConnections: true
+      }
       return measureRun(generator, { ...plan, durationMs: seconds * 1000 }, nodes)
     }
     progress(`${operation}: warming up, then ${turns} turns`)

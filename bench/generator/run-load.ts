@@ -36,6 +36,8 @@ export interface LoadPlan {
   readonly timeoutMs?: number
   /** The rate of all connections together. Default: as fast as the nodes respond. */
   readonly opsPerSecond?: number | undefined
+  /** Leaves the connections open for the thread's next run, which then pays for no handshakes. */
+  readonly keepsConnections?: boolean
 }
 
 /** Every operation is counted in `sections` or in `errors`. No operation is retried. */
@@ -80,11 +82,16 @@ export class LoadControl {
 }
 
 interface Client {
+  /** Its key in `kept`. */
+  readonly name: string
   readonly connect: () => Connection
   readonly nextKey: KeySource
   readonly requests: RequestWriter
   connection: Connection
 }
+
+/** The connections that earlier runs on this thread have left open, by URL and number. */
+const kept = new Map<string, Connection>()
 
 /** Runs a plan on this thread. The clock starts once all connections are open. */
 export async function runLoad(plan: LoadPlan, control = new LoadControl()): Promise<LoadResult> {
@@ -100,7 +107,10 @@ export async function runLoad(plan: LoadPlan, control = new LoadControl()): Prom
       plan.access?.token
     )
     const connect = () => new Connection(url, timeoutMs, plan.access?.tls)
-    return { connect, nextKey, requests, connection: connect() }
+    const name = `${url} ${first + index}`
+    const connection = kept.get(name) ?? connect()
+    kept.delete(name)
+    return { name, connect, nextKey, requests, connection }
   })
   await Promise.all(clients.map(({ connection }) => connection.ready))
   const run = new LoadRun(plan, control)
@@ -127,7 +137,7 @@ class LoadRun {
       const dueAt = opsPerSecond === undefined ? null : await this.#untilDue(opsPerSecond)
       if (!client.connection.isOpen) await this.#reconnect(client)
       const key = this.#isOver() || !client.connection.isOpen ? -1 : client.nextKey()
-      if (key < 0) return client.connection.close()
+      if (key < 0) break
       const startedAt = dueAt ?? performance.now()
       try {
         await this.#operate(client, key)
@@ -137,6 +147,8 @@ class LoadRun {
       }
       this.result.elapsedMs = performance.now() - this.#startedAt
     }
+    if (this.#plan.keepsConnections) kept.set(client.name, client.connection)
+    else client.connection.close()
   }
 
   async #operate({ connection, requests }: Client, key: number): Promise<void> {
