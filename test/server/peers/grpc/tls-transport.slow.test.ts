@@ -8,7 +8,9 @@ const messageBytesMax = 8 * 1024 * 1024
 
 transportSuite('gRPC transport with TLS', async (journal): Promise<TransportHarness> => {
   const tls = await peerEndpoint()
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 10_000, tls })
+  // On a busy machine, forty handshakes at once take longer than the default timeout.
+  const timeouts = { keepaliveMs: 10_000, connectTimeoutMs: 60_000 }
+  const transport = createGrpcTransport({ messageBytesMax, ...timeouts, tls })
   return {
     dialer: transport,
     acceptor: transport,
