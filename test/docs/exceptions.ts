@@ -11,6 +11,7 @@ const container = 'needs a container engine; `npm run test:deploy` does it'
 const kubernetes = 'needs a Kubernetes cluster'
 const long = 'takes minutes'
 const packs = 'builds and packs the project'
+const application = "needs the reader's application"
 const rotate = 'docs/how-to/rotate-certificates-and-secrets.md'
 const service = 'needs root and a node that systemd runs'
 
@@ -23,6 +24,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench load', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench repair', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench hints', why: long },
+  { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench members', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench backup', why: long },
   { page: 'docs/how-to/back-up.md', command: 'export AWS_', why: 'needs an S3 store' },
   { page: 'docs/how-to/back-up.md', command: 'anneal backup create s3:', why: 'needs an S3 store' },
@@ -33,6 +35,9 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/start-a-cluster.md', command: 'npx anneal start', why: started },
   { page: 'docs/how-to/operate.md', command: 'npm pack', why: packs },
   { page: 'docs/how-to/write-an-application.md', command: 'npm pack', why: packs },
+  { page: 'docs/how-to/write-an-application.md', command: 'cd ../', why: application },
+  { page: 'docs/how-to/write-an-application.md', command: 'npm install', why: application },
+  { page: 'docs/how-to/write-an-application.md', command: 'npm pkg', why: application },
   { page: 'docs/how-to/operate.md', command: 'anneal --version', why: 'needs the package' },
   { page: rotate, command: 'anneal cert', why: 'needs the package' },
   { page: rotate, command: 'cat', why: 'needs the package' },
