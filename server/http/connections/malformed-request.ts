@@ -13,12 +13,15 @@ const timedOut: (readonly [ClientError, Socket])[] = []
 
 /** Handles the server's `clientError`. Thousands of requests can time out at once, so their refusals are spread over ticks. */
 export function onClientError(thrown: ClientError, socket: Socket): void {
-  if (thrown.code !== 'ERR_HTTP_REQUEST_TIMEOUT') refuseMalformedRequest(thrown, socket)
-  else if (timedOut.push([thrown, socket]) === 1) setImmediate(refuseTimedOut)
+  if (thrown.code !== 'ERR_HTTP_REQUEST_TIMEOUT') return refuseMalformedRequest(thrown, socket)
+  // Otherwise the request could be completed and served meanwhile, and the next one would get the refusal.
+  if (timedOut.push([thrown, socket.pause()]) === 1) setImmediate(refuseTimedOut)
 }
 
 function refuseTimedOut(): void {
-  for (const refusal of timedOut.splice(0, refusalsPerTick)) refuseMalformedRequest(...refusal)
+  for (const [thrown, socket] of timedOut.splice(0, refusalsPerTick)) {
+    refuseMalformedRequest(thrown, socket.resume())
+  }
   if (timedOut.length > 0) setImmediate(refuseTimedOut)
 }
 
