@@ -62,8 +62,8 @@ const syncRoundsMax = 32
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
-  /** The last complete gossip with each peer that has been up since: its time, and the table after it. */
-  readonly #contacts = new Map<string, { atMs: number; table: ReportTable }>()
+  /** The last complete gossip with each peer that has been up since: its time, and the table if both had it. */
+  readonly #contacts = new Map<string, { atMs: number; table: ReportTable | null }>()
   #polls = 0
   #timer: TimerHandle | null = null
   #closed = false
@@ -111,10 +111,10 @@ export class ReportGossip {
       if (answer === null) return false
       this.#reportAndArchive()
       await this.#syncSettled(peer, answer)
-      const contact = {
-        atMs: this.#options.clock.monotonic(),
-        table: this.#options.watermarks.reports.table
-      }
+      // The table may have grown since it was sent.
+      const { table } = this.#options.watermarks.reports
+      const isShared = encodeTable(table).live.equals(answer.live)
+      const contact = { atMs: this.#options.clock.monotonic(), table: isShared ? table : null }
       if (await this.#hear(peer, answer.watermarks)) this.#contacts.set(peer, contact)
       return true
     } catch (thrown) {

@@ -18,7 +18,7 @@ interface Node {
 }
 
 /** Creates an empty node whose requests go to `peer`. */
-function openNode(selfId: string, peer: () => Node): Node {
+function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
   const asked: ReportRequest[] = []
   const watermarks = new Watermarks({
     selfId,
@@ -42,7 +42,7 @@ function openNode(selfId: string, peer: () => Node): Node {
     hinted: () => new Map(),
     remoteHints: new RemoteHints(),
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),
-    clock: { monotonic: () => 0 },
+    clock: { monotonic },
     isShared: () => true,
     isUp: () => true,
     regionOf: () => '',
@@ -73,4 +73,19 @@ test('one round of gossip fetches all watermarks of a peer, however many differ'
     'each of them is above what this node can answer for'
   )
   assert.ok(back.asked.length < 10, `${back.asked.length} requests`)
+})
+
+test('a report that arrives during a round is news for the next, and then no longer', async () => {
+  let nowMs = 0
+  const peer: Node = openNode('n2', () => node)
+  const learnAndAsk = () => {
+    node.watermarks.reports.learn(
+      new Map([['incarnn3', { member: 'n3', upTo: 7, lower: new Map() }]])
+    )
+    return peer
+  }
+  const node: Node = openNode('n1', learnAndAsk, () => nowMs)
+  for (; nowMs <= 40_000; nowMs += 10_000) await node.gossip.refresh(60_000)
+  assert.equal(peer.watermarks.reports.upTo('incarnn3'), 7)
+  assert.equal(node.asked.length, 2)
 })
