@@ -25,6 +25,8 @@ export interface SendOptions {
   readonly cause?: Cause
   /** How long the request may wait to share a message with later ones. */
   readonly lingerMs?: number
+  /** A client waits for the response to this write. */
+  readonly isAwaited?: boolean
 }
 
 export interface PeerLinkOptions {

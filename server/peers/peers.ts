@@ -153,9 +153,11 @@ export class Peers {
   ): void {
     const remote = this.#ifUp(id)
     if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
-    // While a client waits, the peer's hints, its clock and the round trip must be recent.
-    const isPlain = clientRequests.has(body.kind) || !this.#cluster.isFar(id)
-    if (isPlain || (body.kind === 'relay' && body.awaited)) this.#heartbeats.wake(remote)
+    const cluster = this.#cluster
+    const isPlain = clientRequests.has(body.kind) || !cluster.isFar(id)
+    // Clients need recent word of the peer's hints, clock and round trip. With `n`, any node may hold hints for a read.
+    if (isPlain || options?.isAwaited || 'n' in cluster.ring.replication)
+      this.#heartbeats.wake(remote)
     else this.#heartbeats.expectResponse(remote)
     const extraMs = isPlain ? 0 : this.roundTripTo(id).boundMs
     remote[channel].request(body, timeoutMs + extraMs, callback, options)

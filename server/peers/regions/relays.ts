@@ -178,11 +178,15 @@ export class Relays {
   /** Sends nothing on another ring, because the caller would add up acknowledgements of two epochs. */
   #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
     const { peers, cluster } = this.#options
-    const { channel, cause, batchMs } = crossing
+    const { channel, cause, batchMs, pace } = crossing
     if (cluster.ring !== crossing.ring) return done(ringChanged)
     const lingerMs = batchMs * (1 - relayShare)
     const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + batchMs
-    peers.request(node, channel, body, timeoutMs, done, { cause, lingerMs })
+    peers.request(node, channel, body, timeoutMs, done, {
+      cause,
+      lingerMs,
+      isAwaited: pace === 'awaited'
+    })
   }
 
   #chooseRelay(receivers: readonly Receiver[]): Receiver | undefined {

@@ -17,6 +17,16 @@ describe('heartbeats at rest', () => {
     assert.deepEqual(seeingIt(), [])
   })
 
+  it('stay awake for a node in another region that may hold hints for local reads', async () => {
+    const regions = ['eu', 'eu', 'eu', 'eu', 'us']
+    const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 0, regions })
+    for (let second = 0; second < 40; second++) {
+      for (let write = 0; write < 5; write++) await cluster.put('n2')
+      await cluster.sim.time.advance(1000)
+      assert.equal(cluster.node('n2').peers.hintHolders('n1', 0).includes('n5'), false)
+    }
+  })
+
   it('rest although a round trip takes longer than a beat', async () => {
     const { sim } = await OperatedCluster.start({
       founders: 2,
