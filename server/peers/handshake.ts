@@ -44,7 +44,7 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   /** Whether another process with this node id is up. */
   isTaken(nodeId: string, process: Uint8Array): boolean
   /**
-   * Whether this node is linked to a peer whose release shows its secret only after it was answered. That peer gives its
+   * Whether this node was last linked to a member whose release shows its secret only after it was answered. That peer gives its
    * greeting to any stranger, so this node has nothing left to hide.
    */
   hasOlderPeer(): boolean

@@ -403,6 +403,7 @@ export class Peers {
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },
       hasOlderPeer: () =>
+        this.commonVersion < versionOfRelease03 ||
         this.#discovery.links.some(({ peer }) => peer !== null && !namesSecrets(peer)),
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
