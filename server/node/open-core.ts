@@ -77,11 +77,12 @@ function openPeers(
   directory: DataDirectory,
   process: Uint8Array
 ): Peers {
-  const { config, release } = ports
+  const { config, release, latestProtocolVersion = spokenVersions.latestProtocolVersion } = ports
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
   const { nodeId, peerAddress } = directory.placement
   const self = {
     ...spokenVersions,
+    latestProtocolVersion,
     clusterName,
     partitions,
     nodeId,

@@ -114,6 +114,7 @@ export class SimNode {
         config: this.#config,
         directoryMark: this.directoryMark,
         release: 'simulated',
+        ...(this.#isOfPreviousRelease && { latestProtocolVersion: 3 }),
         contextEntriesMax,
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
         eventLoopDelayMs: () => 0,
