@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
+import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { key, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 const onlyAntiEntropy = ['hints.enabled=false', 'readRepair.mode=off']
@@ -16,7 +17,9 @@ async function withLastCopyOnFormerReplica() {
   assert.equal(await cluster.write('n1', 'x', 1), 'n1')
   const dot = cluster.node('n1').store.read(key)?.versions[0]?.dot ?? assert.fail()
   cluster.sim.network.healAll()
-  await cluster.sim.time.advance(20_000)
+  const hasReport = (id: string) =>
+    (cluster.node(id).replica.watermarks.reports.upTo(incarnationOf(dot.actor)) ?? 0) >= dot.counter
+  await cluster.until('the write is reported', () => ['n2', 'n3'].every(hasReport))
   assert.deepEqual(cluster.holders, ['n1'])
   await cluster.kill('n1')
   await cluster.change('n2', { leave: ['n1'], join: ['n4'] })
