@@ -27,10 +27,11 @@ describe('a hint from an old disk for a deleted version', () => {
       assert.equal(await comesTrue(() => !up(holder).peers.isUp(away.id)), true)
       await cluster.settle(up(holder).data.put('b', 'k', put))
       await cluster.time.advance(100)
+      const keepsNone = () => up(holder).handoff.store.backlog().length === 0
+      assert.equal(keepsNone(), false, 'the copy of the disk has the hint')
       const old = holder.disk.copy()
       void away.start()
       assert.equal(await cluster.untilReady(60_000), true)
-      const keepsNone = () => up(holder).handoff.store.backlog().length === 0
       assert.equal(await comesTrue(keepsNone), true)
       await cluster.settle(up(away).data.delete('b', 'k', {}))
       assert.equal(await comesTrue(() => up(away).store.read(objectKey) === null), true)
@@ -39,7 +40,6 @@ describe('a hint from an old disk for a deleted version', () => {
       holder.replaceDisk(old)
       void holder.start()
       assert.equal(await cluster.untilReady(60_000), true)
-      assert.equal(keepsNone(), false)
       assert.equal(await comesTrue(keepsNone), true, 'it is not kept for ever')
       assert.equal(up(away).store.read(objectKey), null)
       assert.equal(up(away).replica.quarantine.count, 1)
