@@ -55,6 +55,12 @@ export class PeerFacts {
     return { watermark: this.#watermarkOf.get(partition) ?? null, ...this.#age }
   }
 
+  /** Whether the peer has offered a watermark for the partition whose content has yet to arrive. */
+  awaitsWatermark(partition: number): boolean {
+    const name = this.#watermarkOf.get(partition)
+    return name !== undefined && this.#replica.fact('watermark', name) === null
+  }
+
   /** Learns each fact once, for all partitions of its offers. Ignores facts without an offer. Errors: DecodeError. */
   learn(facts: readonly Fact[]): void {
     if (facts.length === 0) return

@@ -97,8 +97,13 @@ function applyStatuses(
         empty.push(progress)
         break
       case RootStatus.RESPONDER_EMPTY:
-        progress.expectRows(tree.keys)
-        pushed.push(progress)
+        // A stream that began now would ship the tombstones that the peer has collected.
+        if (progress.passes === 1 && context.facts.awaitsWatermark(tree.partition)) {
+          progress.restart('the watermark of the peer had not arrived')
+        } else {
+          progress.expectRows(tree.keys)
+          pushed.push(progress)
+        }
         break
       case RootStatus.BUSY:
         progress.end('busy', 'the peer is comparing the partition with another node')
