@@ -21,8 +21,9 @@ export function rebalance(
   const members = next.members.toSorted((a, b) => (a.id < b.id ? -1 : 1))
   const successorOf = (id: string) => replacements.get(id) ?? id
   const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
+  const formerOf = (id: string) => former.find((member) => successorOf(member.id) === id)
   const isAsBefore = ({ id, zone, region, weight }: Claimant) => {
-    const was = former.find((member) => successorOf(member.id) === id)
+    const was = formerOf(id)
     if (was === undefined || was.region !== region) return false
     return was.id !== id || (was.zone === zone && was.weight === weight)
   }
@@ -31,7 +32,7 @@ export function rebalance(
     const rule = new ZoneRule(local, n)
     const kept = local.every(isAsBefore) ? keep(renamed, rule) : null
     if (kept !== null) return kept
-    const old = local.filter(({ id }) => former.some((was) => successorOf(was.id) === id))
+    const old = local.filter(({ id }) => formerOf(id) !== undefined)
     const loads = new Map(old.map(({ id }) => [id, copies.get(id)?.length ?? 0]))
     const isFull = sum([...loads.values()], (load) => load) === rule.copies * previous.length
     const isJoin = isFull && old.length < local.length && old.every(isAsBefore)
