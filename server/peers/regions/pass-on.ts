@@ -31,7 +31,7 @@ export function passOn(
   handleHere: RequestHandler
 ): Promise<Relayed> {
   const { bucket, key, object, synced, receivers, lingerMs } = request
-  checkReceivers(request, selfId)
+  checkReceivers(request)
   // A peer check treats the vote of the node that the object came from differently.
   const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
   const timeoutMs = Math.min(request.timeoutMs, timeoutMsMax)
@@ -65,9 +65,8 @@ export function passOn(
   return promise
 }
 
-function checkReceivers({ receivers }: RelayRequest, selfId: string): void {
-  const nodes = new Set(receivers.map(({ node }) => node))
-  if (receivers.length <= receiversMax && nodes.size === receivers.length && nodes.has(selfId))
-    return
-  throw new DecodeError(`a relay needs up to ${receiversMax} distinct receivers, itself among them`)
+function checkReceivers({ receivers }: RelayRequest): void {
+  const { size } = new Set(receivers.map(({ node }) => node))
+  if (size > 0 && size <= receiversMax && size === receivers.length) return
+  throw new DecodeError(`a relay needs 1 to ${receiversMax} distinct receivers`)
 }

@@ -63,8 +63,8 @@ const ringChanged: Outcome = {
 }
 
 /**
- * Sends objects to replicas and fallbacks. An object crosses to each other region once, to a *relay*: one of its
- * receivers, which passes it on and reports which of them have stored it. The caller gets the same outcomes as from
+ * Sends objects to replicas and fallbacks. An object crosses to each other region once, to a *relay*, which passes it
+ * on and reports which receivers have stored it. The caller gets the same outcomes as from
  * separate requests (docs/decisions/0034-relays.md).
  */
 export class Relays {
@@ -73,7 +73,8 @@ export class Relays {
   #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each slow relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
-  #ranks: { readonly ring: Ring; readonly byId: ReadonlyMap<string, number> } | null = null
+  #preferred: { readonly ring: Ring; readonly byRegion: ReadonlyMap<string, string[]> } | null =
+    null
 
   constructor(options: RelaysOptions) {
     this.#options = options
@@ -108,8 +109,9 @@ export class Relays {
     }
     if (far === null) return
     const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
-    for (const group of Map.groupBy(far, ({ node }) => cluster.regionOf(node)).values()) {
-      this.#cross({ ...shipment, ring, batchMs, open: new Set(group) }, group)
+    for (const [region, group] of Map.groupBy(far, ({ node }) => cluster.regionOf(node))) {
+      const crossing = { ...shipment, ring, batchMs, open: new Set(group) }
+      this.#cross(crossing, group, this.#preferredIn(region))
     }
   }
 
@@ -121,27 +123,29 @@ export class Relays {
     return wasQuiet ? 0 : this.#batchMs
   }
 
-  #cross(crossing: Crossing, receivers: readonly Receiver[]): void {
-    const relay = this.#chooseRelay(receivers)
+  #cross(crossing: Crossing, receivers: readonly Receiver[], preferred: readonly string[]): void {
+    const relay = this.#chooseRelay(receivers, preferred)
     if (relay === undefined) {
       for (const receiver of receivers) this.#sendDirectly(crossing, receiver)
     } else this.#sendThrough(crossing, relay, receivers)
   }
 
-  #sendThrough(crossing: Crossing, relay: Receiver, receivers: readonly Receiver[]): void {
+  #sendThrough(crossing: Crossing, relay: string, receivers: readonly Receiver[]): void {
     const { peers, timers, clock } = this.#options
     const { bucket, key, object, synced } = crossing.write
     const awaited = crossing.pace === 'awaited'
     let isTakenOver = false
     const takeOver = () => {
       isTakenOver = true
-      this.#avoided.set(relay.node, clock.monotonic() + avoidMs)
+      this.#avoided.set(relay, clock.monotonic() + avoidMs)
+      // Only receivers take over, so the attempts come to an end.
       this.#cross(
         crossing,
-        receivers.filter((receiver) => receiver !== relay)
+        receivers.filter(({ node }) => node !== relay),
+        []
       )
     }
-    const lateMs = peers.roundTripTo(relay.node).boundMs + object.length / peerBytesPerMsMin
+    const lateMs = peers.roundTripTo(relay).boundMs + object.length / peerBytesPerMsMin
     const timer = awaited ? timers.set(takeOver, lateMs + takeOverMs) : null
     // The relay gives up on a silent receiver in time to answer for the others.
     const timeoutMs = Math.ceil(Math.max(crossing.timeoutMs, farTimeoutMsMin) * 0.75)
@@ -156,16 +160,17 @@ export class Relays {
       awaited,
       lingerMs: Math.floor(crossing.batchMs * relayShare)
     } as const
-    this.#request(crossing, relay.node, body, (outcome) => {
+    this.#request(crossing, relay, body, (outcome) => {
       if (timer !== null) timers.clear(timer)
       if (outcome.kind !== 'relayed') {
-        report(crossing, relay, outcome)
+        const own = receivers.find(({ node }) => node === relay)
+        if (own !== undefined) report(crossing, own, outcome)
         return isTakenOver ? undefined : takeOver()
       }
       receivers.forEach((receiver, i) => {
         if ((outcome.stored & (1 << i)) !== 0) report(crossing, receiver, acknowledged)
         // A direct request brings the receiver's reason, or shows that only the relay could not reach it.
-        else if (receiver === relay || !isTakenOver) this.#sendDirectly(crossing, receiver)
+        else if (receiver.node === relay || !isTakenOver) this.#sendDirectly(crossing, receiver)
       })
     })
   }
@@ -189,38 +194,33 @@ export class Relays {
     })
   }
 
-  #chooseRelay(receivers: readonly Receiver[]): Receiver | undefined {
+  #chooseRelay(receivers: readonly Receiver[], preferred: readonly string[]): string | undefined {
     const { peers, clock } = this.#options
     if (receivers.length < 2 || receivers.length > receiversMax) return undefined
     if (peers.commonVersion < versionOfRelease03) return undefined
-    const ranks = this.#rankMembers()
-    let best: Receiver | undefined
-    let bestRank = Number.POSITIVE_INFINITY
-    for (const receiver of receivers) {
-      const { node, hintFor } = receiver
-      if (!peers.isUp(node)) continue
-      const isAvoided = (this.#avoided.get(node) ?? 0) > clock.monotonic() || peers.isStopping(node)
-      const rank = (ranks.get(node) ?? 0) + (isAvoided || hintFor !== '' ? ranks.size : 0)
-      if (rank < bestRank) [best, bestRank] = [receiver, rank]
-    }
-    return best
+    const candidates = [...preferred, ...receivers.map(({ node }) => node)]
+    const isAvoided = (id: string) =>
+      (this.#avoided.get(id) ?? 0) > clock.monotonic() || peers.isStopping(id)
+    return (
+      candidates.find((id) => peers.isUp(id) && !isAvoided(id)) ??
+      candidates.find((id) => peers.isUp(id))
+    )
   }
 
   /**
-   * The nth node of a region prefers the nth node of every other region, then the following ones. So its objects share
-   * few links, which makes the batches large, and all nodes relay equally much.
+   * The nth node of a region prefers the nth node of every other region, even if that is no receiver. So its objects
+   * share one link to each region, which makes the batches large, and all nodes relay equally much.
    */
-  #rankMembers(): ReadonlyMap<string, number> {
+  #preferredIn(region: string): readonly string[] {
     const { cluster, selfId } = this.#options
     const { ring } = cluster
-    if (this.#ranks?.ring === ring) return this.#ranks.byId
-    const regions = [...Map.groupBy(ring.memberIds, cluster.regionOf).values()]
-    const own = Math.max(0, ...regions.map((ids) => ids.indexOf(selfId)))
-    const ranked = regions.flatMap((ids) =>
-      ids.map((id, i) => [id, (i + ids.length - (own % ids.length)) % ids.length] as const)
-    )
-    this.#ranks = { ring, byId: new Map(ranked) }
-    return this.#ranks.byId
+    if (this.#preferred?.ring !== ring) {
+      const byRegion = Map.groupBy(ring.memberIds, cluster.regionOf)
+      const own = Math.max(0, ...byRegion.values().map((ids) => ids.indexOf(selfId)))
+      for (const ids of byRegion.values()) ids.push(...ids.splice(0, own % ids.length))
+      this.#preferred = { ring, byRegion }
+    }
+    return this.#preferred.byRegion.get(region) ?? []
   }
 }
 

@@ -30,7 +30,7 @@ function scriptedPeers() {
 }
 
 describe('the sender', () => {
-  function send(commonVersion = 7) {
+  function send(commonVersion = 7, to = receivers) {
     const script = scriptedPeers()
     const members = ['eu1', 'us1', 'us2', 'us3'].map((id) =>
       memberOf(id, { region: id.slice(0, 2) })
@@ -43,7 +43,7 @@ describe('the sender', () => {
     const time = new VirtualTime()
     const outcomes: string[] = []
     const { clock, timers } = time
-    new Relays({ selfId: 'eu1', cluster, peers, clock, timers, batchMs: 0 }).send(receivers, {
+    new Relays({ selfId: 'eu1', cluster, peers, clock, timers, batchMs: 0 }).send(to, {
       write: { kind: 'replicate', ...object, sender: '' },
       cause: 'write',
       channel: 'small',
@@ -63,6 +63,15 @@ describe('the sender', () => {
     sent[0]?.answer({ kind: 'relayed', stored: 0b111 })
     sent[2]?.answer(lost)
     assert.deepEqual(outcomes, ['us2 acknowledged', 'us3 acknowledged', 'us1 acknowledged'])
+  })
+
+  it('prefers its partner even if that is no replica, and lets only replicas take over', () => {
+    const { sent, shown, outcomes } = send(7, receivers.slice(1))
+    sent[0]?.answer(lost)
+    sent[1]?.answer(lost)
+    sent[2]?.answer(acknowledged)
+    assert.deepEqual(shown(), ['relay to us1', 'relay to us2', 'replicate to us3'])
+    assert.deepEqual(outcomes, ['us2 noResponse', 'us3 acknowledged'])
   })
 
   it('sends nothing further once the ring has changed', () => {
@@ -113,6 +122,13 @@ describe('the relay', () => {
     )
   })
 
+  it('passes on an object that it does not store itself', async () => {
+    const { sent, shown, response } = relay(receivers.slice(1))
+    for (const { answer } of sent) answer(acknowledged)
+    assert.deepEqual(shown(), ['replicate to us2', 'replicate to us3'])
+    assert.equal((await response).stored, 0b11)
+  })
+
   it('leaves a receiver that has quarantined a version to the sender', async () => {
     const { sent, response } = relay()
     sent[0]?.answer({ kind: 'acknowledged', quarantined: Buffer.alloc(15) })
@@ -127,7 +143,7 @@ describe('the relay', () => {
 
   it('refuses lists of receivers that no sender makes', () => {
     const many = Array.from({ length: 32 }, (_, i) => replicaReceiver(`us${i}`))
-    for (const list of [[], receivers.slice(1), [...receivers, ...receivers], many]) {
+    for (const list of [[], [...receivers, ...receivers], many]) {
       assert.throws(() => relay(list), DecodeError)
     }
   })
