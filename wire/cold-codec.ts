@@ -1,6 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { assert } from '../core/assert.ts'
-import { DecodeError, errorCodes } from '../core/errors.ts'
+import { errorCodes } from '../core/errors.ts'
 import { decodeMessage } from '../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { decodeToken, encodeToken } from '../ring/access/token-record.ts'
@@ -57,7 +57,7 @@ function toGenerated(body: ColdBody): Record<string, unknown> {
       return { ...body, fullDisk: body.fullDisk && encodeFullDisk(body.fullDisk) }
     case 'gossip':
     case 'gossiped':
-      return { metadata: body.metadata && encodeMetadata(body.metadata) }
+      return { ...body, metadata: body.metadata && encodeMetadata(body.metadata) }
     case 'bucketsFetched':
       return { ...body, buckets: [...body.buckets].map(encodeBucket) }
     case 'exchangeTokens':
@@ -75,10 +75,8 @@ function fromGenerated(body: Generated): ColdBody {
     case 'pong':
       return { ...body, fullDisk: decodeFullDisk(body.fullDisk), clockMs: clockFrom(body) }
     case 'gossip':
-      return { ...body, metadata: body.metadata ? decodeMetadata(body.metadata) : null }
     case 'gossiped':
-      if (body.metadata === undefined) throw new DecodeError('a gossip response has no metadata')
-      return { ...body, metadata: decodeMetadata(body.metadata) }
+      return { ...body, metadata: body.metadata ? decodeMetadata(body.metadata) : null }
     case 'bucketsFetched':
       return { ...body, buckets: decodeBuckets(body.buckets) }
     case 'exchangeTokens':

@@ -47,7 +47,7 @@ export type Response =
   | Coordinated
   | Inspected
   | KeysListed
-  | Body<'gossiped', { metadata: ClusterMetadata }>
+  | Body<'gossiped', { metadata: ClusterMetadata | null }>
   | ResponseFrame
   | Body<'peerCheckReply'>
   | Reported

@@ -184,8 +184,11 @@ export class PeerService implements PeerHandler {
   #gossip(request: GossipRequest, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#node
     const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
-    const answer = () =>
-      respond({ kind: 'gossiped', metadata: metadataFor(origin.version, cluster, names) })
+    const answer = () => {
+      const isKnown = request.knownDigest === cluster.digest
+      const metadata = isKnown ? null : metadataFor(origin.version, cluster, names)
+      respond({ kind: 'gossiped', metadata, bucketsDigest: cluster.metadata.buckets.digest })
+    }
     if (request.metadata === null || isRemoved(cluster, origin.nodeId)) return answer()
     // Wait even if the merge changes nothing: the same change may still be on its way to disk.
     cluster.merge(request.metadata)

@@ -31,30 +31,37 @@ export function metadataFor(
  * A round that is in progress may have missed the caller's news, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
-  const { small } = remote
   if (remote.nextGossip !== null) return void remote.nextGossip.push(done)
-  const fetchRecords = (finish: () => void) =>
-    fetchTokens(cluster, remote, () => fetchBuckets(cluster, remote, 0, finish))
-  exclusively(cluster, remote, done, (finish) =>
-    small.request({ kind: 'gossip', metadata: null }, timeoutMs, (pulled) => {
-      if (pulled.kind !== 'gossiped' || isRemoved(cluster, small.peer?.nodeId)) return finish()
-      if (!cluster.merge(pulled.metadata)) {
-        // Both nodes took their first writes during the handshake. The next handshake refuses.
-        for (const link of remote.links) link.backOff('the peer belongs to another cluster')
-        return finish()
+  exclusively(cluster, remote, done, (finish) => pullAndPush(cluster, remote, finish))
+}
+
+/** Every new link and each change starts a round, mostly with nothing to tell. Such a round exchanges only digests. */
+function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void): void {
+  const { small } = remote
+  const knownDigest = cluster.digest
+  small.request({ kind: 'gossip', metadata: null, knownDigest }, timeoutMs, (pulled) => {
+    if (pulled.kind !== 'gossiped' || isRemoved(cluster, small.peer?.nodeId)) return done()
+    if (pulled.metadata !== null && !cluster.merge(pulled.metadata)) {
+      // Both nodes took their first writes during the handshake. The next handshake refuses.
+      for (const link of remote.links) link.backOff('the peer belongs to another cluster')
+      return done()
+    }
+    cluster.announceSelf()
+    const theirs = pulled.metadata === null ? knownDigest : metadataDigest(pulled.metadata)
+    if (small.version >= layoutsVersion && theirs === cluster.digest) {
+      return fetchRecords(cluster, remote, pulled.bucketsDigest, done)
+    }
+    const metadata = metadataFor(small.version, cluster)
+    small.request(
+      { kind: 'gossip', metadata, knownDigest: cluster.digest },
+      timeoutMs,
+      (pushed) => {
+        if (pushed.kind !== 'gossiped') return done()
+        if (pushed.metadata !== null && !cluster.merge(pushed.metadata)) return done()
+        fetchRecords(cluster, remote, pushed.bucketsDigest, done)
       }
-      cluster.announceSelf()
-      // Every new link and each command of an operator starts a round, mostly with nothing to tell.
-      if (small.version >= layoutsVersion && metadataDigest(pulled.metadata) === cluster.digest) {
-        return fetchRecords(finish)
-      }
-      const metadata = metadataFor(small.version, cluster)
-      small.request({ kind: 'gossip', metadata }, timeoutMs, (pushed) => {
-        if (pushed.kind !== 'gossiped' || !cluster.merge(pushed.metadata)) return finish()
-        fetchRecords(finish)
-      })
-    })
-  )
+    )
+  })
 }
 
 /** Gossips if the digests in a heartbeat reply differ from ours. */
@@ -62,12 +69,10 @@ export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pon
   if (remote.nextGossip !== null) return
   const ours = digestsFor(remote.small.version, cluster)
   if (pong.metadataDigest !== ours.metadataDigest) gossip(cluster, remote)
-  else if (!equalBytes(pong.bucketsDigest, ours.bucketsDigest)) {
-    const fetch = (finish: () => void) => fetchBuckets(cluster, remote, 0, finish)
-    exclusively(cluster, remote, null, (finish) =>
-      fetchTokens(cluster, remote, () => fetch(finish))
-    )
-  } else exclusively(cluster, remote, null, (finish) => fetchTokens(cluster, remote, finish))
+  else {
+    const fetch = (finish: () => void) => fetchRecords(cluster, remote, pong.bucketsDigest, finish)
+    exclusively(cluster, remote, null, fetch)
+  }
 }
 
 /** A removed node may have gone on alone and changed the members, so its metadata is ignored. */
@@ -75,7 +80,20 @@ export function isRemoved(cluster: ClusterState, id = ''): boolean {
   return cluster.member(id)?.state === 'removed'
 }
 
-/** Sends nothing if the latest heartbeat shows equal tokens. The caller has made sure that the peer belongs to this cluster. */
+/** Fetches the tokens and buckets that differ. The caller has made sure that the peer belongs to this cluster. */
+function fetchRecords(
+  cluster: ClusterState,
+  remote: RemoteNode,
+  bucketsDigest: Uint8Array,
+  done: () => void
+): void {
+  fetchTokens(cluster, remote, () => {
+    if (equalBytes(bucketsDigest, cluster.metadata.buckets.digest)) return done()
+    fetchBuckets(cluster, remote, 0, done)
+  })
+}
+
+/** Sends nothing if the latest heartbeat shows equal tokens. */
 function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: () => void): void {
   const { tokens } = cluster
   if (small.version < versionOfRelease03 || isRemoved(cluster, small.peer?.nodeId)) return done()
@@ -86,7 +104,6 @@ function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: (
   done()
 }
 
-/** The caller has made sure that the peer belongs to this cluster. */
 function fetchBuckets(cluster: ClusterState, remote: RemoteNode, from: number, done: () => void) {
   if (remote.small.version < versionOfRelease02) return done()
   const { groupDigests } = cluster.metadata.buckets

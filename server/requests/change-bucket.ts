@@ -69,7 +69,7 @@ function replicate(
   const { memberIds } = cluster.ring
   const others = cluster.others.filter(({ id }) => memberIds.includes(id))
   const metadata = { ...cluster.metadata, buckets: cluster.metadata.buckets.pick([bucket]) }
-  const request = { kind: 'gossip', metadata } as const
+  const request = { kind: 'gossip', metadata, knownDigest: '' } as const
   const asked = memberIds.length
   const needed = majority(asked)
   let answered = asked - others.length
@@ -79,7 +79,7 @@ function replicate(
     if (answered >= needed) resolve()
     for (const { id } of others) {
       peers.request(id, 'small', request, config.http.defaultTimeoutMs, (outcome) => {
-        if (outcome.kind === 'gossiped' && cluster.merge(outcome.metadata)) {
+        if (outcome.kind === 'gossiped' && outcome.metadata && cluster.merge(outcome.metadata)) {
           // A cluster with data ignores the buckets of a node that has not joined it yet.
           if ((outcome.metadata.buckets.get(bucket)?.version ?? 0) >= version) answered++
         } else if (outcome.kind === 'noResponse' && peers.isUp(id)) slow++

@@ -77,7 +77,8 @@ function answerTo(request: Request): Response {
         return { kind: 'failure', code: 'bad_request', message: thrown.message, details: '' }
       }
     case 'gossip':
-      if (request.metadata !== null) return { kind: 'gossiped', metadata: request.metadata }
+      if (request.metadata !== null)
+        return { kind: 'gossiped', metadata: request.metadata, bucketsDigest: new Uint8Array() }
       break
     default:
   }
@@ -187,7 +188,9 @@ export function peerLinkTarget(seed: string): FuzzTarget {
     for (let id = 0; id < requestsInFlight; id++) {
       const settled: Outcome[] = []
       outcomes.push(settled)
-      link.request({ kind: 'gossip', metadata: null }, 1000, (outcome) => settled.push(outcome))
+      link.request({ kind: 'gossip', metadata: null, knownDigest: '' }, 1000, (outcome) =>
+        settled.push(outcome)
+      )
     }
     let verdict: Verdict = 'accepted'
     for (const message of unpackMessages(input)) {

@@ -156,7 +156,7 @@ export function metadataTarget(seed: string): FuzzTarget {
 }
 
 function gossipOf(metadata: ClusterMetadata): Buffer {
-  return Buffer.from(encodeColdBody({ kind: 'gossip', metadata }))
+  return Buffer.from(encodeColdBody({ kind: 'gossip', metadata, knownDigest: '' }))
 }
 
 function checkMetadata(metadata: ClusterMetadata): void {

@@ -194,8 +194,11 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('gossip'), metadata: fc.option(documents) }, plain),
-  fc.record({ kind: kind('gossiped'), metadata: documents }, plain),
+  fc.record({ kind: kind('gossip'), metadata: fc.option(documents), knownDigest: text }, plain),
+  fc.record(
+    { kind: kind('gossiped'), metadata: fc.option(documents), bucketsDigest: bytes },
+    plain
+  ),
   fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
   fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
   fc.record(

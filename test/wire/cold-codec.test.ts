@@ -52,8 +52,11 @@ describe('cluster metadata from a peer', () => {
       sealed: true,
       ids: ['0123456789abcdef0123456789abcdef']
     }
-    const body = decodeColdBody('gossiped', encodeColdBody({ kind: 'gossiped', metadata }))
-    assert.ok(body.kind === 'gossiped')
+    const body = decodeColdBody(
+      'gossip',
+      encodeColdBody({ kind: 'gossip', metadata, knownDigest: '' })
+    )
+    assert.ok(body.kind === 'gossip' && body.metadata !== null)
     assert.equal(metadataDigest(body.metadata), metadataDigest(metadata))
   })
 
@@ -89,11 +92,10 @@ describe('cluster metadata from a peer', () => {
     })
   }
 
-  test('is required in a response and optional in a request', () => {
-    assert.throws(
-      () => decodeColdBody('gossiped', toBinary(GossipedSchema, create(GossipedSchema))),
-      DecodeError
-    )
+  test('is optional in a request and in a response', () => {
+    const answer = decodeColdBody('gossiped', toBinary(GossipedSchema, create(GossipedSchema)))
+    assert.ok(answer.kind === 'gossiped')
+    assert.equal(answer.metadata, null)
     const asking = decodeColdBody('gossip', toBinary(GossipSchema, create(GossipSchema)))
     assert.ok(asking.kind === 'gossip')
     assert.equal(asking.metadata, null)

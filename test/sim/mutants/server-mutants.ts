@@ -61,8 +61,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/metadata-gossip.ts',
-        find: 'else if (!equalBytes(pong.bucketsDigest, ours.bucketsDigest))',
-        replace: 'else if (ours === null)'
+        find: 'remote, pong.bucketsDigest, finish',
+        replace: 'remote, ours.bucketsDigest, finish'
       }
     ]
   },

@@ -120,6 +120,21 @@ describe('a write', () => {
   })
 })
 
+describe('a link that returns', () => {
+  it('compares only digests if the cluster metadata is unchanged', async () => {
+    const cluster = await twoRegions()
+    await cluster.sim.settle(cluster.write('n1', 'k', { w: 'all' }))
+    await cluster.sim.time.advance(5000)
+    await cluster.kill('n4')
+    await cluster.startNodes('n4')
+    await cluster.sim.time.advance(5000)
+    const counts = cluster.node('n4').peers.traffic.with('n1').byCause.get('metadata')
+    assert.ok(counts)
+    const bytes = (counts.requestBytes + counts.responseBytes) / counts.requests
+    assert.ok(bytes < 150, `${bytes} bytes for each request`)
+  })
+})
+
 describe('steady local writes', () => {
   async function writeFor(cluster: FarCluster, seconds: number): Promise<void> {
     for (let second = 0; second < seconds; second++) {
