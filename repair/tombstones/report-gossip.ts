@@ -62,7 +62,10 @@ const syncRoundsMax = 32
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
-  /** The last complete gossip with each peer that has been up since: its time, and the table if both had it. */
+  /**
+   * The last complete gossip with each peer: its time, and the table if both had it. A peer in this region loses its
+   * entry when it is down.
+   */
   readonly #contacts = new Map<string, { atMs: number; table: ReportTable | null }>()
   #polls = 0
   #timer: TimerHandle | null = null
@@ -101,6 +104,12 @@ export class ReportGossip {
     }
     const answered = await Promise.all(due.map((peer) => this.gossipWith(peer, partners)))
     return due.filter((_, i) => !answered[i])
+  }
+
+  /** After a cut between regions, only partners gossip at once. A peer that has restarted knows no contacts, so it asks all. */
+  cameUp(peer: string): void {
+    const partners = this.#partners()
+    if (partners.has(peer) || !this.#contacts.has(peer)) void this.gossipWith(peer, partners)
   }
 
   /** Resolves with false if the peer gave no valid answer. */
@@ -147,11 +156,13 @@ export class ReportGossip {
   }
 
   #poll(): void {
-    const { members, isUp, watermarks } = this.#options
+    const { selfId, members, isUp, regionOf, watermarks } = this.#options
     // A sole replica concludes when the table changes, which a restart alone does not cause.
     if (this.#polls++ === 0) watermarks.reevaluate()
     this.#reportAndArchive()
-    for (const peer of members().others) if (!isUp(peer)) this.#contacts.delete(peer)
+    for (const peer of members().others) {
+      if (!isUp(peer) && regionOf(peer) === regionOf(selfId)) this.#contacts.delete(peer)
+    }
     const partners = this.#partners()
     for (const peer of this.#due(gossipEveryMs, partners)) void this.gossipWith(peer, partners)
     this.start()

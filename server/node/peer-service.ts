@@ -42,7 +42,7 @@ export class PeerService implements PeerHandler {
 
   readonly onUp = (id: string): void => {
     const { reports, service } = this.#node.repair
-    void reports.gossipWith(id)
+    reports.cameUp(id)
     this.#node.handoff.delivery.cameUp(id)
     service.cameUp(id)
     this.#node.overview.cameUp(id)

@@ -195,6 +195,17 @@ describe('after a cut', () => {
     assert.deepEqual(left, [['n6', names.length]])
   })
 
+  it('not all pairs of nodes trade their reports', async () => {
+    const cluster = await twoRegions()
+    await cutOffUs(cluster)
+    const before = cluster.crossed('watermark').requests
+    cluster.sim.network.healAll()
+    await cluster.sim.time.advance(8000)
+    assert.ok(us.every((id) => cluster.node('n1').peers.isUp(id)))
+    const requests = cluster.crossed('watermark').requests - before
+    assert.ok(requests < 2 * eu.length * us.length, `${requests} requests`)
+  })
+
   it('a read repair crosses once', async () => {
     const cluster = await twoRegions(['hints.enabled=false'])
     await cutOffUs(cluster)
