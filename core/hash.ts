@@ -8,8 +8,8 @@ export const digestBytes = 16
 export const checksumBytes = 8
 
 /** Short inputs are joined here first, because a call of `update` costs more than the copy. */
-const scratch = Buffer.alloc(2048)
-const scratchByLength = new Array<Buffer | undefined>(scratch.length + 1)
+const scratch = new Uint8Array(2048)
+const scratchByLength = new Array<Uint8Array | undefined>(scratch.length + 1)
 
 function hasherOf(state: IHasher): Hasher {
   return (...parts) => {
