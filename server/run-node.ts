@@ -20,6 +20,7 @@ import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
+import { keepObjectShapes } from './process/object-shapes.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
@@ -42,6 +43,7 @@ interface ProcessParts {
  * Errors: AnnealError if the data directory, an address or a setting prevents the start.
  */
 export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
+  keepObjectShapes()
   const { id, data } = config.node
   const lines = createLog({ ...config.log, node: id })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
