@@ -48,7 +48,7 @@ interface Crossing extends Shipment {
 const farTimeoutMsMin = 4000
 /** The time that a relay has for its region, beyond the round trip, before the next one is tried. */
 const takeOverMs = 500
-/** How long a relay that was too slow is chosen last. */
+/** How long a relay that has failed is chosen last. */
 const avoidMs = 5000
 
 /** The share of the batch time that the relay gets. In its region, objects mostly join messages that leave anyway. */
@@ -71,7 +71,7 @@ export class Relays {
   readonly #options: RelaysOptions
   #batchMs: number
   #lastBatchedMs = Number.NEGATIVE_INFINITY
-  /** Until when each slow relay is avoided, by the monotonic clock. */
+  /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
   #preferred: { readonly ring: Ring; readonly byRegion: ReadonlyMap<string, string[]> } | null =
     null
@@ -131,13 +131,13 @@ export class Relays {
   }
 
   #sendThrough(crossing: Crossing, relay: string, receivers: readonly Receiver[]): void {
-    const { peers, timers, clock } = this.#options
+    const { peers, timers } = this.#options
     const { bucket, key, object, synced } = crossing.write
     const awaited = crossing.pace === 'awaited'
     let isTakenOver = false
     const takeOver = () => {
       isTakenOver = true
-      this.#avoided.set(relay, clock.monotonic() + avoidMs)
+      this.#avoid(relay)
       // Only receivers take over, so the attempts come to an end.
       this.#cross(
         crossing,
@@ -167,12 +167,19 @@ export class Relays {
         if (own !== undefined) report(crossing, own, outcome)
         return isTakenOver ? undefined : takeOver()
       }
+      const isStored = (i: number) => (outcome.stored & (1 << i)) !== 0
+      // A relay that is cut off from its region would make every object cross once for each receiver.
+      if (!receivers.some(({ node }, i) => node !== relay && isStored(i))) this.#avoid(relay)
       receivers.forEach((receiver, i) => {
-        if ((outcome.stored & (1 << i)) !== 0) report(crossing, receiver, acknowledged)
+        if (isStored(i)) report(crossing, receiver, acknowledged)
         // A direct request brings the receiver's reason, or shows that only the relay could not reach it.
         else if (receiver.node === relay || !isTakenOver) this.#sendDirectly(crossing, receiver)
       })
     })
+  }
+
+  #avoid(relay: string): void {
+    this.#avoided.set(relay, this.#options.clock.monotonic() + avoidMs)
   }
 
   #sendDirectly(crossing: Crossing, receiver: Receiver): void {
@@ -209,7 +216,7 @@ export class Relays {
 
   /**
    * The nth node of a region prefers the nth node of every other region, even if that is no receiver. So its objects
-   * share one link to each region, which makes the batches large, and all nodes relay equally much.
+   * share one link to each region, which makes the batches large. In regions of equal size, all nodes relay equally much.
    */
   #preferredIn(region: string): readonly string[] {
     const { cluster, selfId } = this.#options

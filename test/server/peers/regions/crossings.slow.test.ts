@@ -98,6 +98,16 @@ describe('a write', () => {
     assert.deepEqual(cluster.holdersOf('k'), [...eu, ...us])
   })
 
+  it('avoids a relay that is cut off from its region', async () => {
+    const cluster = await twoRegions(['hints.enabled=false'], 4)
+    for (const id of ['n5', 'n6', 'n7']) cluster.sim.network.cut('n4', id)
+    await cluster.sim.time.advance(4000)
+    await cluster.sim.settle(cluster.write('n1', 'k', { w: 'all' }))
+    await writeAll(cluster, { w: 'all' })
+    const relayed = cluster.node('n5').peers.traffic.with('n6').byCause.get('relay')?.requests ?? 0
+    assert.ok(relayed > names.length / 2, `n5 has passed on ${relayed} writes`)
+  })
+
   it('takes the hint for a fallback along', async () => {
     const cluster = await twoRegions([], 4)
     await cluster.kill('n6')
