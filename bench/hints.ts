@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { sum } from '../core/sum.ts'
 import { type Cluster, type Watcher, withCluster } from './cluster/cluster.ts'
 import { proveEqual, sampleKeys, waitForEqualTrees } from './cluster/compare-replicas.ts'
 import type { NodeProcess } from './cluster/node-process.ts'
@@ -10,7 +11,7 @@ import {
   underLoad
 } from './foreground.ts'
 import type { GeneratorPool } from './generator/pool.ts'
-import { addErrors, sum } from './generator/statistics.ts'
+import { addErrors } from './generator/statistics.ts'
 import { type HintsReport, summarizeHints } from './hints-report.ts'
 
 export interface HintsOptions extends ForegroundOptions {

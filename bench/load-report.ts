@@ -1,12 +1,7 @@
+import { sum } from '../core/sum.ts'
 import { row, type Spread, spread } from './figures.ts'
 import type { LoadResult } from './generator/run-load.ts'
-import {
-  addErrors,
-  describeErrors,
-  mergeLatencies,
-  quantileMs,
-  sum
-} from './generator/statistics.ts'
+import { addErrors, describeErrors, mergeLatencies, quantileMs } from './generator/statistics.ts'
 
 export type RunReport = ReturnType<typeof summarizeRun>
 export type WorkloadReport = ReturnType<typeof summarizeWorkload>

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ChangeRequest } from '../client/index.ts'
+import { sum } from '../core/sum.ts'
 import { type AddNode, type Cluster, type Watcher, withCluster } from './cluster/cluster.ts'
 import { proveEqual, readTrees, waitForEqualTrees } from './cluster/compare-replicas.ts'
 import type { NodeProcess } from './cluster/node-process.ts'
@@ -11,7 +12,7 @@ import {
   underLoad
 } from './foreground.ts'
 import { GeneratorPool } from './generator/pool.ts'
-import { addErrors, sum } from './generator/statistics.ts'
+import { addErrors } from './generator/statistics.ts'
 import { type MeasuredChange, type MembersReport, summarizeMembers } from './members-report.ts'
 
 export interface MembersOptions extends ForegroundOptions {

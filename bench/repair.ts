@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { sum } from '../core/sum.ts'
 import { type Cluster, type Watcher, withCluster } from './cluster/cluster.ts'
 import { proveEqual, readTrees, sampleKeys, waitForEqualTrees } from './cluster/compare-replicas.ts'
 import { readCpuMicros } from './cluster/process-cpu.ts'
@@ -12,7 +13,6 @@ import {
 } from './foreground.ts'
 import type { GeneratorPool } from './generator/pool.ts'
 import type { LoadPlan } from './generator/run-load.ts'
-import { sum } from './generator/statistics.ts'
 import {
   type RepairReport,
   type RepairRunReport,

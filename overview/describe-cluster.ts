@@ -1,4 +1,5 @@
 import type { Finding, Overview, PartitionMap } from '../api/overview.ts'
+import { sum } from '../core/sum.ts'
 import { historyOf, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
@@ -109,7 +110,8 @@ function describeNode(
   const neverEqual =
     answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
   const oldest = verifiedAt.reduce((oldest, at) => Math.min(oldest, at), Infinity)
-  const hintsSum = (field: 'count' | 'bytes') => sum(figures?.hints.map((hints) => hints[field]))
+  const hintsSum = (field: 'count' | 'bytes') =>
+    sum(figures?.hints.map((hints) => hints[field]) ?? [])
   return {
     ...{ id, http, peer, zone, region, membership, waiting },
     state: facts?.state ?? (liveness.isUp(id) ? 'silent' : 'down'),
@@ -118,7 +120,7 @@ function describeNode(
     epoch: facts?.epoch ?? null,
     uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,
     partitionsHeld: verifiedAt.length,
-    keys: figures ? sum(answer?.keys.counts) : null,
+    keys: figures ? sum(answer?.keys.counts ?? []) : null,
     dataBytes: figures?.dataBytes || null,
     diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
     diskBytes: figures?.diskBytes || null,
@@ -144,8 +146,4 @@ function describeNode(
 
 function secondsBetween(fromMs: number, toMs: number): number {
   return Math.max(0, Math.floor((toMs - fromMs) / 1000))
-}
-
-function sum(numbers: readonly number[] = []): number {
-  return numbers.reduce((total, each) => total + each, 0)
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, TreeStatus } from '../../client/index.ts'
+import { sum } from '../../core/sum.ts'
 import { keyName } from '../generator/keys.ts'
-import { sum } from '../generator/statistics.ts'
 
 const sampledKeysMax = 300
 const findingsMax = 10

@@ -1,8 +1,9 @@
 import { once } from 'node:events'
 import { Worker } from 'node:worker_threads'
+import { sum } from '../../core/sum.ts'
 import { programBeside } from '../../server/process/program-beside.ts'
 import { LoadControl, type LoadPlan, type LoadResult } from './run-load.ts'
-import { addErrors, describeErrors, mergeLatencies, sum } from './statistics.ts'
+import { addErrors, describeErrors, mergeLatencies } from './statistics.ts'
 
 /** Runs load on worker threads, so that work on the main thread does not show up as latency. */
 export class GeneratorPool {

@@ -6,10 +6,6 @@ export type Latencies = RecordableHistogram
 /** Failed operations, counted by HTTP status or by another cause. */
 export type ErrorCounts = Record<string, number>
 
-export function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0)
-}
-
 export function mergeLatencies(parts: readonly Latencies[]): Latencies {
   const merged = createHistogram()
   for (const part of parts) merged.add(part)

@@ -1,5 +1,5 @@
+import { sum } from '../../core/sum.ts'
 import { readCpuMicros } from '../cluster/process-cpu.ts'
-import { sum } from '../generator/statistics.ts'
 import type { RegionalCluster } from './regional-cluster.ts'
 
 /** What all nodes together have used in a span of time. */

@@ -1,6 +1,7 @@
 // Converts between lists and the columns of anti_entropy.proto. The decoders throw DecodeError.
 
 import { asBuffer } from '../../core/bytes.ts'
+import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax, tokenOf } from '../../ring/token.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
@@ -14,10 +15,6 @@ import {
 } from '../../storage/versions/version-vector.ts'
 import { check } from './messages.ts'
 import type { ShippedRow } from './session-replica.ts'
-
-export function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, number) => total + number, 0)
-}
 
 /** Cuts a column into consecutive groups of the given lengths. */
 export function split<T>(column: readonly T[], lengths: readonly number[]): T[][] {

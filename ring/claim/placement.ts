@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
+import { sumOf } from '../../core/sum.ts'
 import { seedOf, tieBreaker } from './claimant.ts'
-import { type Share, sum, type ZoneRule } from './shares.ts'
+import type { Share, ZoneRule } from './shares.ts'
 
 interface Holder extends Share {
   readonly seed: number
@@ -77,7 +78,7 @@ const surplusOf = ({ held, quota }: Holder) => held.size - quota
 const costTo = ({ path }: Holder) => path?.cost ?? Number.POSITIVE_INFINITY
 const hasSurplus = (holder: Holder) => surplusOf(holder) > 0
 const costOf = ({ before }: Partition, holder: Holder) => (before.includes(holder) ? 0 : 1)
-const movesOf = (partition: Partition) => sum(partition.replicas, (one) => costOf(partition, one))
+const movesOf = (partition: Partition) => sumOf(partition.replicas, (one) => costOf(partition, one))
 const without = ({ replicas }: Partition, holder: Holder) =>
   replicas.filter((one) => one !== holder)
 
@@ -90,7 +91,7 @@ function assign(partition: Partition, replicas: readonly Holder[]): void {
 /** Rounds up for the members that hold that many already, then for the joiners. Paths may revise this. */
 function setQuotas(holders: readonly Holder[], copies: number): void {
   const rank = ({ held, share }: Holder) => (held.size > share ? 0 : held.size === 0 ? 1 : 2)
-  let spare = copies - sum(holders, ({ share }) => Math.floor(share))
+  let spare = copies - sumOf(holders, ({ share }) => Math.floor(share))
   for (const holder of holders.toSorted((a, b) => rank(a) - rank(b))) {
     holder.quota = spare > 0 ? Math.ceil(holder.share) : Math.floor(holder.share)
     spare -= holder.quota - Math.floor(holder.share)

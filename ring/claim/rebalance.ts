@@ -1,7 +1,8 @@
+import { sumOf } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { place } from './placement.ts'
-import { type Share, sum, ZoneRule } from './shares.ts'
+import { type Share, ZoneRule } from './shares.ts'
 
 type Table = readonly (readonly string[])[]
 
@@ -34,7 +35,7 @@ export function rebalance(
     if (kept !== null) return kept
     const old = local.filter(({ id }) => formerOf(id) !== undefined)
     const loads = new Map(old.map(({ id }) => [id, copies.get(id)?.length ?? 0]))
-    const isFull = sum([...loads.values()], (load) => load) === rule.copies * previous.length
+    const isFull = sumOf([...loads.values()], (load) => load) === rule.copies * previous.length
     const isJoin = isFull && old.length < local.length && old.every(isAsBefore)
     return place(renamed, rule, rule.shares(previous.length, isJoin ? loads : undefined))
   })

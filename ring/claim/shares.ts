@@ -1,3 +1,4 @@
+import { sumOf } from '../../core/sum.ts'
 import type { Claimant } from './claimant.ts'
 
 /** A member and the number of copies it should hold. */
@@ -22,7 +23,7 @@ export class ZoneRule {
   constructor(members: readonly Claimant[], n: number) {
     this.copies = Math.min(n, members.length)
     this.#zones = [...Map.groupBy(members, ({ zone }) => zone).values()]
-    const heldAt = (level: number) => sum(this.#zones, ({ length }) => Math.min(length, level))
+    const heldAt = (level: number) => sumOf(this.#zones, ({ length }) => Math.min(length, level))
     let base = 0
     while (heldAt(base + 1) < this.copies) base++
     this.#base = base
@@ -50,24 +51,20 @@ export class ZoneRule {
     const ofMember = ({ id, weight }: Claimant, rate: number) =>
       Math.min(limits.get(id) ?? partitions, rate * weight)
     const ofMembers = (zone: readonly Claimant[], rate: number) =>
-      sum(zone, (member) => ofMember(member, rate))
+      sumOf(zone, (member) => ofMember(member, rate))
     const ofZone = (zone: readonly Claimant[], rate: number) => {
       const least = Math.min(zone.length, this.#base) * partitions
       return Math.max(least, Math.min(ofMembers(zone, rate), (this.#base + 1) * partitions))
     }
-    const ofAll = (rate: number) => sum(this.#zones, (zone) => ofZone(zone, rate))
+    const ofAll = (rate: number) => sumOf(this.#zones, (zone) => ofZone(zone, rate))
     const commonRate = solve(ofAll, this.copies * partitions, partitions)
     const shares = this.#zones.flatMap((members, zone) => {
       const rate = solve((at) => ofMembers(members, at), ofZone(members, commonRate), partitions)
       return members.map((member) => ({ id: member.id, zone, share: snap(ofMember(member, rate)) }))
     })
-    const isShort = snap(sum(shares, ({ share }) => share)) < this.copies * partitions
+    const isShort = snap(sumOf(shares, ({ share }) => share)) < this.copies * partitions
     return isShort && limits.size > 0 ? this.shares(partitions) : shares
   }
-}
-
-export function sum<Item>(items: readonly Item[], amountOf: (item: Item) => number): number {
-  return items.reduce((total, item) => total + amountOf(item), 0)
 }
 
 function countIn(replicas: readonly Share[], zone: number): number {

@@ -1,4 +1,5 @@
 import fc from 'fast-check'
+import { sum } from '../../core/sum.ts'
 import {
   decodeDotLists,
   decodeRanges,
@@ -6,8 +7,7 @@ import {
   encodeDotLists,
   encodeRanges,
   encodeRows,
-  rowBytes,
-  sum
+  rowBytes
 } from '../../repair/anti-entropy/columns.ts'
 import {
   decodeRequest,

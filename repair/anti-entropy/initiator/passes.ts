@@ -1,4 +1,4 @@
-import { sum } from '../columns.ts'
+import { sum } from '../../../core/sum.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import { closePartitions } from './close-partitions.ts'
 import { LeafRepair } from './leaf-repair.ts'

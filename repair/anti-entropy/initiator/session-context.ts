@@ -1,10 +1,11 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Clock } from '../../../core/ports.ts'
+import { sum } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
-import { encodeRows, rowBytes, sum } from '../columns.ts'
+import { encodeRows, rowBytes } from '../columns.ts'
 import {
   check,
   dataBytesOf,

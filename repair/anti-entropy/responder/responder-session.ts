@@ -1,5 +1,6 @@
 import { asBuffer, equalBytes, noBytes, toHex } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
+import { sum } from '../../../core/sum.ts'
 import {
   type CloseRequest,
   type OpenRequest,
@@ -19,8 +20,7 @@ import {
   encodeDotLists,
   encodeRanges,
   encodeRows,
-  rowBytes,
-  sum
+  rowBytes
 } from '../columns.ts'
 import {
   check,

@@ -1,12 +1,12 @@
 // Renders anti-entropy messages for transcripts. A tree node is written as partition/index, and a dot as node:counter.
 
+import { sum } from '../../../core/sum.ts'
 import { RootStatusSchema } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeDeltas,
   decodeRanges,
   decodeRows,
-  split,
-  sum
+  split
 } from '../../../repair/anti-entropy/columns.ts'
 import type { Request, Response } from '../../../repair/anti-entropy/messages.ts'
 import { decodeHeaders, type VersionHeader } from '../../../repair/anti-entropy/row-headers.ts'
