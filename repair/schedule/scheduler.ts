@@ -52,6 +52,11 @@ export const waitingForSession = 'waiting for another session to end'
 
 const jitterFraction = 0.1
 const promptMsMax = 1000
+/**
+ * After a cut, the links to a region return one by one, and only then report their hints. A session that started earlier
+ * would ship the hinted rows a second time.
+ */
+const farHoldMsMax = 3000
 const hintStallMsMax = 10_000
 const hintWaitIntervalsMax = 15
 const retry = { minMs: 1000, maxMs: 60_000 }
@@ -125,6 +130,8 @@ class PeerSchedule {
   /** The peer came up and no whole round has finished since. */
   #hasReturned = false
   #roundDueMs: number
+  /** No session starts before this time. */
+  #heldUntilMs = Number.NEGATIVE_INFINITY
   /** Apart from `#roundDueMs`, because a round that is running may have missed the rows. */
   #expeditedMs = Number.POSITIVE_INFINITY
   /** Null if no partition has priority. */
@@ -150,6 +157,8 @@ class PeerSchedule {
     if (peer.up && !this.wasUp) {
       this.#hasReturned = true
       this.#backoff = null
+      if (peer.isFar)
+        this.#heldUntilMs = nowMs + Math.min(farHoldMsMax, this.#options.intervalMs / 10)
       this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + this.#promptMs() + this.#deferMs)
     }
     this.wasUp = peer.up
@@ -188,7 +197,7 @@ class PeerSchedule {
   }
 
   get readyMs(): number {
-    const allowedMs = this.#backoff?.untilMs ?? Number.NEGATIVE_INFINITY
+    const allowedMs = Math.max(this.#heldUntilMs, this.#backoff?.untilMs ?? this.#heldUntilMs)
     if (this.#leftovers.size > 0) return allowedMs
     return Math.max(allowedMs, Math.min(this.#dueMs, this.#priorityDueMs ?? this.#dueMs))
   }

@@ -68,6 +68,15 @@ describe('the scheduler', () => {
     }
   })
 
+  it('lets a region that returns report its hints before an overdue round starts', () => {
+    const scheduler = schedulerOf()
+    scheduler.next(facts(0, [peer('n2', { isFar: true, up: false })]))
+    const returnedMs = 3 * intervalMs
+    const start = startOf(scheduler, [peer('n2', { isFar: true })], returnedMs)
+    const waitedMs = (start?.atMs ?? 0) - returnedMs
+    assert.ok(waitedMs > 2000 && waitedMs < 5000, `${waitedMs} ms`)
+  })
+
   it('compares soon with a peer that restarted unnoticed', () => {
     const scheduler = schedulerOf()
     const first = startOf(scheduler, [peer('n2')], 0)
