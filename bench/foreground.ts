@@ -39,7 +39,7 @@ export async function prepareForeground(
   return { ...plan, keys: { kind: 'random', count, seed }, opsPerSecond: options.loadRate }
 }
 
-/** Runs the load for as long as `script` runs. Returns the script's result, its phases in order, and the load's errors. */
+/** Runs the load for as long as `script` runs. Returns the script's result, its phases in order, and the load's errors and retries. */
 export async function underLoad<T>(
   generator: GeneratorPool,
   plan: LoadPlan,
@@ -51,7 +51,7 @@ export async function underLoad<T>(
     names.set(control.mark(), name)
     return work().finally(() => control.mark())
   }
-  const [{ sections, errors }, result] = await Promise.all([
+  const [{ sections, errors, retries }, result] = await Promise.all([
     generator.run(plan, control),
     script(phase).finally(() => control.finish())
   ])
@@ -59,7 +59,7 @@ export async function underLoad<T>(
     name,
     latency: sections[index] ?? mergeLatencies([])
   }))
-  return { result, phases, errors }
+  return { result, phases, errors, retries }
 }
 
 /** Returns the figures of all phases with this name together. */

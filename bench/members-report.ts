@@ -16,6 +16,7 @@ interface MeasuredMembers {
   readonly changes: readonly MeasuredChange[]
   readonly writes: readonly Phase[]
   readonly reads: readonly Phase[]
+  readonly retries: number
   readonly errors: ErrorCounts
   readonly proof: Proof
 }
@@ -23,7 +24,7 @@ interface MeasuredMembers {
 export type MembersReport = ReturnType<typeof summarizeMembers>
 
 /** Adds to each change the foreground latencies before and during it. They are null for a change without load. */
-export function summarizeMembers({ changes, writes, reads, errors, proof }: MeasuredMembers) {
+export function summarizeMembers({ changes, writes, reads, ...outcome }: MeasuredMembers) {
   const latencies = (phases: readonly Phase[], name: string) => {
     const [before, during] = [
       summarizePhase(phases, `before ${name}`),
@@ -37,10 +38,10 @@ export function summarizeMembers({ changes, writes, reads, errors, proof }: Meas
     writes: latencies(writes, change.name),
     reads: latencies(reads, change.name)
   }))
-  return { changes: summaries, errors, proof }
+  return { changes: summaries, ...outcome }
 }
 
-export function formatMembersReport({ changes, errors, proof }: MembersReport): string {
+export function formatMembersReport({ changes, retries, errors, proof }: MembersReport): string {
   const lines = changes.flatMap((change) => [
     `${change.name}\n`,
     row('  rows planned, moved', [change.rowsPlanned, change.rowsMoved]),
@@ -56,5 +57,6 @@ export function formatMembersReport({ changes, errors, proof }: MembersReport): 
   const verdict = proof.equal
     ? 'Proof: all replicas hold equal bytes, and former replicas hold nothing.'
     : `THE REPLICAS DIFFER:\n  ${proof.findings.join('\n  ')}`
-  return `${lines.join('')}${row('errors', [describeErrors(errors)])}\n${verdict}\n`
+  lines.push(row('retries on a second node', [retries]), row('errors', [describeErrors(errors)]))
+  return `${lines.join('')}\n${verdict}\n`
 }

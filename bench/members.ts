@@ -46,7 +46,11 @@ export function runMembersBenchmark(
     const run = { ...watcher, options, cluster, addNode }
     const urls = cluster.slice(0, 2).map(({ url }) => url)
     await waitForMembers(cluster, signal)
-    const writes = await prepareForeground(generator, { ...options, urls }, signal)
+    // A write that was forwarded to the node that gets killed has an unknown outcome, and answers 504.
+    const writes = {
+      ...(await prepareForeground(generator, { ...options, urls }, signal)),
+      triesNextNode: true
+    }
     progress(`writing ${keys} keys`)
     await generator.fill({ urls, bucket, operation: 'put', connections, valueBytes }, keys)
     const rows = sum((await readTrees(cluster, signal)).map((tree) => tree.keys))
@@ -72,7 +76,15 @@ export function runMembersBenchmark(
     const proof = await proveEqual(members, bucket, [], signal)
     await checkCopies([...members, departed], rows, signal)
     const errors = addErrors([written, read])
-    return summarizeMembers({ changes, writes: written.phases, reads: read.phases, errors, proof })
+    const retries = written.retries + read.retries
+    return summarizeMembers({
+      changes,
+      writes: written.phases,
+      reads: read.phases,
+      retries,
+      errors,
+      proof
+    })
   })
 }
 

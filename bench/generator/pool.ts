@@ -33,6 +33,7 @@ export class GeneratorPool {
       sections,
       errors: addErrors(results),
       reconnects: sum(results.map((result) => result.reconnects)),
+      retries: sum(results.map((result) => result.retries)),
       elapsedMs: Math.max(...results.map((result) => result.elapsedMs))
     }
   }

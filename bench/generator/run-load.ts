@@ -38,14 +38,18 @@ export interface LoadPlan {
   readonly opsPerSecond?: number | undefined
   /** Leaves the connections open for the thread's next run, which then pays for no handshakes. */
   readonly keepsConnections?: boolean
+  /** Repeats an operation once through the next node after a 503 or 504, as the client does. */
+  readonly triesNextNode?: boolean
 }
 
-/** Every operation is counted in `sections` or in `errors`. No operation is retried. */
+/** Every operation is counted in `sections` or in `errors`. */
 export interface LoadResult {
   /** Latencies of successful operations, by the section in which they ended. Empty sections are holes. */
   sections: Latencies[]
   errors: ErrorCounts
   reconnects: number
+  /** Operations that were repeated because of `triesNextNode`. */
+  retries: number
   /** The time from the first request to the last response. */
   elapsedMs: number
 }
@@ -84,7 +88,8 @@ export class LoadControl {
 interface Client {
   /** Its key in `kept`. */
   readonly name: string
-  readonly connect: () => Connection
+  /** Connects to the client's node, or with `offset` to a later one. */
+  readonly connect: (offset?: number) => Connection
   readonly nextKey: KeySource
   readonly requests: RequestWriter
   connection: Connection
@@ -97,7 +102,8 @@ const kept = new Map<string, Connection>()
 export async function runLoad(plan: LoadPlan, control = new LoadControl()): Promise<LoadResult> {
   const { urls, keys, firstConnection: first = 0, connections: count, timeoutMs = 10_000 } = plan
   const clients = createKeySources(keys, { first, count }).map((nextKey, index): Client => {
-    const url = new URL(urls[(first + index) % urls.length] ?? '')
+    const urlAt = (offset: number) => new URL(urls[(first + index + offset) % urls.length] ?? '')
+    const url = urlAt(0)
     const seed = seedOf(keys.kind === 'random' ? keys.seed : 0, first + index)
     const requests = new RequestWriter(
       url.host,
@@ -106,7 +112,7 @@ export async function runLoad(plan: LoadPlan, control = new LoadControl()): Prom
       seed,
       plan.access?.token
     )
-    const connect = () => new Connection(url, timeoutMs, plan.access?.tls)
+    const connect = (offset = 0) => new Connection(urlAt(offset), timeoutMs, plan.access?.tls)
     const name = `${url} ${first + index}`
     const connection = kept.get(name) ?? connect()
     kept.delete(name)
@@ -119,7 +125,13 @@ export async function runLoad(plan: LoadPlan, control = new LoadControl()): Prom
 }
 
 class LoadRun {
-  readonly result: LoadResult = { sections: [], errors: {}, reconnects: 0, elapsedMs: 0 }
+  readonly result: LoadResult = {
+    sections: [],
+    errors: {},
+    reconnects: 0,
+    retries: 0,
+    elapsedMs: 0
+  }
   readonly #startedAt = performance.now()
   readonly #plan: LoadPlan
   readonly #control: LoadControl
@@ -140,7 +152,7 @@ class LoadRun {
       if (key < 0) break
       const startedAt = dueAt ?? performance.now()
       try {
-        await this.#operate(client, key)
+        await (this.#plan.triesNextNode ? this.#tryTwice(client, key) : this.#operate(client, key))
         this.#record(performance.now() - startedAt)
       } catch (error) {
         this.#countError(messageOf(error))
@@ -149,6 +161,18 @@ class LoadRun {
     }
     if (this.#plan.keepsConnections) kept.set(client.name, client.connection)
     else client.connection.close()
+  }
+
+  async #tryTwice(client: Client, key: number): Promise<void> {
+    try {
+      return await this.#operate(client, key)
+    } catch (error) {
+      if (!['503', '504'].includes(messageOf(error))) throw error
+    }
+    this.result.retries++
+    const connection = client.connect(1)
+    await connection.ready
+    await this.#operate({ ...client, connection }, key).finally(() => connection.close())
   }
 
   async #operate({ connection, requests }: Client, key: number): Promise<void> {

@@ -13,6 +13,7 @@ function resultOf(latenciesMs: readonly number[], errors: [string, number][] = [
     sections: [latency],
     errors: Object.fromEntries(errors),
     reconnects: 0,
+    retries: 0,
     elapsedMs: 2000
   }
 }

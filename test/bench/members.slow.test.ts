@@ -10,7 +10,7 @@ import { runBench } from './run-bench.ts'
 process.env['ANNEAL_CLUSTER__PARTITIONS'] = '16'
 process.env['ANNEAL_HTTP__DEFAULT_TIMEOUT_MS'] = '30000'
 
-test('nodes join, leave and are replaced under load, and no request fails', async () => {
+test('nodes join, leave and are replaced under load, and no request fails on two nodes', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))
   try {
     const size = '--keys 2000 --value-bytes 50 --connections 4'.split(' ')
@@ -18,7 +18,7 @@ test('nodes join, leave and are replaced under load, and no request fails', asyn
     const data = ['--data', directory, '--durability', 'os', '--json']
     const { stdout, stderr, code } = await runBench('members', ...size, ...load, ...data)
     assert.equal(code, 0, stderr)
-    const { changes, errors, proof }: MembersReport = JSON.parse(stdout)
+    const { changes, retries, errors, proof }: MembersReport = JSON.parse(stdout)
     assert.deepEqual(
       changes.map(({ name, writes, reads }) => [name, writes !== null, reads !== null]),
       [
@@ -33,6 +33,7 @@ test('nodes join, leave and are replaced under load, and no request fails', asyn
       assert.ok(ratio > 0.9 && ratio <= 1.05, `${name}: moved ${rowsMoved} of ${rowsPlanned} rows`)
     }
     assert.deepEqual([errors, proof.findings], [{}, []])
+    assert.ok(retries <= 4, `${retries} retries: only the writes in flight at the kill may fail`)
     assert.deepEqual(await readdir(directory), [])
   } finally {
     await rm(directory, { recursive: true })

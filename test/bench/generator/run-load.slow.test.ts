@@ -111,6 +111,28 @@ test('statuses from 400 count as errors and record no latency', () =>
     assert.equal(stub.pathsBySocket.size, connections)
   }))
 
+test('with triesNextNode, a 504 is repeated once on the next node, and a 409 is not', () =>
+  withStub((one) =>
+    withStub(async (other) => {
+      const statuses = new Map([
+        ['1', 504],
+        ['2', 409],
+        ['3', 504]
+      ])
+      one.intercept = ({ url = '' }, response) => {
+        const status = statuses.get(url.slice(-1))
+        if (status !== undefined) response.writeHead(status, { 'content-length': 0 }).end()
+        return response.headersSent
+      }
+      other.intercept = (request, ...rest) =>
+        request.url?.endsWith('3') === true && one.intercept(request, ...rest)
+      const plan = { urls: [one.url, other.url], connections: 1, triesNextNode: true }
+      const result = await runLoad(planOf(0, plan))
+      assert.deepEqual([result.retries, result.errors], [100, { 409: 50, 504: 50 }])
+      assert.deepEqual([succeeded(result), other.values.size], [400, 50])
+    })
+  ))
+
 test('siblings are an answer; a missing key or a value of another length is an error', () =>
   withStub(async (stub) => {
     await runLoad(planOf(stub.port, { keys: { kind: 'each', from: 0, to: 499 } }))
