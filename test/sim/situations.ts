@@ -196,6 +196,33 @@ export const busySessions: Situation = ({ faults, healing }) => ({
   healing: { ...healing, intervalMs: 2000, hints: false, readRepair: 'off', concurrency: 4 }
 })
 
+/** Replicas miss many writes, and only a slow anti-entropy brings them later. */
+export const laggingReplicas: Situation = (drawn) => {
+  const life = { ...drawn, ...busySessions(drawn) }
+  return {
+    ...life,
+    durationMs: 60_000,
+    mode: 'siblings',
+    modeChangesPerMinute: 0,
+    faults: { ...life.faults, cut: 10 },
+    healing: { ...life.healing, intervalMs: 30_000 }
+  }
+}
+
+/** Like `laggingReplicas`, with last-write-wins and clocks that differ by up to two minutes. */
+export const skewedClocks: Situation = (drawn) => ({
+  ...laggingReplicas(drawn),
+  mode: 'lww',
+  clockOffsetMaxMs: 60_000
+})
+
+/** Batches fail often, and nodes crash soon afterwards. */
+export const failingDisks: Situation = (drawn) => ({
+  ...laggingReplicas(drawn),
+  durability: 'fsync',
+  faults: { ...drawn.faults, diskError: 12, crash: 6, lossy: 0 }
+})
+
 /** Frequent upgrades and rollbacks. */
 export const mixedReleases: Situation = ({ faults }) => ({
   changesPerMinute: 0,
@@ -244,7 +271,7 @@ export const relayedWrites: Situation = () => ({
 })
 
 /** Simulates keys written by so many incarnations that every context is truncated. */
-export const oldKeys: Situation = () => ({ contextEntriesMax: 0 })
+export const oldKeys: Situation = (drawn) => ({ ...laggingReplicas(drawn), contextEntriesMax: 0 })
 
 /** Nodes go through thousands of incarnations that write, so that reports are archived all the time. */
 export const crashLoops: Situation = ({ faults, healing }) => ({
@@ -322,6 +349,9 @@ export const situations: Readonly<Record<string, Situation>> = {
   oldDisks,
   salvagedDisks,
   busySessions,
+  laggingReplicas,
+  skewedClocks,
+  failingDisks,
   mixedReleases,
   bucketsThatChange,
   regionsThatFail,

@@ -4,6 +4,7 @@ import {
   hintsThatChange,
   hintsThatExpire,
   oldDisks,
+  powerCuts,
   slowHints,
   slowHintsAndLostDisks,
   slowHintsOfDeleted
@@ -33,6 +34,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'hint-deleted-before-synced',
     rule: 'A hint is deleted only after its target has synced it.',
+    situation: powerCuts,
     edits: [
       {
         file: 'server/replica/replica-service.ts',

@@ -1,8 +1,10 @@
 import {
   bucketsThatChange,
+  laggingReplicas,
+  manyHints,
   mixedReleases,
-  regionsThatFail,
-  returningReplicas
+  returningReplicas,
+  skewedClocks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
@@ -17,6 +19,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'only-the-new-version',
     rule: 'The other replicas are sent the merged object, not the new version alone.',
+    situation: laggingReplicas,
     edits: [
       {
         file: 'server/replica/local-replica.ts',
@@ -33,7 +36,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'region-of-the-coordinator',
     rule: 'A local quorum uses the region of the node that received the request.',
-    situation: regionsThatFail,
+    test: 'test/server/requests/regions.slow.test.ts',
     edits: [
       {
         file: 'server/requests/write/forwarding.ts',
@@ -318,12 +321,23 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'replicas-that-are-up',
     rule: "The ring determines a key's replicas, whether they are up or down.",
+    situation: manyHints,
     edits: [
       {
         file: 'server/requests/open-requests.ts',
         find: 'cluster.ring.replicas(context.partitionOf(key))',
         replace:
           'cluster.ring.preferenceList(context.partitionOf(key)).filter(context.isUp).slice(0, 3)'
+      },
+      {
+        file: 'server/requests/write/write-coordinator.ts',
+        find: 'ring.replicas(partition)',
+        replace: 'context.replicasOf(key)'
+      },
+      {
+        file: 'server/requests/read/read-plan.ts',
+        find: 'this.ring.replicas(partition)',
+        replace: 'context.replicasOf(key)'
       }
     ]
   },
@@ -342,6 +356,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'no-widening',
     rule: 'A read with a causal context returns a result that covers it.',
+    situation: laggingReplicas,
     edits: [
       {
         file: 'server/requests/read/read-operation.ts',
@@ -375,6 +390,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'context-without-time',
     rule: 'A context carries a timestamp, so that the next write gets a later one.',
+    situation: skewedClocks,
     edits: [
       {
         file: 'server/requests/context-token.ts',

@@ -1,4 +1,11 @@
-import { forgottenRows, oldKeys, oldRows, salvagedDisks } from '../situations.ts'
+import {
+  failingDisks,
+  forgottenRows,
+  laggingReplicas,
+  oldKeys,
+  oldRows,
+  skewedClocks
+} from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const dotGenerator = 'storage/versions/dot-generator.ts'
@@ -14,7 +21,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'salvage-keeps-proofs',
     rule: 'A salvage drops checkpoints and proofs.',
-    situation: salvagedDisks,
+    test: 'test/storage/leveldb/salvage/salvage.test.ts',
     edits: [
       {
         file: 'storage/leveldb/salvage/salvaged-rows.ts',
@@ -90,6 +97,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'incarnation-kept',
     rule: 'A node takes a new incarnation at every start.',
+    test: 'test/storage/rows/store-incarnation.test.ts',
     edits: [
       {
         file: dotGenerator,
@@ -220,17 +228,19 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'lww-by-delivery-order',
     rule: 'Last-write-wins orders by timestamp, not by delivery.',
+    situation: skewedClocks,
     edits: [
       {
         file: merge,
-        find: "if (mode === 'lww') return greatest(union)",
-        replace: "if (mode === 'lww') return greatest(b)"
+        find: 'return [greaterOf(left, right)]',
+        replace: 'return [right]'
       }
     ]
   },
   {
     name: 'hash-of-the-first',
     rule: "An object's hash covers all its versions.",
+    situation: laggingReplicas,
     edits: [
       {
         file: version,
@@ -321,6 +331,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'failed-batch-retried',
     rule: 'A failed batch is never retried and reported as durable.',
+    situation: failingDisks,
     edits: [
       {
         file: groupCommit,
