@@ -69,6 +69,35 @@ test('a long session keeps its table on both sides while it prepares proofs', ()
   }
 })
 
+describe('after a change of the members', () => {
+  /** n1 has proven both of its pairs. Only n2 may have heard of the third, and so have a watermark. */
+  function afterChange() {
+    const n1 = node('n1')
+    n1.watermarks.reports.learn(tableOf(9))
+    for (const peer of ['n2', 'n3']) n1.watermarks.noteProof(partitions, peer, tableOf(9))
+    n1.watermarks.endEpoch(() => true)
+    return n1
+  }
+
+  function isBehind({ watermarks }: ReturnType<typeof node>, upTo: number): boolean {
+    watermarks.hear(0, new Map([['incarn.1', upTo]]))
+    return watermarks.isBehind(0)
+  }
+
+  test('a replica is not behind a watermark that rests on its dropped proofs', () => {
+    const n1 = afterChange()
+    assert.deepEqual([isBehind(n1, 9), isBehind(n1, 10)], [false, true])
+  })
+
+  test('nor is a new replica that it has filled', () => {
+    const n3 = node('n3')
+    const { offers } = tell(afterChange(), n3, 'n1', 'n3')
+    const table = offers.find(({ kind }) => kind === 'table')?.name ?? ''
+    n3.facts.noteProof({ peer: 'n1', partitions, table, watermarks: offers })
+    assert.deepEqual([isBehind(n3, 9), isBehind(n3, 10)], [false, true])
+  })
+})
+
 describe('a fact in a session', () => {
   test('lets the third replica conclude, and is not sent again', () => {
     const [n1, n3] = [node('n1'), node('n3')]
