@@ -61,8 +61,8 @@ async function huntByTest(mutant: Mutant, test: string, startedMs: number): Prom
 
 /** Stops at the first failure. Temporary files go into the tree, because a stopped test does not remove them. */
 async function runTest(root: string, test: string): Promise<'passed' | 'failed' | 'unloadable'> {
-  // A nested test runner would run no tests.
-  const { NODE_TEST_CONTEXT: _, ...env } = process.env
+  // A nested test runner would run no tests, and real nodes must run the mutated sources.
+  const { NODE_TEST_CONTEXT: _, TEST_PROGRAM: __, ...env } = process.env
   const preload = ['--import', './test/house/untracked-promises.ts']
   const child = spawn(process.execPath, [...preload, '--test-reporter=tap', test], {
     cwd: root,

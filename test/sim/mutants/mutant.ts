@@ -26,6 +26,7 @@ export interface Mutant {
 
 const root = join(import.meta.dirname, '../../..')
 const copied = [
+  'bin',
   'core',
   'ring',
   'wire',
