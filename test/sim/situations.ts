@@ -216,6 +216,27 @@ export const skewedClocks: Situation = (drawn) => ({
   clockOffsetMaxMs: 60_000
 })
 
+/** Like `laggingReplicas`, but they also miss deletes, whose tombstones have no grace period. */
+export const missedDeletes: Situation = (drawn) => {
+  const life = { ...drawn, ...laggingReplicas(drawn) }
+  return { ...life, deletes: true, coldKeys: 30, healing: { ...life.healing, graceMs: 0 } }
+}
+
+/** Bits flip in rows that are rarely read or written, so that only the scrub finds them. */
+export const rottingRows: Situation = (drawn) => ({
+  ...forgottenProofs(drawn),
+  durationMs: 60_000,
+  lossyFault: 'flip'
+})
+
+/** Operators pause and resume repair while nodes restart, on disks that keep what they are given. */
+export const busyOperators: Situation = ({ faults }) => ({
+  operatorsPerMinute: 60,
+  durability: 'fsync',
+  lossyFault: 'none',
+  faults: { ...faults, restart: 10, diskFull: 0, diskError: 0, lossy: 0 }
+})
+
 /** Batches fail often, and nodes crash soon afterwards. */
 export const failingDisks: Situation = (drawn) => ({
   ...laggingReplicas(drawn),
@@ -351,6 +372,9 @@ export const situations: Readonly<Record<string, Situation>> = {
   busySessions,
   laggingReplicas,
   skewedClocks,
+  missedDeletes,
+  rottingRows,
+  busyOperators,
   failingDisks,
   mixedReleases,
   bucketsThatChange,

@@ -1,3 +1,4 @@
+import { busyOperators } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 /** Mutants of admin operations and metrics. */
@@ -5,6 +6,7 @@ export const operatorMutants: readonly Mutant[] = [
   {
     name: 'pause-forgotten',
     rule: 'Paused background repair stays paused after a restart.',
+    situation: busyOperators,
     edits: [
       {
         file: 'server/node/open-repair.ts',

@@ -1,4 +1,3 @@
-import { relayedWrites } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const relays = 'server/peers/regions/relays.ts'
@@ -11,7 +10,7 @@ export const regionMutants: readonly Mutant[] = [
   {
     name: 'relay-vouches-for-all',
     rule: 'A relay reports only the receivers that have acknowledged.',
-    situation: relayedWrites,
+    test: 'test/server/peers/regions/relays.test.ts',
     edits: [
       { file: passOn, find: 'tally.stored |= 1 << index', replace: 'tally.stored = 2 ** 31 - 1' }
     ]

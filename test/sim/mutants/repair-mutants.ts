@@ -1,13 +1,12 @@
 import {
-  busySessions,
   forgottenProofs,
   hintsThatChange,
   hintsThatExpire,
+  missedDeletes,
   oldDisks,
   powerCuts,
-  slowHints,
-  slowHintsAndLostDisks,
-  slowHintsOfDeleted
+  rottingRows,
+  slowHintsAndLostDisks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
@@ -145,6 +144,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'collected-by-age',
     rule: 'A tombstone is collected when it is proven to be everywhere, not because it is old.',
+    situation: missedDeletes,
     edits: [
       {
         file: collection,
@@ -156,7 +156,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'context-not-proven',
     rule: 'A tombstone is collected only after its causal context is proven too.',
-    situation: slowHintsOfDeleted,
+    test: 'test/repair/tombstones/watermarks.test.ts',
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
@@ -168,7 +168,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'proven-though-unequal',
     rule: 'A proof requires two equal replicas.',
-    situation: busySessions,
+    test: 'test/repair/anti-entropy/young-difference.test.ts',
     edits: [
       {
         file: 'repair/anti-entropy/initiator/partition-progress.ts',
@@ -203,7 +203,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'hot-leaf-counts-as-equal',
     rule: 'A difference too recent to repair prevents the proof of its partition.',
-    situation: busySessions,
+    test: 'test/repair/anti-entropy/young-difference.test.ts',
     edits: [
       {
         file: 'repair/anti-entropy/initiator/leaf-repair.ts',
@@ -257,7 +257,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'report-ignores-hints',
     rule: 'A report excludes dots that are still in hints.',
-    situation: slowHints,
+    test: 'test/repair/tombstones/reporter.test.ts',
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
@@ -281,6 +281,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'proofs-not-prepared',
     rule: 'A node prepares a proof before its peer can record it.',
+    test: 'test/repair/tombstones/watermarks.test.ts',
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
@@ -361,6 +362,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'scrub-finds-nothing',
     rule: 'The scrub finds corrupt rows, and repair restores them.',
+    situation: rottingRows,
     edits: [
       {
         file: 'repair/schedule/maintenance-tasks.ts',

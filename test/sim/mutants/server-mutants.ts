@@ -96,7 +96,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'forwarded-write-applied-late',
     rule: 'A forwarded write is not started after its sender has timed out.',
-    test: 'test/server/requests/write/writing.test.ts',
+    test: 'test/server/requests/write/writing.slow.test.ts',
     edits: [
       {
         file: 'server/requests/write/forwarding.ts',
@@ -203,7 +203,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'write-started-after-pause',
     rule: 'After a process pause, a node starts no write that may have timed out.',
-    test: 'test/server/requests/write/writing.test.ts',
+    test: 'test/server/requests/write/writing.slow.test.ts',
     edits: [
       {
         file: 'server/peers/pause-detector.ts',

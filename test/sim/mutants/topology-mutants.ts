@@ -1,4 +1,3 @@
-import { manyChanges } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const jointQuorums = 'test/server/topology/joint-quorums.slow.test.ts'
@@ -346,7 +345,7 @@ export const topologyMutants: readonly Mutant[] = [
   {
     name: 'floor-lost-in-change',
     rule: 'A replica keeps its floor when its proofs are dropped.',
-    situation: manyChanges,
+    test: 'test/repair/tombstones/watermark-facts.test.ts',
     edits: [
       {
         file: 'repair/tombstones/watermarks.ts',
@@ -358,7 +357,7 @@ export const topologyMutants: readonly Mutant[] = [
   {
     name: 'newcomer-without-floor',
     rule: 'A new replica adopts the floor of the replica that fills it.',
-    situation: manyChanges,
+    test: 'test/repair/tombstones/watermark-facts.test.ts',
     edits: [
       {
         file: 'repair/tombstones/watermark-facts.ts',
