@@ -1,4 +1,4 @@
-import { sumOf } from '../../core/sum.ts'
+import { sum } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { place } from './placement.ts'
@@ -35,7 +35,7 @@ export function rebalance(
     if (kept !== null) return kept
     const old = local.filter(({ id }) => formerOf(id) !== undefined)
     const loads = new Map(old.map(({ id }) => [id, copies.get(id)?.length ?? 0]))
-    const isFull = sumOf([...loads.values()], (load) => load) === rule.copies * previous.length
+    const isFull = sum([...loads.values()]) === rule.copies * previous.length
     const isJoin = isFull && old.length < local.length && old.every(isAsBefore)
     return place(renamed, rule, rule.shares(previous.length, isJoin ? loads : undefined))
   })
