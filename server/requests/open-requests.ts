@@ -1,5 +1,4 @@
 import { contextEntriesMax } from '../../core/limits.ts'
-import { replicaCount } from '../../ring/replication.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { knowsHeads } from './context-token.ts'
@@ -8,7 +7,7 @@ import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
 import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
 import { KeyScan } from './list/key-scan.ts'
-import { resolveQuorum } from './quorum.ts'
+import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
@@ -41,12 +40,8 @@ export function openRequests(parts: RequestParts) {
     countBuckets: (partitions: readonly number[]) => countBuckets(context, partitions),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
     defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
-      const [{ ring }, spec] = [cluster, config.replication[name]]
-      const replicas = ring.replicas(partition)
-      // A request would be refused: a change has left fewer replicas than the setting asks for.
-      if (typeof spec === 'number' && spec > replicaCount(ring.replication))
-        return [{ replicas, needed: spec }]
-      return resolveQuorum(context, name, spec, partition, replicas, region)
+      const replicas = cluster.ring.replicas(partition)
+      return quorumOf(context, config.replication[name], partition, replicas, region)
     },
     hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
     shortage: () => memberShortage(context)

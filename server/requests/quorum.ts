@@ -43,8 +43,19 @@ export function resolveQuorum(
   replicas: readonly string[],
   localRegion = context.region
 ): Quorum {
+  checkQuorum(parameter, spec, context.cluster.ring.replication)
+  return quorumOf(context, spec, partition, replicas, localRegion)
+}
+
+/** Like `resolveQuorum`, but a number above N gives a quorum that cannot be met. A change of the members can lower N. */
+export function quorumOf(
+  context: CoordinatorContext,
+  spec: QuorumSpec,
+  partition: number,
+  replicas: readonly string[],
+  localRegion = context.region
+): Quorum {
   const { inForce, replication } = context.cluster.ring
-  checkQuorum(parameter, spec, replication)
   if (inForce.length === 1) return groupsOf(context, replication, spec, replicas, localRegion)
   return inForce.flatMap((layout, i) => {
     const listed = layout.replicas[partition] ?? []

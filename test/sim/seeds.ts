@@ -293,6 +293,12 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: { durationMs: 60_000 },
     hasChanges: true,
     found: 'the checker took a forwarded write for abandoned when its first node stopped'
+  },
+  {
+    seed: 1000106,
+    override: {},
+    hasChanges: true,
+    found: 'a write with w=2 was confirmed by one replica, because a change lowered N meanwhile'
   }
 ]
 

@@ -2,7 +2,6 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
-import { replicaCount } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
@@ -19,9 +18,9 @@ import { reasonOf } from '../peer-outcome.ts'
 import {
   isMetBy,
   type Quorum,
+  quorumOf,
   type ReplicaCounts,
   type ReplicaFilter,
-  resolveQuorum,
   shortfall
 } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
@@ -234,12 +233,7 @@ export class WriteOperation {
     this.#ring = cluster.ring
     const partition = partitionOf(key)
     const replicas = this.#ring.replicas(partition)
-    // The number of replicas may have fallen since the request was checked.
-    const w =
-      typeof options.w === 'number'
-        ? Math.min(options.w, replicaCount(this.#ring.replication))
-        : options.w
-    const quorum = resolveQuorum(this.#context, 'w', w, partition, replicas, options.localRegion)
+    const quorum = quorumOf(this.#context, options.w, partition, replicas, options.localRegion)
     const tally = new WriteTally(replicas, quorum)
     this.#tally = tally
     this.#unused = null

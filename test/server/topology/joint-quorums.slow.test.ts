@@ -49,3 +49,14 @@ it('an old layout whose majority was removed by force needs only its last replic
   await cluster.untilPhase('joint')
   assert.equal(await cluster.write('n1', 'x'), 'n1')
 })
+
+it('a write keeps its w if the number of replicas falls below it meanwhile', async () => {
+  const cluster = await ScriptedCluster.open(3, 0)
+  await cluster.change('n1', { replicas: 1 })
+  await cluster.untilPhase('filling')
+  const late = () => old.filter((id) => cluster.phaseOf(id) === 'filling')
+  await cluster.until('one node is left in the old phase', () => late().length === 1)
+  // This node accepts the write, and then learns of the new phase from a replica.
+  const [coordinator = ''] = late()
+  assert.equal(await cluster.write(coordinator, 'x', 2), 'quorum_unavailable')
+})
