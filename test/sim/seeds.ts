@@ -299,6 +299,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: {},
     hasChanges: true,
     found: 'a write with w=2 was confirmed by one replica, because a change lowered N meanwhile'
+  },
+  {
+    seed: 1002365,
+    override: {},
+    hasChanges: true,
+    found:
+      'checker bug: a new replica had to hold the siblings of a collectable last-write-wins winner'
   }
 ]
 

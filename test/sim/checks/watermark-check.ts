@@ -1,8 +1,9 @@
-import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
+import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { isLater } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
 import { compareDots, covers, formatDot } from '../../../storage/versions/version-vector.ts'
 import type { SimNode } from '../world/sim-node.ts'
@@ -43,6 +44,8 @@ export function falseWatermarks(
         ({ disk }) => !hasSeen(versionsOnDisk(disk, key.id), version, mode)
       )
       if (lacking.length === 0 || isSuperseded(version)) continue
+      const row = held.find((holder) => holder.id === id)?.versions ?? []
+      if (mode === 'lww' && losesToCollectable(version, row, watermark)) continue
       const names = lacking.map((other) => other.id).join(', ')
       wrong.push(
         `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
@@ -50,6 +53,14 @@ export function falseWatermarks(
     }
   }
   return wrong
+}
+
+/** A bucket that has switched to last-write-wins keeps its siblings, but a new replica gets none if the winner is dead. */
+function losesToCollectable(version: Version, row: Versions, watermark: WatermarkVector): boolean {
+  return row.some(
+    (other) =>
+      isLater(other, version) && diesAtMs(other) !== null && isAtOrBelow(watermark, other.dot)
+  )
 }
 
 /** The usual case: only the owners hold the key, and their rows are identical. */
