@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { DirectoryTarget } from '../../backup/target/directory.ts'
-import { temporaryTarget } from './backed-up-cluster.ts'
+import { DirectoryTarget } from '../../../backup/target/directory.ts'
+import { temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a directory is created with its parents, and one that cannot be is named', async (t) => {
   const target = new DirectoryTarget(`${temporaryTarget(t)}/a/b`)

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { History } from '../../overview/history/history.ts'
-import { repairEvents } from '../../overview/history/repair-events.ts'
-import { RepairRun } from '../../repair/schedule/repair-run.ts'
-import { systemClock as clock, systemRandom as random } from '../../server/process/system-ports.ts'
+import { History } from '../../../overview/history/history.ts'
+import { repairEvents } from '../../../overview/history/repair-events.ts'
+import { RepairRun } from '../../../repair/schedule/repair-run.ts'
+import {
+  systemClock as clock,
+  systemRandom as random
+} from '../../../server/process/system-ports.ts'
 
 test('a repair that has not reached every replica is recorded as incomplete', () => {
   const history = new History({

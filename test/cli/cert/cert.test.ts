@@ -4,10 +4,10 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { createAuthority } from '../../tls/authority/authority.ts'
-import { parseCredentials, readTexts } from '../../tls/credentials.ts'
-import { trialHandshake } from '../../tls/trial-handshake.ts'
-import { run } from './fake-terminal.ts'
+import { createAuthority } from '../../../tls/authority/authority.ts'
+import { parseCredentials, readTexts } from '../../../tls/credentials.ts'
+import { trialHandshake } from '../../../tls/trial-handshake.ts'
+import { run } from '../fake-terminal.ts'
 
 const root = await mkdtemp(join(tmpdir(), 'anneal-cert-'))
 after(() => rm(root, { recursive: true, force: true }))

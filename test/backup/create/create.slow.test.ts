@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { PutRequest } from '../../server/requests/data-service.ts'
-import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import type { PutRequest } from '../../../server/requests/data-service.ts'
+import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
 import {
   contentOf,
   create,
@@ -12,7 +12,7 @@ import {
   runUntil,
   succeed,
   temporaryTarget
-} from './backed-up-cluster.ts'
+} from '../backed-up-cluster.ts'
 
 const dayMs = 86_400_000
 const withoutRepair = ['repair.enabled=false', 'readRepair.mode=off']

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { tamed } from '../../overview/collect/ask.ts'
-import { describeCluster } from '../../overview/describe-cluster.ts'
-import { type FakeNode, fakeView } from './fake-view.ts'
+import { tamed } from '../../../overview/collect/ask.ts'
+import { describeCluster } from '../../../overview/describe-cluster.ts'
+import { type FakeNode, fakeView } from '../fake-view.ts'
 
 const gibi = 1024 ** 3
 const down = { isDown: true }

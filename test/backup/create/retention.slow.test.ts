@@ -3,11 +3,18 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { backupId } from '../../backup/format/manifest.ts'
-import { DirectoryTarget } from '../../backup/target/directory.ts'
-import { TargetLock } from '../../backup/target/lock.ts'
-import { OperatedCluster } from '../server/topology/operated-cluster.ts'
-import { create, filesIn, finish, runUntil, succeed, temporaryTarget } from './backed-up-cluster.ts'
+import { backupId } from '../../../backup/format/manifest.ts'
+import { DirectoryTarget } from '../../../backup/target/directory.ts'
+import { TargetLock } from '../../../backup/target/lock.ts'
+import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import {
+  create,
+  filesIn,
+  finish,
+  runUntil,
+  succeed,
+  temporaryTarget
+} from '../backed-up-cluster.ts'
 
 test('a damaged backup does not take the place of an intact one', async (t) => {
   const [cluster, target] = [await OperatedCluster.start({ keys: 5 }), temporaryTarget(t)]

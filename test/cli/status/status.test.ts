@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startDescribedCluster } from './described-cluster.ts'
-import { startCluster } from './fake-cluster.ts'
-import { run } from './fake-terminal.ts'
-import { filling } from './node/fake-topology.ts'
+import { startDescribedCluster } from '../described-cluster.ts'
+import { startCluster } from '../fake-cluster.ts'
+import { run } from '../fake-terminal.ts'
+import { filling } from '../node/fake-topology.ts'
 
 const down = { isDown: true }
 const entry = { id: '1', node: 'n2', detail: '', startedMs: Date.now() - 3_600_000, finishedMs: 1 }

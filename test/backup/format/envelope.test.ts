@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { createDecipheriv, hkdfSync } from 'node:crypto'
 import { test } from 'node:test'
-import { Envelope, KeyMismatch } from '../../backup/format/envelope.ts'
-import { ByteWriter } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { Envelope, KeyMismatch } from '../../../backup/format/envelope.ts'
+import { ByteWriter } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
 
 const key = 'k'.repeat(32)
 const content = Buffer.from('a value that compresses badly')

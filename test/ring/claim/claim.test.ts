@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Member } from '../../ring/cluster-metadata.ts'
-import { buildRing, type Ring } from '../../ring/ring.ts'
-import { foundersOf, memberOf } from './arbitraries.ts'
+import type { Member } from '../../../ring/cluster-metadata.ts'
+import { buildRing, type Ring } from '../../../ring/ring.ts'
+import { foundersOf, memberOf } from '../arbitraries.ts'
 
 const partitions = 256
 const n = 3

@@ -4,16 +4,23 @@ import { cp, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { openArchive } from '../../backup/access.ts'
-import { writeManifest } from '../../backup/format/manifest.ts'
-import type { JobRequest } from '../../backup/jobs.ts'
-import { openBackup } from '../../backup/read/read-backup.ts'
-import type { RestoreRequest } from '../../backup/read/restore-backup.ts'
-import { verifyHere } from '../../backup/without-node.ts'
-import { changeBucket } from '../../server/requests/change-bucket.ts'
-import type { PutRequest } from '../../server/requests/data-service.ts'
-import { OperatedCluster } from '../server/topology/operated-cluster.ts'
-import { create, filesIn, finish, runUntil, succeed, temporaryTarget } from './backed-up-cluster.ts'
+import { openArchive } from '../../../backup/access.ts'
+import { writeManifest } from '../../../backup/format/manifest.ts'
+import type { JobRequest } from '../../../backup/jobs.ts'
+import { openBackup } from '../../../backup/read/read-backup.ts'
+import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
+import { verifyHere } from '../../../backup/without-node.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import type { PutRequest } from '../../../server/requests/data-service.ts'
+import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import {
+  create,
+  filesIn,
+  finish,
+  runUntil,
+  succeed,
+  temporaryTarget
+} from '../backed-up-cluster.ts'
 
 const target = mkdtempSync(join(tmpdir(), 'anneal-backup-'))
 const lww = { conflict: 'lww', ttlSeconds: 7200, r: null, w: 3 } as const

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Claimant } from '../../ring/claim/claimant.ts'
-import { rebalance } from '../../ring/claim/rebalance.ts'
-import { ZoneRule } from '../../ring/claim/shares.ts'
-import type { Replication } from '../../ring/replication.ts'
-import { buildRing } from '../../ring/ring.ts'
-import { foundersOf, memberOf } from './arbitraries.ts'
+import type { Claimant } from '../../../ring/claim/claimant.ts'
+import { rebalance } from '../../../ring/claim/rebalance.ts'
+import { ZoneRule } from '../../../ring/claim/shares.ts'
+import type { Replication } from '../../../ring/replication.ts'
+import { buildRing } from '../../../ring/ring.ts'
+import { foundersOf, memberOf } from '../arbitraries.ts'
 
 type Table = readonly (readonly string[])[]
 
