@@ -61,7 +61,7 @@ export const jobSchema = Type.Object({
   rows: count('Rows in the backup, including tombstones'),
   rowsSent: count('create: rows that the target did not have'),
   bytes: count('Bytes written to the target, or read from it'),
-  keys: count('verify: keys with a value. restore: those that match the request'),
+  keys: count('verify: keys with a value. restore: keys that match the request'),
   restored: count('restore: keys written, or that a dry run would write'),
   skipped: count('restore: keys that had a value, or expired meanwhile'),
   failed: count('restore: keys that exceed a limit of this cluster'),

@@ -6,7 +6,7 @@ export interface RouteAccess {
   readonly role: Role | 'none'
   /**
    * `path`: the token must match the bucket in the path. `all`: it must not be limited to some buckets. `any`: the route
-   * names no bucket, or itself hides those that the token does not match.
+   * names no bucket, or itself hides the buckets that the token does not match.
    */
   readonly buckets: 'path' | 'all' | 'any'
 }

@@ -23,7 +23,7 @@ export interface JobsOptions {
   readonly onChange: (job: Job) => void
 }
 
-/** What a request leaves out comes from the node's settings and environment. */
+/** Omitted fields default to the node's settings and environment. */
 export interface JobRequest extends Partial<Access> {
   readonly maxBytesPerSecond?: number
 }

@@ -80,7 +80,7 @@ async function measure(run: Run) {
     })
   ).finally(() => readers.stop())
   progress(`second backup, after ${options.changes} changes`)
-  // This takes in what the load has changed since the first backup.
+  // This backup holds the changes since the first.
   await runJob(run, 'create')
   await fill(run, Math.min(keys, options.changes))
   const second = await runJob(run, 'create')

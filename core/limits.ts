@@ -63,7 +63,7 @@ export const bucketsMax = 16_384
 /** Includes buckets that were reset to the defaults. */
 export const bucketRecordsMax = 4 * bucketsMax
 
-/** Access tokens, including those that were revoked or have expired. */
+/** Access tokens, including revoked and expired ones. */
 export const tokensMax = 16_384
 
 /**

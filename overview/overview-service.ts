@@ -17,7 +17,7 @@ export interface OverviewSources {
   readonly timers: Timers
   readonly history: History
   readonly ask: Ask
-  /** All other nodes, and those that are up. */
+  /** All other nodes, and the nodes that are up. */
   readonly others: () => readonly string[]
   readonly peers: () => readonly string[]
   readonly isOlder: (peer: string) => boolean

@@ -38,7 +38,7 @@ export interface LoadPlan {
   readonly opsPerSecond?: number | undefined
   /** Leaves the connections open for the thread's next run, which then pays for no handshakes. */
   readonly keepsConnections?: boolean
-  /** Repeats an operation once through the next node after a 503 or 504, as the client does. */
+  /** Repeats an operation once through the next node after a 503 or 504. The client would not repeat a put after a 504. */
   readonly triesNextNode?: boolean
 }
 

@@ -143,7 +143,7 @@ export class Connection {
       : []
   }
 
-  /** Asks the servers at these URLs who they are, and returns those that answer. This must never send a token. */
+  /** Returns the identity of each server that responds at these URLs. This must never send a token. */
   async #probeAll(urls: readonly string[]): Promise<Reached[]> {
     const probe = (url: string) =>
       new AnnealClient({ nodes: [url], timeoutMs: probeTimeoutMs, token: null }).identify().then(

@@ -30,7 +30,7 @@ export function entropyOf({ answered }: Liveness): Overview['entropy'] {
       const growth = Math.round(diverging - converging)
       const trend = growth > 0 ? `growing by ${growth} a second` : 'not shrinking'
       const end = etaSeconds === null ? trend : `equal in ${roughDuration(etaSeconds)}`
-      // Between regions, the two rates tell whether the line is fast enough.
+      // Between regions, the two rates tell whether the link is fast enough.
       const rates =
         regions[0] === regions[1]
           ? ''

@@ -2,7 +2,7 @@ import type { Answer, ClusterView, MemberView } from '../cluster-view.ts'
 
 export type Answered = MemberView & { readonly answer: Answer }
 
-/** Which members run, by the opinion of all that have answered. Nodes that wait to join are no members. */
+/** Decides which members are up, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
   readonly members: readonly MemberView[]
   readonly answered: readonly Answered[]

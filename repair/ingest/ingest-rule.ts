@@ -13,14 +13,15 @@ import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/
  * A replica's answer about a version in a peer check.
  *
  * - `has`: it holds the version, and its floor covers the asking node's watermark.
- * - `claims`: it holds the version, but its floor is lower, so its disk may be an old copy.
+ * - `lowFloor`: it holds the version, but its floor is lower, so its disk may be an old copy.
  * - `damaged`: it holds the version, and its floor is lower only because of damage.
  * - `lacks`: it once had the version and no longer does.
  * - `unsure`: it may have lost the version in a crash, or superseded it with an unproven write.
  * - `unfilled`: it is a new replica, and no witness even of a version that it holds. That may have come from an old
  *   disk, which would then have two votes.
+ * - `unknown`: it cannot tell, or did not answer.
  */
-export type Vote = 'has' | 'claims' | 'damaged' | 'lacks' | 'unsure' | 'unfilled' | 'unknown'
+export type Vote = 'has' | 'lowFloor' | 'damaged' | 'lacks' | 'unsure' | 'unfilled' | 'unknown'
 
 export interface Votes {
   readonly votes: readonly Vote[]
@@ -143,21 +144,22 @@ export function voteOn(
  *
  * The receiver's absence alone never quarantines, or one lost row would destroy the other copies.
  * Unsure replicas abstain, or two that lost a row in one crash would destroy the third copy. A
- * claim does not outweigh a replica that lacks the version, or two new replicas with a deleted value would block
- * each other for ever. A version that all peers claim is taken: two old disks would have had to return at once.
+ * low floor does not outweigh a replica that lacks the version, or two new replicas with a deleted value would block
+ * each other for ever. If all peers hold the version with low floors, it is taken: two old disks would have had to
+ * return at once.
  */
 export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   if (votes.includes('has')) return 'take'
   const sure = votes.filter((vote) => vote !== 'unsure')
   if (sure.length === 0) return concludeAlone(sender, votes.length > 0)
-  const isDenied = sure.every((vote) => vote === 'lacks' || vote === 'claims')
+  const isDenied = sure.every((vote) => vote === 'lacks' || vote === 'lowFloor')
   if (isDenied && sure.includes('lacks')) return 'quarantine'
-  const isHeldBySender = sender === null || sender === 'has' || isClaim(sender)
-  return sure.every(isClaim) && isHeldBySender ? 'take' : 'refuse'
+  const isHeldBySender = sender === null || sender === 'has' || isWeakHold(sender)
+  return sure.every(isWeakHold) && isHeldBySender ? 'take' : 'refuse'
 }
 
-function isClaim(vote: Vote): boolean {
-  return vote === 'claims' || vote === 'damaged'
+function isWeakHold(vote: Vote): boolean {
+  return vote === 'lowFloor' || vote === 'damaged'
 }
 
 /** Like `conclude`, for a version without a known holder: no copy is at stake. */
@@ -176,10 +178,10 @@ export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = nu
 }
 
 /**
- * Decides by the sender's vote alone. `claims` means an old disk and `lacks` an old hint. A damaged
+ * Decides by the sender's vote alone. `lowFloor` means an old disk and `lacks` an old hint. A damaged
  * sender holds the last copy if the other replicas may have lost theirs.
  */
 function concludeAlone(sender: Vote | null, isAnyUnsure: boolean): Conclusion {
   if (sender === 'has' || (sender === 'damaged' && isAnyUnsure)) return 'take'
-  return sender !== null && (isClaim(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
+  return sender !== null && (isWeakHold(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
 }

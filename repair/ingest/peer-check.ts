@@ -109,6 +109,6 @@ export class PeerCheck {
     // An unknown entry may be an archive of the very entries that seem to be missing.
     const { reports } = this.#options
     const isOpaque = [...answer.floor].some(([id, at]) => at === ended && reports.upTo(id) === null)
-    return replace('has', isOpaque ? 'unknown' : 'claims')
+    return replace('has', isOpaque ? 'unknown' : 'lowFloor')
   }
 }

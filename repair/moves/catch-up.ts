@@ -61,7 +61,7 @@ export class CatchUp {
     return [...this.#current().keys()]
   }
 
-  /** What holds the partitions up; empty if they make progress. */
+  /** The reason for a stall; empty if the partitions make progress. */
   get problem(): string {
     return this.#current().size === 0 ? '' : (this.#options.refusal() ?? this.#lastProblem)
   }

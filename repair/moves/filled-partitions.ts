@@ -1,7 +1,7 @@
 import type { Ring } from '../../ring/ring.ts'
 import type { Store } from '../../storage/rows/store.ts'
 
-/** What a node is for a partition. An `unfilled` replica lacks the rows from before it became one. */
+/** A node's role in a partition. An `unfilled` replica lacks the rows from before it became one. */
 export type Role = 'filled' | 'unfilled' | 'none'
 
 interface FilledOptions {
@@ -10,7 +10,7 @@ interface FilledOptions {
   readonly ring: () => Ring
 }
 
-/** What filling has brought to this node for one layout. */
+/** The rows and bytes that this node has received for one layout. */
 export interface Moved {
   readonly layout: string
   readonly rows: number

@@ -56,7 +56,7 @@ export class Handover {
   readonly #options: HandoverOptions
   #ring: Ring | null = null
   readonly #compared = new Map<number, Compared>()
-  /** What holds the partitions up; empty if they make progress. */
+  /** The reason for a stall; empty if the partitions make progress. */
   problem = ''
   /** The rows deleted since the node started. */
   rowsDeleted = 0

@@ -13,7 +13,7 @@ export interface SessionRequest {
   /** See `SessionSpec`. */
   readonly catchesUp?: boolean
   /** Reports finished partitions while the session continues with the others. */
-  readonly onSettled?: (outcomes: SessionOutcome['partitions']) => void
+  readonly onReleased?: (outcomes: SessionOutcome['partitions']) => void
 }
 
 export interface OutgoingSessionsOptions {
@@ -98,15 +98,15 @@ export class OutgoingSessions {
     }
     // A dry run proves nothing, so it must not clear any priority mark.
     const since = request.dryRun ? 0 : this.#ledger.lastMark
-    const onSettled = (outcomes: SessionOutcome['partitions']) => {
+    const onReleased = (outcomes: SessionOutcome['partitions']) => {
       const fresh = new Map([...outcomes].filter(([id]) => entry.unfinished.delete(id)))
       this.#ledger.record(peer, fresh, { since, nowMs: clock.now() })
-      request.onSettled?.(fresh)
+      request.onReleased?.(fresh)
     }
     this.#byPeer.set(peer, entry)
-    const outcome = await this.#perform(entry, { ...request, onSettled })
+    const outcome = await this.#perform(entry, { ...request, onReleased })
     this.#byPeer.delete(peer)
-    onSettled(outcome.partitions)
+    onReleased(outcome.partitions)
     this.#onEnd(request, outcome)
     this.#options.onSessionEnd?.({ ...entry, ...outcome })
     return outcome

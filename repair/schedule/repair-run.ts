@@ -225,7 +225,7 @@ export class PeerWork {
     this.session = session
     this.#attempts++
     const recompute = partitions.filter((partition) => this.#toRecompute.has(partition))
-    const onSettled = (outcomes: SessionOutcome['partitions']) => {
+    const onReleased = (outcomes: SessionOutcome['partitions']) => {
       session.partitions -= outcomes.size
       for (const [partition, { verdict }] of outcomes) {
         if (verdict !== 'equal' && !(dryRun && verdict === 'differs')) continue
@@ -233,7 +233,7 @@ export class PeerWork {
         this.#attempts = 0
       }
     }
-    return { peer: this.peer, partitions, recompute, dryRun, onSettled }
+    return { peer: this.peer, partitions, recompute, dryRun, onReleased }
   }
 
   ended({ counters, recomputed, partitions, reason }: SessionOutcome): void {

@@ -18,7 +18,7 @@ interface ReplicaProofsOptions {
   readonly onChange: (change: ListChange) => void
 }
 
-export type Holdup = Record<'pairsWithoutProof' | 'pairsNotUpToDate', readonly Pair[]>
+export type Lag = Record<'pairsWithoutProof' | 'laggingPairs', readonly Pair[]>
 
 /** The proofs between the replicas of each partition, and the counters that they add up to. */
 export class ReplicaProofs {
@@ -95,13 +95,13 @@ export class ReplicaProofs {
     return true
   }
 
-  /** Those of the pairs that have not proven all that is reported. */
-  holdupAmong(pairs: readonly Pair[], partition: number): Holdup {
+  /** Returns the pairs whose proofs lag behind the reports. */
+  lagAmong(pairs: readonly Pair[], partition: number): Lag {
     const reported = this.#reports.vectorAt(this.#reports.table, partition)
     const { unproven = [], outdated = [] } = Object.groupBy(pairs, (pair) => {
       if (this.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
       return descendsWatermark(this.provenBy([pair], partition), reported) ? 'current' : 'outdated'
     })
-    return { pairsWithoutProof: unproven, pairsNotUpToDate: outdated }
+    return { pairsWithoutProof: unproven, laggingPairs: outdated }
   }
 }

@@ -6,7 +6,7 @@ import { KnownReports } from './known-reports.ts'
 import { includes, makePair, type Pair, type PairProof } from './pair-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
-import { type Holdup, ReplicaProofs } from './replica-proofs.ts'
+import { type Lag, ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
   coversVersion,
@@ -172,7 +172,7 @@ export class Watermarks {
     if (isReadable && !includes(proof.pair, this.#options.selfId)) this.#note(proof)
   }
 
-  /** The proofs to relay to a peer: those of the pairs that it is not part of. */
+  /** The proofs to relay to a peer. It has the proofs of its own pairs. */
   proofsFor(peer: string, partition: number): Omit<PairProof, 'partitions'>[] {
     if (this.#chain.appliesTo(partition)) return []
     return this.#proofs
@@ -300,8 +300,8 @@ export class Watermarks {
   }
 
   /** The pairs that keep the watermark below the reports. */
-  holdup(partition: number): Holdup {
-    return this.#proofs.holdupAmong(this.#awaitedPairs(partition), partition)
+  lag(partition: number): Lag {
+    return this.#proofs.lagAmong(this.#awaitedPairs(partition), partition)
   }
 
   /** The members that have never reported. Their writes cannot be proven. */

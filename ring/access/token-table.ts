@@ -3,7 +3,7 @@ import { hash128 } from '../../core/hash.ts'
 import { metadataTokensMax, smallMessageBytesMax } from '../../core/limits.ts'
 import { compareTokens, type TokenRecord, tokenBytes } from './token-record.ts'
 
-/** Stores records by id, and deletes those that are null. Resolves once that is durable. */
+/** Stores records by id. Null deletes a record. Resolves once that is durable. */
 type Persist = (changes: ReadonlyMap<string, TokenRecord | null>) => Promise<void>
 
 interface Entry {

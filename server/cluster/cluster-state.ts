@@ -135,7 +135,7 @@ export class ClusterState {
     return [...this.#members.values()]
   }
 
-  /** The other nodes, except those that have left or were removed. */
+  /** The other nodes that have neither left nor been removed. */
   get others(): readonly Member[] {
     const { id: ownId } = this.#options.self
     return this.members.filter((member) => member.id !== ownId && isPresent(member))

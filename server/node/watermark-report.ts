@@ -19,8 +19,8 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
   let lagging = 0
   let oldestSeconds: number | null = null
   for (const partition of partitions) {
-    const { pairsWithoutProof, pairsNotUpToDate } = watermarks.holdup(partition)
-    if (pairsWithoutProof.length + pairsNotUpToDate.length === 0) {
+    const { pairsWithoutProof, laggingPairs } = watermarks.lag(partition)
+    if (pairsWithoutProof.length + laggingPairs.length === 0) {
       watermarkAges.reset(partition)
       continue
     }
@@ -28,7 +28,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
     if (pairsWithoutProof.length > 0) unproven++
     oldestSeconds = Math.max(oldestSeconds ?? 0, watermarkAges.lagSeconds(partition))
     for (const pair of pairsWithoutProof) entryOf(pair).unproven++
-    for (const pair of pairsNotUpToDate) entryOf(pair).lagging++
+    for (const pair of laggingPairs) entryOf(pair).lagging++
   }
   return {
     partitions: partitions.length,

@@ -1,10 +1,10 @@
 import type { Layout } from '../../ring/layout.ts'
 import type { Ring } from '../../ring/ring.ts'
 
-/** How far a change of the members is. */
+/** The progress of a change of the members. */
 export interface Standing {
   readonly phase: Exclude<Ring['phase'], 'settled'>
-  /** The partitions that move, and those that have not finished this phase. */
+  /** The partitions that move, and the partitions that have not finished this phase. */
   readonly total: number
   readonly waiting: number
   readonly rowsMoved: number

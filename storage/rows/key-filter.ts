@@ -3,7 +3,7 @@ import { hashOfRowKey, isObjectRowKey, pieceOf } from './keys.ts'
 
 /**
  * Skips the lookup of objects that were never written to a new database. Every write reads the row that it replaces,
- * and LevelDB's own Bloom filters do not cover its memtables. This affects only speed (decision 0044).
+ * and LevelDB's own Bloom filters do not cover its memtables. This affects only speed (decision 0041).
  *
  * It is a Bloom filter of `bytes` bytes with two bits for each key. The two halves of the token serve as hashes.
  */

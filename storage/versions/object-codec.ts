@@ -20,8 +20,8 @@ import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from '.
 /**
  * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
- *   format 1 | count | version*           a version: flags | dot | past | time | [expiry] | [content type] | [meta]
- *                                                     | content hash | [size | value, unless omitted]
+ *   format 1 | count | version*           a version: flags | dot | causal context | time | [expiry] | [content type]
+ *                                                     | [meta] | content hash | [size | value, unless omitted]
  */
 export type ObjectForm = 'row' | 'whole'
 

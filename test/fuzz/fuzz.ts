@@ -4,7 +4,7 @@ import { shrink } from './shrink.ts'
 import { targetOf, targets } from './targets.ts'
 import { type FuzzJob, runJobs } from './worker-pool.ts'
 
-const about = `Spoils valid inputs of everything that reads what comes from outside, on all cores.
+const about = `Mutates valid inputs for every parser of external data, on all cores.
 
   npm run fuzz [-- --inputs 1000000] [--seed N] [--only TARGET]... [--replay HEX]
 

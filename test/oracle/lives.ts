@@ -39,7 +39,7 @@ export const brokenKinds: readonly Kind[] = [
   ),
   mutant('an incarnation has one epoch', { epochs: 'single' }, {}),
   mutant('a writer is answered what the row knows', { answer: 'row' }, {}),
-  mutant('a writer is answered the past of its version', { answer: 'past' }, {}),
+  mutant('a writer receives the causal context of its version', { answer: 'causalContext' }, {}),
   mutant('a context of heads is written with on any row', { heads: 'taken' }, {}),
   mutant('contexts carry no time', { contextTime: 'dropped' }, { mode: 'lww' }),
   mutant('writes are confirmed before they are durable', { confirm: 'staged' }, {})

@@ -12,7 +12,7 @@ export interface Rules {
   /** When a row keeps its actor. */
   readonly epochs: 'sound' | 'foreign' | 'forgetful' | 'single'
   /** The context returned to a writer: the writes it saw, its version's causal context, or the whole row. */
-  readonly answer: 'seen' | 'past' | 'row'
+  readonly answer: 'seen' | 'causalContext' | 'row'
   /** Whether a context of heads requires a row that knows them. */
   readonly heads: 'completed' | 'taken'
   /** Whether a context carries the latest time that its writer saw. */

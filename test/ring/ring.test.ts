@@ -24,11 +24,11 @@ function replicaSets(ring: Ring): readonly (readonly string[])[] {
 
 /** The observable state of a ring. */
 function contentOf(ring: Ring): unknown {
-  const walks = Array.from({ length: ring.partitions }, (_, partition) =>
+  const preferenceLists = Array.from({ length: ring.partitions }, (_, partition) =>
     ring.preferenceList(partition)
   )
   const { epoch, owners, memberIds } = ring
-  return { epoch, owners, memberIds, walks, replicas: replicaSets(ring) }
+  return { epoch, owners, memberIds, preferenceLists, replicas: replicaSets(ring) }
 }
 
 /** Up to 10 founders in up to 5 zones of any sizes. */
@@ -84,10 +84,10 @@ describe('ring', () => {
           .sort()
         assert.deepEqual(ring.memberIds, expected)
         for (let partition = 0; partition < partitionCount; partition++) {
-          const walk = ring.preferenceList(partition)
-          assert.deepEqual([...walk].sort(), expected)
+          const preferred = ring.preferenceList(partition)
+          assert.deepEqual([...preferred].sort(), expected)
           const replicas = ring.replicas(partition)
-          assert.deepEqual(replicas, walk.slice(0, replicas.length))
+          assert.deepEqual(replicas, preferred.slice(0, replicas.length))
           assert.equal(ring.owners[partition], replicas[0])
           if (!byRegion) assert.equal(replicas.length, Math.min(2, expected.length))
         }

@@ -479,7 +479,7 @@ class Life {
       const mode = loosestMode(this.#parameters)
       const isFilled = (host: SimNode, partition: number) => this.#layouts.isFilled(host, partition)
       for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, isFilled })) {
-        this.#violate('claims', detail, history)
+        this.#violate('watermarks', detail, history)
       }
     }
   }

@@ -113,7 +113,7 @@ class InitiatorSession {
   #releaseFinished(): void {
     const finished = this.#context.inPhase('over').map(({ partition }) => partition)
     const released = this.#options.locks.release(finished, this)
-    if (released.length > 0) this.#context.spec.onSettled?.(this.#outcomes(released))
+    if (released.length > 0) this.#context.spec.onReleased?.(this.#outcomes(released))
   }
 
   /** Sends a request once and ignores the response. */

@@ -42,7 +42,7 @@ export interface SessionSpec {
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
   /** Receives the partitions that are finished and unlocked while the session continues. */
-  readonly onSettled?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
+  readonly onReleased?: (outcomes: ReadonlyMap<number, PartitionOutcome>) => void
 }
 
 /**

@@ -39,9 +39,12 @@ export function watermarkMetrics(node: Node): MetricTable {
     return cached.report
   }
   return {
-    anneal_watermark_partitions_unproven: ['Partitions with no watermark', () => report().unproven],
+    anneal_watermark_partitions_unproven: [
+      'Partitions in which a pair of replicas has no proof',
+      () => report().unproven
+    ],
     anneal_watermark_partitions_lagging: [
-      'Partitions with unproven writes',
+      'Partitions with writes above the watermark',
       () => report().lagging
     ],
     anneal_watermark_lag_seconds: ['Longest lag of a watermark', () => report().oldestSeconds ?? 0],

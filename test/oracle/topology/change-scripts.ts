@@ -99,7 +99,7 @@ export const changeScripts = {
   },
 
   // Nodes 3 and 4 are filled, miss a cancel and a delete, and join again. Each blocks the other.
-  lacksOutweighsClaims(steps) {
+  lacksOutweighsLowFloor(steps) {
     steps.change(0, [0, 1, 2], { members: [0, 1, 2] })
     steps.settle(0)
     const value = steps.write(0, { to: [1, 2] })

@@ -12,7 +12,7 @@ import {
 } from './versions.ts'
 
 /** The votes of `repair/ingest/ingest-rule.ts`, without damage. */
-type Vote = 'has' | 'claims' | 'lacks' | 'unsure' | 'unknown'
+type Vote = 'has' | 'lowFloor' | 'lacks' | 'unsure' | 'unknown'
 type Conclusion = 'take' | 'quarantine' | 'refuse'
 
 /** Offers an object to a holder. Returns true if the holder has accepted and synced it. */
@@ -75,7 +75,7 @@ function voteOf(cluster: Cluster, voter: Node, asking: Node, version: Version): 
   const { row, floor, watermark, isFilled } = voter.disk
   if (!cluster.canTalk(voter, asking)) return 'unknown'
   if (!isFilled && cluster.rules.unfilledAbstain) return 'unsure'
-  if (row.includes(version)) return includes(floor, asking.disk.watermark) ? 'has' : 'claims'
+  if (row.includes(version)) return includes(floor, asking.disk.watermark) ? 'has' : 'lowFloor'
   if (!isFilled) return 'unsure'
   if (!cluster.isCurrent(voter) || !isAtOrBelow(watermark, version)) return 'unknown'
   const isReplaced = row.some((held) => supersedes(held, version) && !isAtOrBelow(watermark, held))
@@ -87,11 +87,11 @@ function conclude({ rules }: Cluster, votes: readonly Vote[], sender: Vote | nul
   const sure = votes.filter((vote) => vote !== 'unsure')
   if (sure.length === 0) {
     if (sender === 'has') return 'take'
-    return sender === 'claims' || sender === 'lacks' ? 'quarantine' : 'refuse'
+    return sender === 'lowFloor' || sender === 'lacks' ? 'quarantine' : 'refuse'
   }
   if (sure.includes('unknown')) return 'refuse'
   if (sure.includes('lacks')) {
-    return rules.lacksOutweighsClaims || !sure.includes('claims') ? 'quarantine' : 'refuse'
+    return rules.lacksOutweighsLowFloor || !sure.includes('lowFloor') ? 'quarantine' : 'refuse'
   }
-  return sender === null || sender === 'has' || sender === 'claims' ? 'take' : 'refuse'
+  return sender === null || sender === 'has' || sender === 'lowFloor' ? 'take' : 'refuse'
 }

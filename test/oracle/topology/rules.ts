@@ -32,7 +32,7 @@ export const soundRules = {
   /** An unfilled replica abstains even if it holds the version, which an old disk may have sent. */
   unfilledAbstain: true,
   /** In a peer check, a vote `lacks` outweighs the replicas that hold the version without proof. */
-  lacksOutweighsClaims: true,
+  lacksOutweighsLowFloor: true,
 
   // Completion.
   /** Only the sessions of the present epoch count. */

@@ -212,9 +212,9 @@ test('nonsense from a peer does not break the overview', () => {
       rows: 0,
       bytes: 0
     },
-    sessions: [{ peer: 'ghost', differing: [0, 99_999], copied: [1], receiver: 'n9' }]
+    sessions: [{ peer: 'stranger', differing: [0, 99_999], copied: [1], receiver: 'n9' }]
   }
-  const ledger = { peers: ['n1', 'n2', 'ghost'].map((id) => ({ ...peer, peer: id })) }
+  const ledger = { peers: ['n1', 'n2', 'stranger'].map((id) => ({ ...peer, peer: id })) }
   const { overview } = describeCluster(
     fakeView([{}, { answer: tamed({ ledger, repairs: [repair] }) }])
   )

@@ -78,7 +78,7 @@ describe('a session with many rows to ship', () => {
     const settled: number[] = []
     const session = pair.start({
       partitions: numbers(16),
-      onSettled: (outcomes) => settled.push(...outcomes.keys())
+      onReleased: (outcomes) => settled.push(...outcomes.keys())
     })
     await pair.time.pass(12_000)
     assert.equal(pair.theirLocks.held, 1)

@@ -375,8 +375,10 @@ describe('hinted handoff', () => {
     const [first, second] = at.replicas
     assert.ok(first && second)
     await down(at, [second])
-    const walk = up(first).cluster.ring.preferenceList((objectKey.token[0] ?? 0) >> 4)
-    const fallback = at.others.find(({ id }) => id === walk.find((other) => !isReplica(at, other)))
+    const preferred = up(first).cluster.ring.preferenceList((objectKey.token[0] ?? 0) >> 4)
+    const fallback = at.others.find(
+      ({ id }) => id === preferred.find((other) => !isReplica(at, other))
+    )
     assert.ok(fallback)
     Object.defineProperty(fallback.disk, 'isFull', { value: true })
     const request = { ...put, value: Buffer.from('x'), w: 'all' } as const

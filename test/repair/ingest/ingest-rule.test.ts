@@ -80,13 +80,13 @@ describe('an incoming version', () => {
   })
 
   test('is accepted in a damaged partition unless all other replicas outvote its sender', () => {
-    assert.equal(concludeInDoubt(['lacks'], 'claims'), 'quarantine')
-    assert.equal(concludeInDoubt(['lacks', 'unsure'], 'claims'), 'quarantine')
+    assert.equal(concludeInDoubt(['lacks'], 'lowFloor'), 'quarantine')
+    assert.equal(concludeInDoubt(['lacks', 'unsure'], 'lowFloor'), 'quarantine')
     assert.equal(concludeInDoubt(['lacks'], 'has'), 'take')
-    for (const other of ['has', 'claims', 'unsure', 'unknown'] as const) {
-      assert.equal(concludeInDoubt([other], 'claims'), 'take')
+    for (const other of ['has', 'lowFloor', 'unsure', 'unknown'] as const) {
+      assert.equal(concludeInDoubt([other], 'lowFloor'), 'take')
     }
-    assert.equal(concludeInDoubt([], 'claims'), 'take')
+    assert.equal(concludeInDoubt([], 'lowFloor'), 'take')
   })
 
   test('is dropped if it is a late tombstone that supersedes nothing', () => {
@@ -143,18 +143,18 @@ describe('votes', () => {
   })
 
   test('holders with a low floor count only if all peers hold the version', () => {
-    assert.equal(conclude(['claims', 'lacks'], null), 'quarantine')
+    assert.equal(conclude(['lowFloor', 'lacks'], null), 'quarantine')
     assert.equal(conclude(['damaged', 'lacks'], null), 'refuse')
-    assert.equal(conclude(['claims'], 'lacks'), 'refuse')
-    assert.equal(conclude(['claims'], 'unknown'), 'refuse')
-    assert.equal(conclude(['claims'], 'has'), 'take')
-    assert.equal(conclude(['claims', 'claims'], null), 'take')
+    assert.equal(conclude(['lowFloor'], 'lacks'), 'refuse')
+    assert.equal(conclude(['lowFloor'], 'unknown'), 'refuse')
+    assert.equal(conclude(['lowFloor'], 'has'), 'take')
+    assert.equal(conclude(['lowFloor', 'lowFloor'], null), 'take')
   })
 
   test('a replica that may have lost the version does not count', () => {
     assert.equal(conclude(['unsure'], 'has'), 'take')
     assert.equal(conclude(['unsure', 'unsure'], 'has'), 'take')
-    assert.equal(conclude(['unsure'], 'claims'), 'quarantine', 'an old disk resurrects no value')
+    assert.equal(conclude(['unsure'], 'lowFloor'), 'quarantine', 'an old disk resurrects no value')
     assert.equal(conclude(['unsure'], 'damaged'), 'take', 'it may be the last copy')
     assert.equal(conclude([], 'damaged'), 'quarantine', 'the receiver has let it go')
     assert.equal(conclude(['unsure', 'unsure'], null), 'refuse')
@@ -164,7 +164,7 @@ describe('votes', () => {
 
   test('with two replicas, the floor of the sender decides', () => {
     assert.equal(conclude([], 'has'), 'take')
-    assert.equal(conclude([], 'claims'), 'quarantine')
+    assert.equal(conclude([], 'lowFloor'), 'quarantine')
     assert.equal(conclude([], 'lacks'), 'quarantine', 'an old hint resurrects no value')
     assert.equal(conclude([], 'unknown'), 'refuse')
     assert.equal(conclude([], null), 'refuse')

@@ -21,7 +21,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
   const workOf = (id: string) => run.unfinished.find(({ peer }) => peer === id) ?? assert.fail(id)
   const start = (peer: string, partitions = [...workOf(peer).remaining]) => {
     const work = workOf(peer)
-    const { onSettled } = work.start(partitions)
+    const { onReleased } = work.start(partitions)
     return {
       progress(counters: SessionOutcome['counters']) {
         assert.ok(work.session)
@@ -29,7 +29,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
         run.update()
       },
       end(outcome: SessionOutcome) {
-        onSettled(outcome.partitions)
+        onReleased(outcome.partitions)
         work.ended(outcome)
         run.update()
       }
@@ -183,7 +183,7 @@ describe('a repair run', () => {
     const { progress, etaSeconds } = run.status()
     assert.deepEqual([progress, Math.round(etaSeconds ?? 0)], [0.25, 15])
     time.nowMs = 11_000
-    assert.equal(run.status().etaSeconds, null, 'a repair that stands still promises nothing')
+    assert.equal(run.status().etaSeconds, null, 'a stalled repair has no estimate')
   })
 
   it('gives no estimate before it has a rate', () => {

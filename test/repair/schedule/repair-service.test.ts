@@ -143,7 +143,7 @@ describe('the repair service', () => {
     await time.advance(2500)
     const [long, ...others] = begun
     assert.ok(long && others.length === 0)
-    long.onSettled?.(doneOutcome(all.slice(1)).partitions)
+    long.onReleased?.(doneOutcome(all.slice(1)).partitions)
     await time.advance(2500)
     assert.deepEqual(begun.map(({ peer }) => peer).sort(), ['n2', 'n3'])
   })
@@ -156,7 +156,7 @@ describe('the repair service', () => {
     const [long] = begun
     assert.ok(long)
     const settledMs = time.clock.now()
-    long.onSettled?.(doneOutcome([1]).partitions)
+    long.onReleased?.(doneOutcome([1]).partitions)
     const pair = () => {
       const reports = pairReports(service, time.clock.now())
       return reports.find(({ peer, partition }) => peer === long.peer && partition === 1)

@@ -47,8 +47,8 @@ const allCollected = (cluster: SimCluster) =>
 /** Whether a reported write is still unproven. */
 function isHeldUp({ repair, replica }: Node): boolean {
   return repair.trees.partitions.some((partition) => {
-    const { pairsWithoutProof, pairsNotUpToDate } = replica.watermarks.holdup(partition)
-    return pairsWithoutProof.length + pairsNotUpToDate.length > 0
+    const { pairsWithoutProof, laggingPairs } = replica.watermarks.lag(partition)
+    return pairsWithoutProof.length + laggingPairs.length > 0
   })
 }
 

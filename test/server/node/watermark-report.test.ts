@@ -7,7 +7,7 @@ import { type WatermarkSources, watermarkReport } from '../../../server/node/wat
 /** A node whose pair n1, n2 has never proven partition 0, while n1, n3 lags behind in 0 and 1. */
 function laggingSources(clockMs: () => number, isHeldUp: () => boolean): WatermarkSources {
   const clock = { now: clockMs, monotonic: clockMs }
-  const nothing = { pairsWithoutProof: [], pairsNotUpToDate: [] }
+  const nothing = { pairsWithoutProof: [], laggingPairs: [] }
   const lagging = [makePair('n3', 'n1')]
   return {
     repair: { trees: { partitions: [0, 1, 5] } },
@@ -17,10 +17,10 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
       watermarks: {
         partitionsBehind: 1,
         withoutReport: () => ['n3'],
-        holdup: (partition: number) => {
+        lag: (partition: number) => {
           if (partition === 5 || !isHeldUp()) return { partition, ...nothing }
           const pairsWithoutProof = partition === 0 ? [makePair('n1', 'n2')] : []
-          return { partition, pairsWithoutProof, pairsNotUpToDate: lagging }
+          return { partition, pairsWithoutProof, laggingPairs: lagging }
         }
       }
     }

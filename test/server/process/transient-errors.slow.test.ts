@@ -10,7 +10,7 @@ const tooManyFiles = 'IO error: db/000005.ldb: Too many open files'
 /** Nodes that temporarily run out of file descriptors. */
 class FloodedCluster extends SimCluster {
   isFlooded = false
-  floodsWalks = false
+  floodsScans = false
 
   /** `kind` is the first character of the rows that cannot be read then. */
   constructor(nodes: number, kind: string) {
@@ -28,7 +28,7 @@ class FloodedCluster extends SimCluster {
             throw new Error(tooManyFiles)
           },
           slice: async (from, to, limit) => {
-            if (this.isFlooded && this.floodsWalks && from.toString('latin1', 0, 1) === kind) {
+            if (this.isFlooded && this.floodsScans && from.toString('latin1', 0, 1) === kind) {
               throw new Error(tooManyFiles)
             }
             return database.slice(from, to, limit)
@@ -98,7 +98,7 @@ describe('a transient read error loses nothing', () => {
 
   async function startsWithAll(kind: string): Promise<void> {
     const cluster = new FloodedCluster(1, kind)
-    cluster.floodsWalks = true
+    cluster.floodsScans = true
     assert.ok(await cluster.start())
     const lww = { conflict: 'lww', ttlSeconds: 60, r: null, w: null } as const
     await cluster.settle(changeBucket(cluster.nodeAt(0), 'bucket', lww))
@@ -137,7 +137,7 @@ test('a node that cannot count its rows still stops on request', async () => {
   node.crash()
   void node.start()
   cluster.isFlooded = true
-  cluster.floodsWalks = true
+  cluster.floodsScans = true
   await cluster.pass(20_000)
   assert.equal(node.state, 'up')
   await cluster.settle(node.stop())

@@ -166,8 +166,8 @@ export class HealingCheck {
             Buffer.from(key.slice(1, 9), 'latin1'),
             node.cluster.ring.partitions
           )
-          const holdup = JSON.stringify(node.replica.watermarks.holdup(partition))
-          return `${id} has not collected a dead version of ${nameOf(key)}: ${holdup}`
+          const lag = JSON.stringify(node.replica.watermarks.lag(partition))
+          return `${id} has not collected a dead version of ${nameOf(key)}: ${lag}`
         }
       }
     }

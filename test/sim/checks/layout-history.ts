@@ -43,7 +43,7 @@ export class LayoutHistory {
   readonly #epochs = new Map<string, Epoch>()
   /** The latest process of each node. After a crash it still shows what the node believed. */
   readonly #processes = new Map<string, Node>()
-  /** The partitions that each node has held, and those that it has given up at least once. */
+  /** The partitions that each node has held, and the partitions that it has given up at least once. */
   readonly #held = new Map<string, { ever: Set<number>; lost: Set<number> }>()
   readonly #founding: Epoch
   #eras = 1

@@ -5,7 +5,7 @@ import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import type { FaultInjector } from './fault-injector.ts'
 
-/** Sets up spare machines, switches off those that have left, and lets the victim die. */
+/** Sets up spare machines, switches off the nodes that have left, and lets the victim die. */
 export class Machines {
   readonly #cluster: SimCluster
   readonly #faults: FaultInjector

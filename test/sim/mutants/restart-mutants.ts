@@ -97,8 +97,8 @@ export const restartMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/ingest/peer-check.ts',
-        find: "isOpaque ? 'unknown' : 'claims'",
-        replace: "'claims'"
+        find: "isOpaque ? 'unknown' : 'lowFloor'",
+        replace: "'lowFloor'"
       }
     ]
   },
