@@ -306,6 +306,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'checker bug: a new replica had to hold the siblings of a collectable last-write-wins winner'
+  },
+  {
+    seed: 1010525,
+    override: {},
+    hasChanges: true,
+    found:
+      'a write stayed in flight for ever and held the watermark, because one node was a new replica and a fallback'
   }
 ]
 

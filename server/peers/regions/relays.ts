@@ -204,6 +204,8 @@ export class Relays {
   #chooseRelay(receivers: readonly Receiver[], preferred: readonly string[]): string | undefined {
     const { peers, clock } = this.#options
     if (receivers.length < 2 || receivers.length > receiversMax) return undefined
+    // During a change, a new replica may also be a fallback. A relay takes each node once.
+    if (new Set(receivers.map(({ node }) => node)).size < receivers.length) return undefined
     if (peers.commonVersion < versionOfRelease03) return undefined
     const candidates = [...preferred, ...receivers.map(({ node }) => node)]
     const isAvoided = (id: string) =>

@@ -82,6 +82,12 @@ describe('the sender', () => {
     assert.deepEqual(outcomes, ['us1 noResponse', 'us2 failure', 'us3 failure'])
   })
 
+  it('reports both outcomes of a node that is a new replica and a fallback', () => {
+    const { sent, outcomes } = send(7, [replicaReceiver('us1'), { node: 'us1', hintFor: 'us2' }])
+    for (const { answer } of sent) answer(lost)
+    assert.deepEqual(outcomes, ['us1 noResponse', 'us1 noResponse'])
+  })
+
   it('uses no relay while a member runs an older release', () => {
     assert.deepEqual(send(6).shown(), ['replicate to us1', 'replicate to us2', 'replicate to us3'])
   })
