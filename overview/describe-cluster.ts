@@ -54,7 +54,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
 }
 
 function healthOf(
-  { text, ...figures }: Availability,
+  { text, advice: _, ...figures }: Availability,
   findings: readonly Finding[],
   lacks: readonly string[]
 ): Overview['health'] {
@@ -81,8 +81,7 @@ function availabilityFindings({ ring, shortage }: ClusterView, availability: Ava
     return [finding('problem', 'availability', found, advice)]
   }
   if (shortage !== null) return [finding('problem', 'availability', shortage, 'add members')]
-  const advice = 'bring back these nodes. Until then, clients can lower `r` and `w`'
-  return [finding('problem', 'availability', text, advice)]
+  return [finding('problem', 'availability', text, availability.advice)]
 }
 
 function mapOf({ members }: ClusterView, states: readonly PartitionState[]): PartitionMap {

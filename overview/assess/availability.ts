@@ -1,5 +1,5 @@
 import type { ClusterView, Quorum } from '../cluster-view.ts'
-import { namesThat } from '../wording.ts'
+import { names, namesThat } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 
 export interface Availability {
@@ -9,6 +9,8 @@ export interface Availability {
   readonly copiesMissing: number
   /** A sentence without its full stop. */
   readonly text: string
+  /** What to do if keys are unavailable. */
+  readonly advice: string
 }
 
 const numberWords = ['no', 'one', 'two', 'three', 'four', 'five']
@@ -46,7 +48,25 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   ].filter(Boolean)
   const effect = describeLoss(unreadable, unwritable) ?? describeCopies(copiesMissing, missing)
   const text = causes.length === 0 ? effect : `${effect}: ${causes.join(', and ')}`
-  return { unreadable, unwritable, copiesMissing, text }
+  const advice = adviceFor(down, unwritable > 0 ? full : [], unreadable > 0 ? lagging : [])
+  return { unreadable, unwritable, copiesMissing, text, advice }
+}
+
+function adviceFor(
+  down: readonly string[],
+  full: readonly string[],
+  lagging: readonly string[]
+): string {
+  const steps = [
+    down.length > 0 && `bring back ${names(down)}`,
+    full.length > 0 && `delete keys, or free or add disk space on ${names(full)}`,
+    lagging.length > 0 && `let repair finish on ${names(lagging)}`
+  ].filter(Boolean)
+  const lower = 'clients can lower `r` and `w`'
+  if (steps.length === 0) return lower
+  return down.length + lagging.length === 0
+    ? steps.join('; ')
+    : `${steps.join('; ')}. Until then, ${lower}`
 }
 
 /** Returns a test of whether every region that still has a node can reach the quorum of a partition. */

@@ -221,3 +221,13 @@ test('nonsense from a peer does not break the overview', () => {
   assert.equal(overview.repairs[0]?.progress, 1)
   assert.ok(JSON.stringify(overview).length < 9999)
 })
+
+test('the advice for unavailable keys fits their cause', () => {
+  const adviceFor = (nodes: FakeNode[]) =>
+    describeCluster(fakeView(nodes)).overview.findings.find(({ kind }) => kind === 'availability')
+      ?.advice ?? ''
+  const full = { facts: { diskRefusal: 'full' } }
+  assert.match(adviceFor(three(full)), /^delete keys, or free or add disk space on n1, n2 and n3$/)
+  assert.match(adviceFor([{}, down, down]), /^bring back n2 and n3\. Until then/)
+  assert.match(adviceFor([{}, full, down]), /^bring back n3; delete keys.* on n2\. Until then/)
+})
