@@ -65,9 +65,9 @@ const writeConditions = {
 const keyHeaders = {
   'Causal-Context': text('The versions that the client has now seen; opaque'),
   'X-Replicas': text('Replicas that answered / were asked'),
+  'X-Hinted': text('The answers that came from fallbacks; absent if there are none'),
   ETag: text('Identifies the write, or the set of siblings')
 }
-const hinted = { 'X-Hinted': text('Acknowledgements from fallbacks; absent if there are none') }
 const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
 
 const oneValue = {
@@ -122,12 +122,8 @@ export const getSchema = {
 }
 
 const putResponses = {
-  200: {
-    ...oneValue,
-    headers: { ...oneValue.headers, ...hinted },
-    description: 'With ?return=body: the current value'
-  },
-  204: empty('Written', { ...keyHeaders, ...expires, ...hinted }),
+  200: { ...oneValue, description: 'With ?return=body: the current value' },
+  204: empty('Written', { ...keyHeaders, ...expires }),
   300: { ...siblings, description: 'With ?return=body: the current siblings' }
 }
 const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
@@ -141,7 +137,7 @@ export const putSchema = {
   body: bytes
 }
 
-const deleted = empty('Deleted, or the key had no value', { ...keyHeaders, ...hinted })
+const deleted = empty('Deleted, or the key had no value', keyHeaders)
 
 export const deleteSchema = {
   ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),

@@ -16,7 +16,7 @@ export function readResponse(
   view: KeyView,
   sibling: string | undefined
 ): HttpResponse {
-  const headers = withValueHeaders(quorumHeaders(view, http.node.id, 0))
+  const headers = withValueHeaders(quorumHeaders(view, http.node.id, view.hinted))
   if (view.state !== 'found') return viewResponse(http, call, view, headers)
   const selected = sibling === undefined ? view : selectSibling(view, sibling.replaceAll('"', ''))
   if (selected.siblings.length === 0) {

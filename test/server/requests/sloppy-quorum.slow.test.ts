@@ -38,6 +38,11 @@ test('a write stored on fallbacks is labelled as hinted and can be read', async 
   assert.deepEqual([deleted.status, deleted.headers['x-hinted']], [204, '2'])
 })
 
+test('a read that fallbacks helped to answer says so', async () => {
+  const read = await send(away, 'GET', `${path}?r=all`)
+  assert.deepEqual([read.status, read.headers['x-hinted']], [404, '2'], describe(read))
+})
+
 test('with sloppy=false only replicas count', async () => {
   const written = await send(away, 'PUT', `${path}?sloppy=false`, { body: 'x' })
   expectProblem(written, 503, 'quorum_unavailable')
