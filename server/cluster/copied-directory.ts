@@ -75,6 +75,16 @@ export class DataDirectory {
     return stored
   }
 
+  /**
+   * The placement for a greeting. A restored directory names the address at which it last ran, so peers refuse it if the
+   * node has moved since.
+   */
+  get greeted(): Placement {
+    const { placement } = this
+    const isImplied = this.isUnconfirmed && placement.movedFrom === ''
+    return isImplied ? { ...placement, movedFrom: placement.peerAddress } : placement
+  }
+
   /** Records this directory as the node's own. */
   confirm(): Promise<void> {
     this.isUnconfirmed = false
@@ -88,9 +98,9 @@ export class DataDirectory {
     return `the data directory is a copy of node ${this.placement.nodeId} at ${address}, so the original cluster refuses this node. If the node was moved or restored here, make sure that the original stays down, and start this one once with node.movedFrom=${address}`
   }
 
-  /** Whether this directory is a copy, and the peer has an id and address of the original cluster. */
-  isOriginalMember(peer: Placement): boolean {
-    return this.#original?.members.get(peer.nodeId)?.peer === peer.peerAddress
+  /** Whether this directory is a copy, and the peer has an address of the original cluster. */
+  isOriginalMember({ peerAddress }: Placement): boolean {
+    return this.#original?.members.values().some(({ peer }) => peer === peerAddress) === true
   }
 
   rememberPeer({ nodeId, directoryMark }: Placement): void {

@@ -10,7 +10,7 @@ import type { DataDirectory } from '../cluster/copied-directory.ts'
 export interface OwnCluster {
   readonly identity: ClusterIdentity
   readonly hasLayouts: boolean
-  readonly directory: Pick<DataDirectory, 'placement' | 'outdatedReason' | 'isOriginalMember'>
+  readonly directory: Pick<DataDirectory, 'greeted' | 'outdatedReason' | 'isOriginalMember'>
   member(id: string): { readonly peer: string } | undefined
   seesAllMembers(): boolean
   /** The seeds that do not lead to this node. */

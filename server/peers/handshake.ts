@@ -176,8 +176,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
   const { ids, sealed } = cluster.identity
   const seeds = sealed ? [] : cluster.seeds().slice(0, seedsMax)
   const nonce = random.bytes(nonceBytes)
-  const { placement } = cluster.directory
-  const described = { ...placement, ...self, clusterIds: [...ids], sealed, seeds }
+  const described = { ...cluster.directory.greeted, ...self, clusterIds: [...ids], sealed, seeds }
   return createGreeting({ ...described, nonce, secretDigests: secretDigests(keys, nonce) })
 }
 

@@ -163,6 +163,34 @@ test('a copy does not capture the empty replacement of a member of the original 
   assertMembers(cluster)
 })
 
+test('a copy does not capture a new node at the address of a member of the original cluster', async () => {
+  const cluster = await clusterWithData()
+  const [copy, fresh] = copyOf(cluster).nodes
+  assert.ok(copy && fresh)
+  await run(cluster, copy)
+  fresh.replaceDisk(new Map())
+  fresh.changeSettings([`node.advertisePeer=${third(cluster).address}`, `seeds=${copy.address}`])
+  await run(cluster, fresh)
+  assert.equal(fresh.node?.cluster.identity.sealed, false)
+  assert.match(copy.node?.peers.foreignRefusals.join() ?? '', /does not join the copy/)
+})
+
+test('a backup from before a move does not take the place of the node, although a seed leads to it', async () => {
+  const cluster = await clusterWithData()
+  const backup = third(cluster)
+  const moved = third(copyOf(cluster, [`seeds=${cluster.nodes[0]?.address}`]))
+  await cluster.settle(backup.stop())
+  moved.directoryMark = backup.directoryMark
+  await run(cluster, moved)
+  moved.crash()
+  backup.replaceDisk(backup.disk.copy())
+  await run(cluster, backup)
+  assert.match(backup.node?.unreadiness ?? '', new RegExp(`node.movedFrom=${moved.address}`))
+  await run(cluster, moved)
+  assert.ok(moved.node?.isReady, moved.node?.unreadiness)
+  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
+})
+
 test('a backup that was inspected and then restored is not ready, and its advice works', async () => {
   const cluster = await clusterWithData()
   const [original, copy] = [third(cluster), third(copyOf(cluster))]

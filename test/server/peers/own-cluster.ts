@@ -3,11 +3,11 @@ import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 
 /** A cluster without seeds or other members, on a directory that is not a copy. */
 export function ownCluster(identity: ClusterIdentity): OwnCluster {
-  const placement = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
+  const greeted = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
   return {
     identity,
     hasLayouts: false,
-    directory: { placement, outdatedReason: () => null, isOriginalMember: () => false },
+    directory: { greeted, outdatedReason: () => null, isOriginalMember: () => false },
     member: () => undefined,
     seesAllMembers: () => true,
     seeds: () => [],
