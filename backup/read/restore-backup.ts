@@ -122,23 +122,21 @@ export class Restore {
     const { archive } = this.#options
     const ids = await findBackups(archive, this.#request.backup)
     const manifest = await openBackup(archive, ids.at(-1) ?? '')
-    const isOwn = ({ cluster }: Summary) => isSameCluster(cluster, this.#destination.cluster())
     if (this.#request.backup !== undefined) return manifest
     // The schedule may have backed up what an interrupted restore had written so far.
-    const pins = isOwn(manifest) ? await readPins(archive.target) : []
+    const pins = await readPins(archive.target)
     const unfinished = pins.find((pin) => this.#isOwn(pin) && pin.backup !== manifest.id)
     if (unfinished !== undefined) {
       throw backupFailed(
         `a restore of an earlier backup is unfinished; choose with --backup ${unfinished.backup} or --backup ${manifest.id}`
       )
     }
-    // The newest may come from a cluster that is still empty, or from a copy of this one with old data.
+    // The newest may come from a cluster that is still empty, or from a copy with old data.
     const { backups } = await readCatalog(archive)
-    const own = backups.findLast(isOwn)
-    const foreign = backups.findLast((backup) => !isOwn(backup))
-    if (own === undefined || foreign === undefined) return manifest
+    const other = backups.findLast(({ cluster }) => !isSameCluster(cluster, manifest.cluster))
+    if (other === undefined) return manifest
     throw backupFailed(
-      `the target holds backups of this cluster and of another one; choose with --backup ${own.id} or --backup ${foreign.id}`
+      `the target holds backups of several clusters; choose with --backup ${manifest.id} or --backup ${other.id}`
     )
   }
 

@@ -211,7 +211,7 @@ test('a backup replaces a missing pack, and keeps the backups of another cluster
   assert.match(refused.reason ?? '', new RegExp(`choose with .* or --backup ${backup}`))
   // The newest backup is the other cluster's, as it is after a copy of this one ran its schedule.
   const asked = await finish(cluster, cluster.node('n1').backup.jobs.restore({ target }))
-  assert.match(asked.reason ?? '', new RegExp(`choose with --backup ${backup} or`))
+  assert.match(asked.reason ?? '', new RegExp(`choose with .* or --backup ${backup}`))
 })
 
 test('one node runs each scheduled backup, and every node knows its age', async (t) => {
