@@ -62,11 +62,8 @@ function adviceFor(
     full.length > 0 && `delete keys, or free or add disk space on ${names(full)}`,
     lagging.length > 0 && `let repair finish on ${names(lagging)}`
   ].filter(Boolean)
-  const lower = 'clients can lower `r` and `w`'
-  if (steps.length === 0) return lower
-  return down.length + lagging.length === 0
-    ? steps.join('; ')
-    : `${steps.join('; ')}. Until then, ${lower}`
+  const advice = steps.join('; ') || 'see `anneal node status`'
+  return down.length === 0 ? advice : `${advice}. Until then, a lower \`r\` or \`w\` may succeed`
 }
 
 /** Returns a test of whether every region that still has a node can reach the quorum of a partition. */
