@@ -271,7 +271,9 @@ export class WriteOperation {
     // Reads still ask a replica that is only full or overloaded, and would not ask its fallback.
     const servesReads = tried === 0 && (reason === 'disk_full' || reason === 'overloaded')
     if (servesReads || tried >= fallbacksTriedMax) return null
-    this.#unused ??= Fallbacks.of(this.#context, key, acceptsWrites)
+    // After a ring change this node may be next in line, but it keeps its hints without a request.
+    const isOther = (id: string) => id !== this.#context.selfId && acceptsWrites(id)
+    this.#unused ??= Fallbacks.of(this.#context, key, isOther)
     return this.#unused.take(replica)
   }
 
