@@ -95,8 +95,7 @@ export class ReadTally {
 
   /** The numbers for an error message, without fallbacks. */
   get shortfall(): QuorumNumbers {
-    const answered = (id: string) => this.#counts(id) && !this.#replaced.includes(id)
-    return shortfall(this.#quorum, answered, (id) => this.#asked.has(id))
+    return shortfall(this.#quorum, this.#countsItself, (id) => this.#asked.has(id))
   }
 
   /** As `shortfall`, but counts the replicas that could still answer. */
@@ -201,6 +200,10 @@ export class ReadTally {
     return kind === 'versions' || (this.#countsDamaged && kind === 'damaged')
   }
 
+  get #countsItself(): ReplicaFilter {
+    return (id) => this.#counts(id) && !this.#replaced.includes(id)
+  }
+
   readonly #mayCount: ReplicaFilter = (id) => !this.#answers.has(id) || this.#counts(id)
 
   #decide(): ReadDecision {
@@ -211,10 +214,15 @@ export class ReadTally {
     return this.#askOrWait(this.#missing()) ?? this.#answer()
   }
 
-  /** Fallbacks hold only the writes since an outage began, so they alone cannot say "not found". */
+  /**
+   * Fallbacks hold only the writes since an outage began. So they alone cannot say "not found", and they must not overtake
+   * a replica. Otherwise: A and B confirm a write, A dies, and C and a fallback answer before B.
+   */
   #answer(): ReadDecision {
+    const needsFallbacks = this.#replaced.length > 0 && !isMetBy(this.#quorum, this.#countsItself)
+    if (needsFallbacks && !this.isComplete) return wait
     const versions = this.merged()
-    const onlyFallbacks = this.#replaced.length > 0 && this.hinted === this.answered
+    const onlyFallbacks = needsFallbacks && this.hinted === this.answered
     if (versions.length > 0 || !onlyFallbacks) return { kind: 'answer', versions }
     return this.#askOrWait(this.spares().slice(0, 1)) ?? this.#fail()
   }

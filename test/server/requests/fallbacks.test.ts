@@ -87,10 +87,20 @@ describe('a read with fallbacks', () => {
     const newest = { kind: 'versions', versions, objectHash: hashObject(versions) } as const
     const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
     tally.start(true)
-    assert.equal(tally.add('a', newest).kind, 'wait')
-    assert.equal(tally.add('b', nothing, true).kind, 'answer')
-    tally.add('c', nothing)
-    assert.deepEqual(tally.stale(tally.merged()), ['c'])
+    tally.add('a', newest)
+    tally.add('b', nothing, true)
+    assert.equal(tally.add('c', nothing).kind, 'answer')
+    assert.deepEqual([tally.answered, tally.stale(tally.merged())], [3, ['c']])
+  })
+
+  it('does not let one overtake a replica, which may have an older write', () => {
+    for (const last of [nothing, { kind: 'unreachable' } as const]) {
+      const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
+      tally.start(true)
+      tally.add('a', nothing)
+      assert.equal(tally.add('b', nothing, true).kind, 'wait')
+      assert.equal(tally.add('c', last).kind, 'answer')
+    }
   })
 
   it('reports not found only if a replica answered', () => {
