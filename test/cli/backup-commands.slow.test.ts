@@ -8,10 +8,10 @@ import { after, before, test } from 'node:test'
 import { S3Target } from '../../backup/target/s3.ts'
 import { s3AccessOf } from '../../backup/target/s3-access.ts'
 import { AnnealClient, type BackupJob } from '../../client/index.ts'
+import { filesIn } from '../backup/backed-up-cluster.ts'
+import { skipWithoutS3, startS3 } from '../backup/s3-server.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { runAnneal, spawnAnneal } from '../support/run-anneal.ts'
-import { filesIn } from './backed-up-cluster.ts'
-import { skipWithoutS3, startS3 } from './s3-server.ts'
 
 const keys = Array.from({ length: 300 }, (_, i) => `k${i}`)
 let cluster: ClusterProcess
