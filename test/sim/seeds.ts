@@ -313,6 +313,12 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'a write stayed in flight for ever and held the watermark, because one node was a new replica and a fallback'
+  },
+  {
+    seed: 2001006,
+    override: {},
+    hasChanges: true,
+    found: 'a listing whose time was up started again on a new ring, and overran its timeout'
   }
 ]
 

@@ -211,6 +211,7 @@ export class KeyScan {
     const { selfId, peers } = this.#context
     if (node === selfId) return this.#askSelf(request, deadlineMs)
     for (let isRetry = false; ; isRetry = true) {
+      if (this.#leftMs(deadlineMs) === 0) return 'timeout'
       const outcome = await peers.ask(node, 'bulk', request, this.#leftMs(deadlineMs))
       const answer = outcome.kind === 'keysListed' ? outcome : failureOf(outcome)
       if (answer !== 'epoch' || isRetry) return answer
