@@ -44,7 +44,10 @@ export class ReadCoordinator {
     const policy = { mode: 'sync', probability: 1, waitMs: repairTimeoutMs } as const
     // The shared ReadRepair would skip this repair while it is busy.
     const context = { ...this.#context, policy, readRepair: createReadRepair(this.#context) }
-    const r = Math.max(1, context.replicasOf(key).filter(context.isUp).length)
+    const upIn = (ids: readonly string[] = []) => ids.filter(context.isUp).length
+    const { inForce } = context.cluster.ring
+    const counts = inForce.map(({ replicas }) => upIn(replicas[context.partitionOf(key)]))
+    const r = Math.max(1, Math.min(...counts))
     const options = { r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null }
     await new ReadOperation(context, key, { ...options, countsDamaged: true }).run()
   }

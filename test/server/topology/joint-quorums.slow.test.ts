@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { partition, ScriptedCluster } from './scripted-cluster.ts'
+import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 const [old, fresh] = [
   ['n1', 'n2', 'n3'],
@@ -59,4 +59,13 @@ it('a write keeps its w if the number of replicas falls below it meanwhile', asy
   // This node accepts the write, and then learns of the new phase from a replica.
   const [coordinator = ''] = late()
   assert.equal(await cluster.write(coordinator, 'x', 2), 'quorum_unavailable')
+})
+
+it('one key can be repaired while two layouts are in force', async () => {
+  const cluster = await ScriptedCluster.open(3, 1)
+  await cluster.write('n1', 'x', 'all')
+  await cluster.change('n1', { replace: { n3: 'n4' } })
+  await cluster.untilPhase('joint')
+  await cluster.sim.settle(cluster.node('n1').requests.reads.repairKey(key))
+  assert.deepEqual(cluster.holders, [...old, 'n4'])
 })
