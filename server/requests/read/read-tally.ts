@@ -220,11 +220,16 @@ export class ReadTally {
    */
   #answer(): ReadDecision {
     const needsFallbacks = this.#replaced.length > 0 && !isMetBy(this.#quorum, this.#countsItself)
-    if (needsFallbacks && !this.isComplete) return wait
+    const pending = needsFallbacks ? this.#askOrWait(this.#unaskedInQuorum()) : null
+    if (pending !== null) return pending
     const versions = this.merged()
     const onlyFallbacks = needsFallbacks && this.hinted === this.answered
     if (versions.length > 0 || !onlyFallbacks) return { kind: 'answer', versions }
     return this.#askOrWait(this.spares().slice(0, 1)) ?? this.#fail()
+  }
+
+  #unaskedInQuorum(): string[] {
+    return this.spares().filter((id) => this.#quorum.some(({ replicas }) => replicas.includes(id)))
   }
 
   #fail(): ReadDecision {

@@ -103,6 +103,14 @@ describe('a read with fallbacks', () => {
     }
   })
 
+  it('asks the replicas of every layout before it counts one', () => {
+    const joint = [...quorumOf(2), { replicas: ['a', 'd', 'b'], needed: 2 }]
+    const tally = new ReadTally(['a', 'd', 'b', 'c', 'far'], joint, 'siblings')
+    assert.deepEqual(tally.start(false), ['a', 'b'])
+    tally.add('a', nothing)
+    assert.deepEqual(tally.add('b', nothing, true), { kind: 'ask', replicas: ['d', 'c'] })
+  })
+
   it('reports not found only if a replica answered', () => {
     const tally = new ReadTally(replicas, quorumOf(2), 'siblings')
     tally.start(false)
@@ -112,7 +120,8 @@ describe('a read with fallbacks', () => {
     const heard = new ReadTally(replicas, quorumOf(2), 'siblings')
     heard.start(false)
     heard.add('a', nothing)
-    assert.equal(heard.add('b', nothing, true).kind, 'answer')
+    heard.add('b', nothing, true)
+    assert.equal(heard.add('c', nothing, true).kind, 'answer')
   })
 
   it('reports how many replicas could have answered if it fails early', () => {
