@@ -293,12 +293,19 @@ export class Peers {
     return false
   }
 
-  /** The peers that are up and may hold hints for the target in this partition. */
-  hintHolders(target: string, partition: number): readonly string[] {
-    const sinceMs = this.#nowMs - this.#silenceMs
-    return [...this.#linked].flatMap(([id, { hints }]) =>
-      id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id) ? [id] : []
-    )
+  /** The peers that are up and may hold hints for the target in this partition. For `replicas`, an old report will do. */
+  hintHolders(
+    target: string,
+    partition: number,
+    replicas: readonly string[] = []
+  ): readonly string[] {
+    const recentMs = this.#nowMs - this.#silenceMs
+    return [...this.#linked].flatMap(([id, { hints }]) => {
+      const sinceMs = replicas.includes(id) ? Number.NEGATIVE_INFINITY : recentMs
+      return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
+        ? [id]
+        : []
+    })
   }
 
   /**

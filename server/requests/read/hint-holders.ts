@@ -3,11 +3,11 @@ import { mayReplace } from '../fallbacks.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 
 /**
- * Maps each replica of a partition to the fallbacks that may hold hints for it; null if there are
+ * Maps each replica of a partition to the nodes that may hold hints for it; null if there are
  * none. Reads and listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
  *
- * Hints on another replica are left out. They did not count for any quorum, and that replica has
- * the same writes in its own rows.
+ * Another replica is among them if it has reported hints. Otherwise: A and a fallback confirm a write, the fallback
+ * dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas has every write.
  */
 export function hintHoldersOf(
   context: CoordinatorContext,
@@ -19,9 +19,9 @@ export function hintHoldersOf(
   if (!peers.hasHintHolders && hintStore.places.isEmpty) return null
   const found = new Map<string, readonly string[]>()
   for (const replica of replicas) {
-    const nodes = [...peers.hintHolders(replica, partition)]
+    const nodes = [...peers.hintHolders(replica, partition, replicas)]
     if (hintStore.places.periodOf(replica, partition) !== null) nodes.push(selfId)
-    const holders = nodes.filter((id) => !replicas.includes(id) && mayReplace(context, id, replica))
+    const holders = nodes.filter((id) => id !== replica && mayReplace(context, id, replica))
     if (holders.length > 0) found.set(replica, holders)
   }
   return found.size > 0 ? found : null

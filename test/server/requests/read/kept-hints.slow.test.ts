@@ -1,0 +1,21 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { key, partition, ScriptedCluster } from '../../topology/scripted-cluster.ts'
+
+test('a write survives the death of its fallback in reads, while a replica has it', async () => {
+  const cluster = await ScriptedCluster.open(4, 0, ['repair.enabled=false', 'readRepair.mode=off'])
+  const [b = '', c = '', a = '', fallback = ''] = cluster
+    .node('n1')
+    .cluster.ring.preferenceList(partition)
+  await cluster.kill(b, c)
+  const write = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
+  const { hinted } = await cluster.sim.settle(cluster.node(a).data.put('b', 'k', write))
+  assert.equal(hinted, 1)
+  await cluster.kill(fallback)
+  // The coordinator cannot deliver the hint that it keeps for c.
+  cluster.sim.network.cut(a, c)
+  for (const id of [b, c]) await cluster.restart(id)
+  await cluster.sim.time.advance(5000)
+  assert.equal(cluster.node(b).store.read(key), null)
+  assert.equal(await cluster.read(b), 'x')
+})
