@@ -285,6 +285,8 @@ test('the timeout of a call can extend that of the client but not shorten it', a
     else response.writeHead(204, { 'causal-context': 'c2' }).end()
   })
   const timeout = t.mock.method(AbortSignal, 'timeout')
+  // The client subtracts the time that has passed.
+  t.mock.method(performance, 'now', () => 0)
   const client = new AnnealClient({ nodes: [node.url], timeoutMs: 8000 })
   const calls = [
     (timeoutMs?: number) => client.get('b', 'k', { timeoutMs }),
