@@ -62,8 +62,10 @@ export class Reporter {
   /** Whether answers of the other members could raise a report of this node. */
   get awaitsAnswers(): boolean {
     const { dotGenerator, remoteHints, members } = this.#options
-    const isEnded = (id: Incarnation) => id !== dotGenerator.incarnation
-    return this.unsettled().keys().some(isEnded) || remoteHints.least(members().others).size > 0
+    const hinted = [...remoteHints.least(members().others).values()]
+    return this.unsettled()
+      .keys()
+      .some((id) => id !== dotGenerator.incarnation || hinted.some((dots) => dots.has(id)))
   }
 
   report(): void {

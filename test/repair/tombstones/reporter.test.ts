@@ -69,6 +69,16 @@ describe('a report', () => {
     assert.deepEqual([...reporter.unsettled().keys()], ['running.'])
   })
 
+  test('awaits no answer about an incarnation that another member has settled', () => {
+    const dotGenerator = { incarnation: 'running.', counter: 7, ended: [] }
+    const { reports, remoteHints, reporter } = open({ dotGenerator })
+    reports.learn(new Map([['removed.', reportOf('n9', 3)]]))
+    remoteHints.ask('n2', ['removed.'])?.(new Map([[0, new Map([['removed.', 2]])]]))
+    assert.equal(reporter.awaitsAnswers, true)
+    reports.learn(new Map([['removed.', reportOf('n9', ended)]]))
+    assert.equal(reporter.awaitsAnswers, false)
+  })
+
   test('omits an incarnation that has not written', () => {
     const { reports, reportAfter } = open({
       dotGenerator: { incarnation: 'running.', counter: 0, ended: [] }
