@@ -13,7 +13,12 @@ import {
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
-import { type ConflictMode, sameVersions, type Versions } from '../../storage/versions/version.ts'
+import {
+  type ConflictMode,
+  hasDot,
+  sameVersions,
+  type Versions
+} from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
 import type { Role } from '../moves/filled-partitions.ts'
 import type { StartupReadGate } from '../tombstones/startup-read-gate.ts'
@@ -90,7 +95,8 @@ export class Ingest {
   ): Promise<ReceiveOutcome> {
     if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
-    const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)
+    const incoming = { versions: arriving, bytes, isOutsideSession: true }
+    const { result, durable } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return durable.then(isTaken)
     return this.#askPeers(key, arriving, sender, result.suspects, watermark)
   }
@@ -281,6 +287,7 @@ export class Ingest {
       }
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
+      if (arriving.isOutsideSession) this.#noteUnchecked(key, versions, held)
       const objectBytes = bytesOf(versions, arriving)
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
@@ -289,6 +296,12 @@ export class Ingest {
     return store.mutate(key, change, ({ result }) =>
       result.kind === 'take' ? this.#quarantineRows(key, result.quarantined, sender ?? '') : []
     )
+  }
+
+  #noteUnchecked(key: ObjectKey, merged: Versions, held: Versions): void {
+    for (const { dot } of merged) {
+      if (!hasDot(held, dot)) this.#options.watermarks.noteUnchecked(this.#partitionOf(key), dot)
+    }
   }
 
   /** A version that is in the quarantine already raises no second alarm. */
@@ -330,6 +343,7 @@ interface Incoming {
   readonly versions: Versions
   /** `encodeObject(versions, 'whole')`, if available. */
   readonly bytes: Uint8Array | null
+  readonly isOutsideSession?: boolean
 }
 
 /** Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. */

@@ -45,8 +45,8 @@ export class WatermarkFacts {
   /** Tables with an archive that this node lacked when it received them. */
   readonly #incomplete = new WeakSet<ReportTable>()
   readonly #relayed = new Map<string, Uint8Array>()
-  /** `damageCount` at the start of the latest session, by peer and partition. */
-  readonly #damageAtStart = new Map<string, number>()
+  /** `voidCount` at the start of the latest session, by peer and partition. */
+  readonly #voidsAtStart = new Map<string, number>()
   readonly #statements = new Map<string, { content: Uint8Array; statement: RegionStatement }>()
   /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
   readonly #offered = new Map<string, string>()
@@ -68,8 +68,8 @@ export class WatermarkFacts {
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
-      const times = watermarks.damageCount(partition)
-      if (times > 0) this.#damageAtStart.set(`${peer} ${partition}`, times)
+      const times = watermarks.voidCount(partition)
+      if (times > 0) this.#voidsAtStart.set(`${peer} ${partition}`, times)
     }
     const { table } = watermarks.reports
     keep(this.#tables, nameOfTable(table), table)
@@ -170,15 +170,15 @@ export class WatermarkFacts {
       throw new AnnealError('not_ready', `reports from node ${peer} are still incomplete; retry`)
     }
     keep(this.#tables, name, table)
-    const undamaged = this.#undamaged(partitions, peer)
-    this.#watermarks.prepareProof(undamaged, peer, table)
-    return undamaged
+    const valid = this.#unvoided(partitions, peer)
+    this.#watermarks.prepareProof(valid, peer, table)
+    return valid
   }
 
   noteProof({ peer, partitions, table: name, watermarks }: ProofNote): void {
     const table = this.#tables.get(name)
     if (table === undefined) return
-    const equal = new Set(this.#undamaged(partitions, peer))
+    const equal = new Set(this.#unvoided(partitions, peer))
     this.#watermarks.noteProof([...equal], peer, table)
     for (const partition of equal) {
       const offered = this.#offered.get(`${peer} ${partition}`)
@@ -218,11 +218,11 @@ export class WatermarkFacts {
     return [...offers.values()]
   }
 
-  /** The partitions in which no damage was found during the session. */
-  #undamaged(partitions: readonly number[], peer: string): number[] {
+  /** The partitions in which nothing has voided the session. */
+  #unvoided(partitions: readonly number[], peer: string): number[] {
     return partitions.filter((partition) => {
-      const before = this.#damageAtStart.get(`${peer} ${partition}`) ?? 0
-      return before === this.#watermarks.damageCount(partition)
+      const before = this.#voidsAtStart.get(`${peer} ${partition}`) ?? 0
+      return before === this.#watermarks.voidCount(partition)
     })
   }
 

@@ -62,7 +62,7 @@ export class Watermarks {
   readonly #chain: RegionChain
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
-  readonly #damageCount = new Map<number, number>()
+  readonly #voidCount = new Map<number, number>()
   /** The partitions that were found damaged while the ring was provisional. */
   readonly #deferredDamage = new Set<number>()
   /** The peers that each partition has been equal with since startup. */
@@ -267,7 +267,7 @@ export class Watermarks {
     // A sole replica has no peer that could end the doubt.
     if (this.#proofs.ownPairs(partition).length === 0) return
     this.#raiseDoubt(partition, this.floor(partition))
-    this.#damageCount.set(partition, this.damageCount(partition) + 1)
+    this.#voidSessions(partition)
     this.#equalWith.delete(partition)
     this.#proofs.voidOwn(partition)
     this.#vectors.set('watermark', partition, null)
@@ -275,9 +275,18 @@ export class Watermarks {
     this.#forgetChain(partition)
   }
 
+  /**
+   * Notes a version that was merged outside a session. A replica that is behind cannot tell whether it was deleted. If
+   * a session that has not seen it went on to its proof, the replica would vouch for a resurrected version.
+   */
+  noteUnchecked(partition: number, dot: Dot): void {
+    const ahead = this.#ahead.get(partition)
+    if (ahead !== undefined && isAtOrBelow(ahead, dot)) this.#voidSessions(partition)
+  }
+
   /** A session during which this number changes proves nothing. */
-  damageCount(partition: number): number {
-    return this.#damageCount.get(partition) ?? 0
+  voidCount(partition: number): number {
+    return this.#voidCount.get(partition) ?? 0
   }
 
   /**
@@ -333,6 +342,10 @@ export class Watermarks {
     const { isChanging, isRingProvisional } = this.#options
     if (isChanging?.() || isRingProvisional?.() || this.#isInDoubt(partition)) return false
     return this.#chain.appliesTo(partition) && this.#isReplica(partition)
+  }
+
+  #voidSessions(partition: number): void {
+    this.#voidCount.set(partition, this.voidCount(partition) + 1)
   }
 
   #forgetChain(partition: number): void {

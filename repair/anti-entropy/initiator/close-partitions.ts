@@ -19,7 +19,9 @@ export async function closePartitions(context: SessionContext): Promise<void> {
     replica.prepareProof({ peer, partitions: candidates, table })
   )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
-    context.progressOf(partition).end('later', 'a corrupt row was found during the session')
+    context
+      .progressOf(partition)
+      .end('later', 'a row was found corrupt, or an old version arrived, during the session')
   }
   await worker.run(() => replica.sync())
 

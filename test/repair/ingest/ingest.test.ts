@@ -6,6 +6,7 @@ import { inlineValueBytesMax } from '../../../core/limits.ts'
 import { Collection } from '../../../repair/tombstones/collection.ts'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
 import type { ReportTable } from '../../../repair/tombstones/report-table.ts'
+import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
@@ -44,6 +45,21 @@ function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
   watermarks.hearProof({ pair: makePair('n2', 'n3'), table, partitions: [0] })
   return table
 }
+
+test('a session proves nothing if an empty replica takes an old version from elsewhere meanwhile', async () => {
+  const { watermarks, ingest } = await openReplica(await memoryDatabase())
+  const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
+  watermarks.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
+  const facts = new WatermarkFacts(watermarks)
+  const provenAround = async (arriving: Versions) => {
+    const table = facts.offers([0], 'n2')[0]?.name ?? ''
+    await ingest.receive(key, arriving, 'n9')
+    return facts.prepareProof({ peer: 'n2', partitions: [0], table })
+  }
+  assert.deepEqual(await provenAround(fresh), [0], 'a new write')
+  assert.deepEqual(await provenAround(deleted), [])
+  assert.deepEqual(await provenAround(deleted), [0], 'the session has seen the version')
+})
 
 describe('a proven version that the replica lacks', () => {
   const prepared = async () => {

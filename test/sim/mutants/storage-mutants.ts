@@ -53,7 +53,8 @@ export const storageMutants: readonly Mutant[] = [
   ): Promise<ReceiveOutcome> {
     if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
-    const { result, durable } = this.#merge(key, { versions: arriving, bytes }, watermark)`,
+    const incoming = { versions: arriving, bytes, isOutsideSession: true }
+    const { result, durable } = this.#merge(key, incoming, watermark)`,
         replace: `  async receive(
     key: ObjectKey,
     arriving: Versions,
@@ -65,7 +66,7 @@ export const storageMutants: readonly Mutant[] = [
     const { store } = this.#options
     const { row: before } = store.mutate(key, () => ({ next: null, result: null }))
     await store.pause()
-    const arrived = { versions: arriving, bytes }
+    const arrived = { versions: arriving, bytes, isOutsideSession: true }
     const { result, durable } = this.#merge(key, arrived, watermark, noConclusions, null, before)`
       },
       {
