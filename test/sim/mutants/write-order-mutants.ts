@@ -4,6 +4,12 @@ import type { Mutant } from './mutant.ts'
 /** Breaks the rules that order writes with `durability: os`. */
 export const writeOrderMutants: readonly Mutant[] = [
   {
+    name: 'rows-before-bucket',
+    rule: "A bucket's properties reach the disk before the rows that are written under them.",
+    test: 'test/storage/rows/write-order.test.ts',
+    edits: [{ file: 'storage/rows/write-order.ts', find: "case 'b':", replace: "case 'B':" }]
+  },
+  {
     name: 'checkpoint-before-rows',
     rule: 'A checkpoint reaches the disk after the rows that it counts.',
     test: 'test/storage/rows/write-order.test.ts',

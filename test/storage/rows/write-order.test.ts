@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { metaRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
+import { bucketRowKey, metaRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
@@ -38,6 +38,20 @@ async function assertTreesMatchRows({ store, trees }: TreeWorld): Promise<void> 
 }
 
 describe('with durability os, after a power cut', () => {
+  test("no row survives without the bucket's properties that it was written under", () =>
+    afterEveryPowerCut(
+      async ({ store }) => {
+        // The first write is a barrier, because it records the incarnation.
+        await put(store, b, writeOf('earlier')).durable
+        const content = Buffer.from('siblings')
+        await store.changeSystemRows([{ type: 'put', key: bucketRowKey('b'), content }])
+        await put(store, a, writeOf('first')).durable
+      },
+      ({ store }) => {
+        assert.ok(store.read(a) === null || store.readSystemRow(bucketRowKey('b')) !== null)
+      }
+    ))
+
   test('a checkpoint counts no row that was lost', () =>
     afterEveryPowerCut(async ({ store, keeper }) => {
       await put(store, a, writeOf('first')).durable
