@@ -103,7 +103,8 @@ describe('system clock and random', () => {
       assert.ok(nowMs >= lastMs)
       lastMs = nowMs
     }
-    assert.ok(Math.abs(systemClock.now() - Date.now()) < 1000)
+    const [beforeMs, wallMs, afterMs] = [Date.now(), systemClock.now(), Date.now()]
+    assert.ok(beforeMs <= wallMs && wallMs <= afterMs)
   })
 
   test('random bytes have the requested length, do not repeat, and are not overwritten', () => {
