@@ -167,6 +167,6 @@ export interface SessionReplica {
    * the partitions in which no corruption was found since `offers`.
    */
   prepareProof(prepared: PreparedProof): Promise<readonly number[]>
-  /** Records the proof. */
-  noteProof(note: ProofNote): Promise<void>
+  /** Records the proof, and resolves with its partitions. Leaves out a partition that was voided meanwhile. */
+  noteProof(note: ProofNote): Promise<readonly number[]>
 }

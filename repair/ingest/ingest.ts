@@ -98,7 +98,7 @@ export class Ingest {
     const incoming = { versions: arriving, bytes, isOutsideSession: true }
     const { result, durable } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return durable.then(isTaken)
-    return this.#askPeers(key, arriving, sender, result.suspects, watermark)
+    return this.#askPeers(key, incoming, sender, result.suspects, watermark)
   }
 
   /**
@@ -113,9 +113,10 @@ export class Ingest {
     isWanted: () => boolean
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
     const watermark = this.#watermarkOf(key)
-    const { result } = this.#merge(key, { versions: arriving, bytes }, watermark)
+    const incoming = { versions: arriving, bytes, isOutsideSession: false }
+    const { result } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return taken
-    return this.#askPeers(key, arriving, sender, result.suspects, watermark, isWanted)
+    return this.#askPeers(key, incoming, sender, result.suspects, watermark, isWanted)
   }
 
   /** Whether this node must not serve reads of the key, because it is not filled or its disk may be an old copy. */
@@ -204,7 +205,7 @@ export class Ingest {
 
   async #askPeers(
     key: ObjectKey,
-    arriving: Versions,
+    incoming: Incoming,
     sender: string | null,
     doubtful: Versions,
     askedAt: WatermarkVector,
@@ -235,8 +236,7 @@ export class Ingest {
       watermark = this.#watermarkOf(key)
       // If the watermark has risen, a version that a voter held may have been deleted since.
       const conclusions = isCurrent ? answers : noConclusions
-      const arrived = { versions: arriving, bytes: null }
-      const { result, durable } = this.#merge(key, arrived, watermark, conclusions, sender)
+      const { result, durable } = this.#merge(key, incoming, watermark, conclusions, sender)
       if (result.kind === 'take') {
         await durable
         this.counters.regained += [...conclusions.values()].filter((one) => one === 'take').length
@@ -343,7 +343,7 @@ interface Incoming {
   readonly versions: Versions
   /** `encodeObject(versions, 'whole')`, if available. */
   readonly bytes: Uint8Array | null
-  readonly isOutsideSession?: boolean
+  readonly isOutsideSession: boolean
 }
 
 /** Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. */

@@ -175,9 +175,10 @@ export class WatermarkFacts {
     return valid
   }
 
-  noteProof({ peer, partitions, table: name, watermarks }: ProofNote): void {
+  /** Returns the partitions that it has recorded. */
+  noteProof({ peer, partitions, table: name, watermarks }: ProofNote): readonly number[] {
     const table = this.#tables.get(name)
-    if (table === undefined) return
+    if (table === undefined) return []
     const equal = new Set(this.#unvoided(partitions, peer))
     this.#watermarks.noteProof([...equal], peer, table)
     for (const partition of equal) {
@@ -194,6 +195,7 @@ export class WatermarkFacts {
         else if (kind === 'watermark' && vector) this.#watermarks.join(partition, vector, table)
       }
     }
+    return [...equal]
   }
 
   #statementFor(peer: string, partition: number): RegionStatement | null {

@@ -205,8 +205,8 @@ export class AntiEntropyReplica implements SessionReplica {
     return this.#options.facts.prepareProof(prepared)
   }
 
-  async noteProof(note: ProofNote): Promise<void> {
-    this.#options.facts.noteProof(note)
+  async noteProof(note: ProofNote): Promise<readonly number[]> {
+    return this.#options.facts.noteProof(note)
   }
 
   /** Whether the row is a delete, which a nearly full disk accepts. Malformed rows pass, and `#take` refuses them. */

@@ -3,6 +3,7 @@ import { decodeRanges, encodeDotLists, encodeRanges } from '../columns.ts'
 import type { SessionContext } from './session-context.ts'
 
 const quarantinedPerRequest = 1000
+const voided = 'a row was found corrupt, or an old version arrived, during the session'
 
 /**
  * Records the proofs of the equal partitions, and reports quarantined versions to the peer.
@@ -19,9 +20,7 @@ export async function closePartitions(context: SessionContext): Promise<void> {
     replica.prepareProof({ peer, partitions: candidates, table })
   )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
-    context
-      .progressOf(partition)
-      .end('later', 'a row was found corrupt, or an old version arrived, during the session')
+    context.progressOf(partition).end('later', voided)
   }
   await worker.run(() => replica.sync())
 
@@ -38,12 +37,14 @@ export async function closePartitions(context: SessionContext): Promise<void> {
 
   const proven = new Set(decodeRanges(response.value.provenRanges))
   const partitions = equal.filter((partition) => proven.has(partition))
-  if (partitions.length > 0) {
-    const { watermarks } = context.facts
-    await worker.run(() => replica.noteProof({ peer, partitions, table, watermarks }))
-  }
+  const note = { peer, partitions, table, watermarks: context.facts.watermarks }
+  const recorded = new Set(
+    partitions.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
+  )
   for (const partition of equal) {
-    if (proven.has(partition)) context.progressOf(partition).end('equal')
-    else context.progressOf(partition).end('later', 'the peer could not record the proof')
+    const progress = context.progressOf(partition)
+    if (recorded.has(partition)) progress.end('equal')
+    else
+      progress.end('later', proven.has(partition) ? voided : 'the peer could not record the proof')
   }
 }

@@ -254,13 +254,11 @@ export class ResponderSession {
       (p) => isKnown && this.#partitions.has(p)
     )
     const proof = { peer: report.peer, partitions: equal, table }
-    const proven = equal.length === 0 ? [] : await worker.run(() => replica.prepareProof(proof))
+    const prepared = equal.length === 0 ? [] : await worker.run(() => replica.prepareProof(proof))
     await worker.run(() => replica.sync())
-    if (proven.length > 0) {
-      const { watermarks } = this.#facts
-      await worker.run(() => replica.noteProof({ ...proof, partitions: proven, watermarks }))
-      report.proven = report.proven.concat(proven)
-    }
+    const note = { ...proof, partitions: prepared, watermarks: this.#facts.watermarks }
+    const proven = prepared.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
+    report.proven = report.proven.concat(proven)
     this.#release([...proven, ...finished])
     return { step: { case: 'close', value: { provenRanges: encodeRanges(proven) } } }
   }

@@ -264,5 +264,7 @@ export class BulkReplica implements SessionReplica {
   async prepareProof({ partitions }: PreparedProof): Promise<readonly number[]> {
     return partitions
   }
-  async noteProof(): Promise<void> {}
+  async noteProof({ partitions }: PreparedProof): Promise<readonly number[]> {
+    return partitions
+  }
 }

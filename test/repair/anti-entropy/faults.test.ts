@@ -320,6 +320,15 @@ describe('proofs', () => {
   }
 
   for (const at of ['here', 'there'] as const) {
+    test(`leave a partition unequal if it is voided at the last moment (${at})`, async () => {
+      const { ours, theirs, pair } = diverged(0)
+      const side = at === 'here' ? ours : theirs
+      side.onCall = (name) => void (name === 'noteProof' && side.damaged.add(1))
+      const { partitions: outcomes } = await pair.run({ partitions: [0, 1] })
+      assert.deepEqual([outcomes.get(0)?.verdict, outcomes.get(1)?.verdict], ['equal', 'later'])
+      assert.equal(pair.theirLocks.held, 0)
+    })
+
     test(`are recorded by neither side if corruption is found during the session (${at})`, async () => {
       const { ours, theirs, pair } = diverged(0)
       const side = at === 'here' ? ours : theirs

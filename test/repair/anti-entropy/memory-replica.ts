@@ -283,12 +283,14 @@ export class MemoryReplica implements SessionReplica {
     return partitions
   }
 
-  async noteProof(note: ProofNote): Promise<void> {
+  async noteProof(note: ProofNote): Promise<readonly number[]> {
     this.onCall('noteProof')
     if (this.syncedRows.rows < this.received) {
       throw new AnnealError('internal', 'a proof is noted before the rows are on disk')
     }
-    this.proofs.push(note)
+    const partitions = note.partitions.filter((partition) => !this.damaged.has(partition))
+    this.proofs.push({ ...note, partitions })
+    return partitions
   }
 
   #leafOf(key: ObjectKey): Map<string, HeldRow> {

@@ -195,8 +195,8 @@ export const repairMutants: readonly Mutant[] = [
       },
       {
         file: responder,
-        find: '    await worker.run(() => replica.sync())\n    if (proven',
-        replace: '    if (proven'
+        find: '    await worker.run(() => replica.sync())\n    const note',
+        replace: '    const note'
       }
     ]
   },
@@ -313,9 +313,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingest,
-        find: '    const { result } = this.#merge(key, { versions: arriving, bytes }, watermark)\n',
-        replace: `    const arrived = { versions: arriving, bytes }
-    const { result } = this.#merge(key, arrived, watermark, noConclusions, 'repair')\n`
+        find: 'const { result } = this.#merge(key, incoming, watermark)',
+        replace: "const { result } = this.#merge(key, incoming, watermark, noConclusions, 'repair')"
       },
       {
         file: ingest,
