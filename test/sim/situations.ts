@@ -244,6 +244,15 @@ export const failingDisks: Situation = (drawn) => ({
   faults: { ...drawn.faults, diskError: 12, crash: 6, lossy: 0 }
 })
 
+/** Half of all writes are forwarded, and their coordinators crash before they answer. */
+export const forwardedWrites: Situation = (drawn) => ({
+  ...laggingReplicas(drawn),
+  nodes: 6,
+  durationMs: 30_000,
+  latencyMaxMs: 200,
+  faults: { ...drawn.faults, crash: 20, lossy: 0 }
+})
+
 /** Frequent upgrades and rollbacks. */
 export const mixedReleases: Situation = ({ faults }) => ({
   changesPerMinute: 0,
@@ -376,6 +385,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   rottingRows,
   busyOperators,
   failingDisks,
+  forwardedWrites,
   mixedReleases,
   bucketsThatChange,
   regionsThatFail,

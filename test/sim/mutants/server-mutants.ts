@@ -1,5 +1,6 @@
 import {
   bucketsThatChange,
+  forwardedWrites,
   laggingReplicas,
   manyHints,
   mixedReleases,
@@ -215,6 +216,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'forwarded-twice',
     rule: 'A forwarded write with an unknown outcome is not forwarded again.',
+    situation: forwardedWrites,
     edits: [
       {
         file: 'server/requests/write/forwarding.ts',
