@@ -89,7 +89,8 @@ export class LayoutHistory {
   isFilled({ id }: SimNode, partition: number): boolean {
     if (!this.hasChanged) return true
     const node = this.#processes.get(id)
-    if (node === undefined) return false
+    // An erased node that reaches no seed takes itself for the founder of a new ring.
+    if (node === undefined || !node.cluster.metadata.sealed) return false
     return node.cluster.ring.holds(partition, id) && node.replica.filled.has(partition)
   }
 
