@@ -29,7 +29,7 @@ export class ReportedHints {
 
   /** Whether the peer has reported since `sinceMs` that it holds no hints. */
   areNone(sinceMs: number): boolean {
-    return this.#askedMs >= sinceMs && this.#answered.length === 0 && this.#announced.length === 0
+    return this.#knownMs >= sinceMs && this.#answered.length === 0 && this.#announced.length === 0
   }
 
   /**
@@ -39,6 +39,12 @@ export class ReportedHints {
   mayBeFor(target: string, partition: number, sinceMs: number): boolean {
     const includes = (hints: Hints) =>
       hints.some((one) => one.target === target && includesPlace(one.places, partition))
-    return this.#askedMs < sinceMs || includes(this.#answered) || includes(this.#announced)
+    return this.#knownMs < sinceMs || includes(this.#answered) || includes(this.#announced)
+  }
+
+  /** A peer answers pings before its own link to this node is ready. Until then it would not announce a new hint. */
+  get #knownMs(): number {
+    const hasPinged = this.#announcedMs > Number.NEGATIVE_INFINITY
+    return hasPinged ? this.#askedMs : Number.NEGATIVE_INFINITY
   }
 }

@@ -319,6 +319,19 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: {},
     hasChanges: true,
     found: 'a listing whose time was up started again on a new ring, and overran its timeout'
+  },
+  {
+    seed: 3002483,
+    override: {},
+    hasChanges: true,
+    found:
+      'a restarted replica missed a hint, because its holder had not yet dialed it and so did not announce it'
+  },
+  {
+    seed: 3003116,
+    override: {},
+    hasChanges: true,
+    found: 'checker bug: an erased node that reached no seed counted as a filled replica'
   }
 ]
 

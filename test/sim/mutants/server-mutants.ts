@@ -277,7 +277,7 @@ export const serverMutants: readonly Mutant[] = [
     rule: "A peer's announcement of its hints expires.",
     test: returnedReplicasTest,
     edits: [
-      { file: 'server/peers/reported-hints.ts', find: 'this.#askedMs < sinceMs || ', replace: '' }
+      { file: 'server/peers/reported-hints.ts', find: 'this.#knownMs < sinceMs || ', replace: '' }
     ]
   },
   {

@@ -1,0 +1,11 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { ReportedHints } from '../../../server/peers/reported-hints.ts'
+
+test('a peer may hold hints until its own ping shows that it would announce them', () => {
+  const hints = new ReportedHints()
+  hints.answered([], 100)
+  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [false, true])
+  hints.announced([], 200)
+  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [true, false])
+})
