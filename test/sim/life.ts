@@ -477,7 +477,7 @@ class Life {
       const isSuperseded = (version: Version) =>
         this.#collected.mayHaveSuperseded(history.name, version)
       const mode = loosestMode(this.#parameters)
-      const isFilled = (host: SimNode, partition: number) => this.#layouts.isFilled(host, partition)
+      const isFilled = this.#layouts.isFilled.bind(this.#layouts)
       for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, isFilled })) {
         this.#violate('watermarks', detail, history)
       }

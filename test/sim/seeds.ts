@@ -332,6 +332,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: {},
     hasChanges: true,
     found: 'checker bug: an erased node that reached no seed counted as a filled replica'
+  },
+  {
+    seed: 3010215,
+    override: {},
+    hasChanges: true,
+    found:
+      'checker bug: a new replica that was down during a cancel counted as filled when it joined again'
   }
 ]
 

@@ -85,13 +85,17 @@ export class LayoutHistory {
     return () => this.#layoutsBetween(first, this.#epochOf(node.cluster))
   }
 
-  /** Whether the node, running or not, last believed that it was a filled replica. */
-  isFilled({ id }: SimNode, partition: number): boolean {
+  /** Whether the node, running or not, last believed that it was a filled replica, and may go on doing so in `ring`. */
+  isFilled({ id }: SimNode, partition: number, ring: Ring): boolean {
     if (!this.hasChanged) return true
     const node = this.#processes.get(id)
     // An erased node that reaches no seed takes itself for the founder of a new ring.
     if (node === undefined || !node.cluster.metadata.sealed) return false
-    return node.cluster.ring.holds(partition, id) && node.replica.filled.has(partition)
+    const own = node.cluster.ring
+    // A pending replica may have missed a cancel. It is then filled again when it learns of the later layout.
+    const holds =
+      own.epoch === ring.epoch ? own.holds(partition, id) : own.replicas(partition).includes(id)
+    return holds && node.replica.filled.has(partition)
   }
 
   /** Whether the node has ever stopped being a replica of the key, and so may have deleted its row. */

@@ -14,7 +14,7 @@ export interface WatermarkCheckOptions {
   readonly mode: ConflictMode
   /** Identifies versions that a collected tombstone superseded. */
   readonly isSuperseded: (version: Version) => boolean
-  readonly isFilled: (node: SimNode, partition: number) => boolean
+  readonly isFilled: (node: SimNode, partition: number, ring: Ring) => boolean
 }
 
 /**
@@ -36,7 +36,9 @@ export function falseWatermarks(
     const partition = partitionOf(key.token, ring.partitions)
     const watermark = node.replica.watermarks.vector(partition)
     if (watermark.size === 0) continue
-    const owners = nodes.filter((one) => ring.holds(partition, one.id) && isFilled(one, partition))
+    const owners = nodes.filter(
+      (one) => ring.holds(partition, one.id) && isFilled(one, partition, ring)
+    )
     if (isOnAll(owners, held, key)) continue
     for (const { id, version } of versions) {
       if (!isAtOrBelow(watermark, version.dot)) continue
