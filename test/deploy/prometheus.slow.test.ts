@@ -191,9 +191,9 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
         .filter((line) => line !== '' && !line.startsWith('#'))
         .map((line) => line.slice(0, line.lastIndexOf(' ')))
     }
-    // Divergence estimates and percentiles appear and disappear with sessions and requests.
+    // Divergence estimates and percentiles appear and disappear with sessions and requests, and so do the runtime's resources.
     const isLasting = (name: string) =>
-      !/^anneal_(repair_divergence_ratio|foreground_latency_seconds)\{/.test(name)
+      !/^anneal_(repair_divergence_ratio|foreground_latency_seconds|nodejs_active_\w+)\{/.test(name)
     const visit = async (round: number) => {
       for (let i = 0; i < 50; i++) {
         const name = `${round}-${i}`
