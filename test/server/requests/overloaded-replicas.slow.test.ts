@@ -66,6 +66,8 @@ describe('an overloaded replica gets no fallback', () => {
     const [first, second, third] = cluster.replicas
     await cluster.settle(up(first).data.put('b', 'k', { ...put, w: 'all' }))
     const { store, peers, data } = up(second)
+    // Otherwise the read asks the fallbacks for hints first, and the overload ends meanwhile.
+    assert.ok(await cluster.time.runUntil(() => !peers.hasHintHolders, 5000))
     // Simulates a missed write.
     store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     for (const busy of [first, third]) {
