@@ -153,6 +153,9 @@ describe('replicas that come back', () => {
     const { cluster, fallbacks } = outage
     const [one, two] = fallbacks
     assert.ok(one && two)
+    // A node that assumes hints anyway would not show a missing announcement.
+    const knowsOfNone = ({ node }: SimNode) => node?.peers.hasHintHolders !== true
+    assert.ok(await cluster.time.runUntil(() => cluster.nodes.every(knowsOfNone), 10_000))
     // The announcement between the fallbacks takes longer than the rest of the write.
     cluster.network.setLatency(one.id, two.id, { minMs: 200, maxMs: 200 })
     await outage.overwrite()
