@@ -13,8 +13,7 @@ import { bucketRowKey, bucketsRange, metaRowKey } from '../../storage/rows/keys.
 import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 
-/** The row of the metadata without the buckets, which have one row each. */
-// The name is part of the disk format.
+/** The row of the metadata without the buckets, which have one row each. Its name is part of the disk format. */
 export const metadataKey = metaRowKey('cluster-document')
 /** A second copy of the ids: after a rollback, release 0.1 rewrites the metadata without them. */
 const idsRow = 'cluster-ids'

@@ -16,7 +16,7 @@ export function readResponse(
   view: KeyView,
   sibling: string | undefined
 ): HttpResponse {
-  const headers = withValueHeaders(quorumHeaders(view, http.node.id, view.hinted))
+  const headers = withValueHeaders(quorumHeaders(view, http.node.id))
   if (view.state !== 'found') return viewResponse(http, call, view, headers)
   const selected = sibling === undefined ? view : selectSibling(view, sibling.replaceAll('"', ''))
   if (selected.siblings.length === 0) {
@@ -38,17 +38,17 @@ export function readResponse(
 
 /** The response to a put or a delete: 204, or the state of the key for `?return=body`. */
 export function writeResponse(http: HttpContext, call: Call, receipt: WriteReceipt): HttpResponse {
-  const { view, coordinator, hinted } = receipt
+  const { view, coordinator } = receipt
   if (view !== null) {
     try {
-      const headers = withValueHeaders(quorumHeaders(view, coordinator, hinted))
+      const headers = withValueHeaders(quorumHeaders(view, coordinator))
       return viewResponse(http, call, view, headers)
     } catch (thrown) {
       // The write is applied. Omit the body, since a 503 would make the client write again.
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
     }
   }
-  const headers = quorumHeaders(receipt, coordinator, hinted)
+  const headers = quorumHeaders(receipt, coordinator)
   headers.push('etag', `"${receipt.etag}"`)
   addExpiry(headers, receipt.expiresAtMs)
   return { status: 204, headers, body: null }
@@ -102,10 +102,10 @@ function siblingsResponse(
   return { status: 300, headers, body: siblingsAsMultipart(siblings, boundary) }
 }
 
-function quorumHeaders(result: KeyView | WriteReceipt, coordinator: string, hinted: number) {
+function quorumHeaders(result: KeyView | WriteReceipt, coordinator: string) {
   const headers = ['x-coordinator', coordinator, 'x-replicas', `${result.answered}/${result.asked}`]
   if (result.context !== null) headers.push('causal-context', result.context)
-  if (hinted > 0) headers.push('x-hinted', String(hinted))
+  if (result.hinted > 0) headers.push('x-hinted', String(result.hinted))
   return headers
 }
 
