@@ -339,6 +339,12 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'checker bug: a new replica that was down during a cancel counted as filled when it joined again'
+  },
+  {
+    seed: 4002950,
+    override: {},
+    hasChanges: true,
+    found: 'checker bug: a node joined by itself after the check of healing had begun'
   }
 ]
 

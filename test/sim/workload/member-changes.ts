@@ -90,7 +90,7 @@ export class MemberChanges {
     const node = this.#anyNode()
     if (node !== null && this.#random.chance(0.2)) await cluster.settle(this.#cancel(node))
     const endMs = cluster.time.nowMs + finishedAfterMs
-    for (let calmPolls = 0; calmPolls < (parameters.autoJoin ? 6 : 2); ) {
+    for (let calmPolls = 0; calmPolls * pollMs < this.#calmMs; ) {
       await cluster.time.advance(pollMs)
       const obstacle = (await cluster.settle(this.#help(), 10 * waitLimitMs)) ?? unsettled(cluster)
       calmPolls = obstacle === null ? calmPolls + 1 : 0
@@ -98,6 +98,13 @@ export class MemberChanges {
         return `after ${finishedAfterMs} ms without faults ${obstacle}: ${await describeChange(cluster)}`
     }
     return null
+  }
+
+  /** How long nothing must change. A waiting node joins by itself after two polls of the driver, of up to 10 s each. */
+  get #calmMs(): number {
+    const { cluster, parameters } = this.#options
+    if (!parameters.autoJoin) return 4000
+    return cluster.present.some(({ id, node }) => node?.cluster.isWaiting(id)) ? 30_000 : 12_000
   }
 
   /** Does what only an operator can do for a change to end. Returns what that is, or null. */
