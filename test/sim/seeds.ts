@@ -345,6 +345,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: {},
     hasChanges: true,
     found: 'checker bug: a node joined by itself after the check of healing had begun'
+  },
+  {
+    seed: 4007893,
+    override: {},
+    hasChanges: true,
+    found:
+      'checker bug: the operator dropped last copies that the sibling limit kept from being restored'
   }
 ]
 

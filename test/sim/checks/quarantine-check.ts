@@ -17,13 +17,18 @@ const refusals = ['bad_request', 'precondition_failed', 'too_many_siblings']
 /** A restored value is acknowledged before all replicas have it. */
 const arrivesMs = 5000
 
-/** Quarantines a key on every replica, as if its versions had been resurrected. */
+/**
+ * Quarantines a key on every replica, as if its versions had been resurrected. Skips a key with more siblings than any
+ * replica would restore, because `emptyQuarantine` would drop the last copies of the others.
+ */
 export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
-  const done = cluster.nodes.map(async ({ node }) => {
+  const holders = cluster.nodes.flatMap(({ node }) => {
     const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
-    await node?.replica.ingest.quarantine(key, dots)
+    return node === null || dots.length === 0 ? [] : [{ node, dots }]
   })
+  if (holders.every(({ node, dots }) => dots.length > node.config.limits.maxSiblings)) return
+  const done = holders.map(({ node, dots }) => node.replica.ingest.quarantine(key, dots))
   await cluster.settle(Promise.all(done))
 }
 
