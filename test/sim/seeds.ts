@@ -352,6 +352,12 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'checker bug: the operator dropped last copies that the sibling limit kept from being restored'
+  },
+  {
+    seed: 4011906,
+    override: {},
+    hasChanges: true,
+    found: 'checker bug: a tombstone counted as kept because its collection was not synced'
   }
 ]
 

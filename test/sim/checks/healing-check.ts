@@ -6,7 +6,7 @@ import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
-import { diesAtMs, isUnreadable, versionsInUse, versionsOnDisk } from './disk-inspection.ts'
+import { diesAtMs, isUnreadable, versionsInUse } from './disk-inspection.ts'
 
 const pollMs = 1000
 const healthyAfterMs = 90_000
@@ -158,7 +158,8 @@ export class HealingCheck {
       if (node === null) return `${id} is down`
       for (const rowId of disk.rowsOf('t')) {
         const key = `o${rowId.slice(1)}`
-        for (const version of versionsOnDisk(disk, key)) {
+        // Collection does not sync, and a sole replica with `durability: os` may never do so.
+        for (const version of versionsInUse(disk, key)) {
           const diedMs = diesAtMs(version)
           if (diedMs === null) continue
           if (cluster.present.some((other) => ageOf(other, diedMs) < graceMs)) continue
