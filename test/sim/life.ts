@@ -477,8 +477,8 @@ class Life {
       const isSuperseded = (version: Version) =>
         this.#collected.mayHaveSuperseded(history.name, version)
       const mode = loosestMode(this.#parameters)
-      const isFilled = this.#layouts.isFilled.bind(this.#layouts)
-      for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, isFilled })) {
+      const layouts = this.#layouts
+      for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, layouts })) {
         this.#violate('watermarks', detail, history)
       }
     }

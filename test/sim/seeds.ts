@@ -358,6 +358,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     override: {},
     hasChanges: true,
     found: 'checker bug: a tombstone counted as kept because its collection was not synced'
+  },
+  {
+    seed: 4015178,
+    override: {},
+    hasChanges: true,
+    found:
+      'checker bug: a new replica had to have values that a collectable tombstone had superseded'
   }
 ]
 

@@ -1,3 +1,4 @@
+import { noWatermark, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import { majority } from '../../../ring/bucket-record.ts'
 import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { Ring } from '../../../ring/ring.ts'
@@ -96,6 +97,11 @@ export class LayoutHistory {
     const holds =
       own.epoch === ring.epoch ? own.holds(partition, id) : own.replicas(partition).includes(id)
     return holds && node.replica.filled.has(partition)
+  }
+
+  /** The last watermark of the node, running or not. */
+  watermarkOf({ id }: SimNode, partition: number): WatermarkVector {
+    return this.#processes.get(id)?.replica.watermarks.vector(partition) ?? noWatermark
   }
 
   /** Whether the node has ever stopped being a replica of the key, and so may have deleted its row. */

@@ -1,4 +1,8 @@
-import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
+import {
+  coversVersion,
+  isAtOrBelow,
+  type WatermarkVector
+} from '../../../repair/tombstones/watermark-vector.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
@@ -14,7 +18,7 @@ export interface WatermarkCheckOptions {
   readonly mode: ConflictMode
   /** Identifies versions that a collected tombstone superseded. */
   readonly isSuperseded: (version: Version) => boolean
-  readonly isFilled: (node: SimNode, partition: number, ring: Ring) => boolean
+  readonly layouts: LayoutHistory
 }
 
 /**
@@ -24,7 +28,7 @@ export interface WatermarkCheckOptions {
 export function falseWatermarks(
   nodes: readonly SimNode[],
   key: ObjectKey,
-  { mode, isSuperseded, isFilled }: WatermarkCheckOptions
+  { mode, isSuperseded, layouts }: WatermarkCheckOptions
 ): string[] {
   const rows = nodes.map(({ id, disk }) => ({ id, versions: versionsOnDisk(disk, key.id) }))
   const held = [...rows.filter(({ versions }) => versions.length > 0), ...hintsOf(nodes, key)]
@@ -37,14 +41,16 @@ export function falseWatermarks(
     const watermark = node.replica.watermarks.vector(partition)
     if (watermark.size === 0) continue
     const owners = nodes.filter(
-      (one) => ring.holds(partition, one.id) && isFilled(one, partition, ring)
+      (one) => ring.holds(partition, one.id) && layouts.isFilled(one, partition, ring)
     )
     if (isOnAll(owners, held, key)) continue
     for (const { id, version } of versions) {
       if (!isAtOrBelow(watermark, version.dot)) continue
-      const lacking = owners.filter(
-        ({ disk }) => !hasSeen(versionsOnDisk(disk, key.id), version, mode)
-      )
+      const isSpared = (one: SimNode) =>
+        isSupersededByCollectable(version, versions, layouts.watermarkOf(one, partition))
+      const lacking = owners
+        .filter(({ disk }) => !hasSeen(versionsOnDisk(disk, key.id), version, mode))
+        .filter((one) => !layouts.hasChanged || !isSpared(one))
       if (lacking.length === 0 || isSuperseded(version)) continue
       const row = held.find((holder) => holder.id === id)?.versions ?? []
       if (mode === 'lww' && losesToCollectable(version, row, watermark)) continue
@@ -62,6 +68,20 @@ function losesToCollectable(version: Version, row: Versions, watermark: Watermar
   return row.some(
     (other) =>
       isLater(other, version) && diesAtMs(other) !== null && isAtOrBelow(watermark, other.dot)
+  )
+}
+
+/** A new replica gets neither a collectable version nor what it superseded. Its own watermark keeps both out. */
+function isSupersededByCollectable(
+  { dot }: Version,
+  held: readonly { version: Version }[],
+  watermark: WatermarkVector
+): boolean {
+  return held.some(
+    ({ version }) =>
+      diesAtMs(version) !== null &&
+      covers(version.causalContext, dot) &&
+      coversVersion(watermark, version)
   )
 }
 
