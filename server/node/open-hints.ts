@@ -47,7 +47,9 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
     ringEpoch: () => cluster.ring.epoch,
-    canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
+    // A node that has lost its metadata would take itself for the sole replica, and found a cluster with its own hints.
+    canTake: (id, kind) =>
+      id === selfId ? !cluster.isProvisional && core.accepts(kind) : peers.accepts(id, kind),
     isUp: (id) => peers.isUp(id),
     otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
     send: (...delivery) => send(core, replica, ...delivery),

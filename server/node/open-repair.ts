@@ -216,8 +216,10 @@ function incompatibility({ peers }: NodeCore, peer: string): string | null {
 function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {
   const { config } = core
   const timeoutMs = config.http.defaultTimeoutMs
+  const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
+  // A node that has lost its metadata would take itself for the sole replica, and found a cluster with the repair.
   const readFromAll = (key: ObjectKey) =>
-    requests.reads.read(key, { r: 'all', sloppy: false, atLeast: null, timeoutMs })
+    core.cluster.isProvisional ? Promise.resolve() : requests.reads.read(key, fromAll)
   const collection = new Collection({ ...core, ...replica, ...config.tombstones })
   const { tasks, scrubbed } = maintenanceTasks({
     ...core,

@@ -5,7 +5,7 @@ import type { LifeTask } from './runner/messages.ts'
 export interface FailedSeed {
   readonly seed: number
   readonly override: Partial<LifeParameters>
-  /** The life changes its members, so it is newer than the parameters in `older`. */
+  /** The life was found after changes of the members had been added, so `older` does not apply. */
   readonly hasChanges?: true
   /** The bug that it found. */
   readonly found: string
@@ -365,6 +365,13 @@ export const failedSeeds: readonly FailedSeed[] = [
     hasChanges: true,
     found:
       'checker bug: a new replica had to have values that a collectable tombstone had superseded'
+  },
+  {
+    seed: 5000167,
+    override: {},
+    hasChanges: true,
+    found:
+      'a node that had lost its metadata delivered its hints to itself, and so founded a cluster'
   }
 ]
 

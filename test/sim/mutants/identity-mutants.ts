@@ -3,6 +3,7 @@ import type { Mutant } from './mutant.ts'
 
 const clusterIdentity = 'ring/cluster-identity.ts'
 const twoClustersTest = 'test/server/cluster/cluster-identity.slow.test.ts'
+const lostMetadataTest = 'test/repair/tombstones/lost-metadata.test.ts'
 
 /** Mutants of the rules that keep clusters and copies apart. */
 export const identityMutants: readonly Mutant[] = [
@@ -125,6 +126,24 @@ export const identityMutants: readonly Mutant[] = [
         file: 'server/requests/change-bucket.ts',
         find: 'if (!node.servesData)',
         replace: 'if (false)'
+      }
+    ]
+  },
+  {
+    name: 'hints-found-a-cluster',
+    rule: 'A node that has lost its metadata delivers no hint to itself.',
+    test: lostMetadataTest,
+    edits: [{ file: 'server/node/open-hints.ts', find: '!cluster.isProvisional && ', replace: '' }]
+  },
+  {
+    name: 'damage-founds-a-cluster',
+    rule: 'A node that has lost its metadata repairs no damaged row alone.',
+    test: lostMetadataTest,
+    edits: [
+      {
+        file: 'server/node/open-repair.ts',
+        find: 'core.cluster.isProvisional ?',
+        replace: 'false ?'
       }
     ]
   }
