@@ -55,6 +55,10 @@ export class Discovery {
       for (const link of remote.links) link.close('the link is no longer needed')
       this.#unlink(remote)
     }
+    // A second address of a node id takes over once the first has gone.
+    for (const remote of this.dialed.values()) {
+      if (!remote.isSplit && !this.linked.has(remote.small.peer?.nodeId ?? '')) this.#link(remote)
+    }
   }
 
   /** Disconnects from the peers that belong to another cluster now that this node has data. */

@@ -86,6 +86,22 @@ describe('an empty node whose seeds name two clusters with data', () => {
       for (const one of clusters.filter((other) => other !== home[0])) await assertWhole(one)
     }
   })
+
+  test('links every member of its cluster, although it has linked a namesake first', async () => {
+    const first = await clusterWithData({ seed: 1, nodes: 3 })
+    const second = await clusterWithData({ seed: 2, nodes: 3, beside: first })
+    const [namesake = assert.fail(), , absent = assert.fail()] = first.nodes
+    const [member = assert.fail(), fastest = assert.fail(), empty = assert.fail()] = second.nodes
+    for (const node of [absent, empty]) await first.settle(node.stop())
+    empty.replaceDisk(new Map())
+    empty.changeSettings([`seeds=${[namesake, ...second.nodes].map(({ address }) => address)}`])
+    // All three answer before the first gossip decides the cluster.
+    for (const [index, { host }] of [fastest, namesake, member].entries())
+      first.network.setLatency(host, empty.host, { minMs: 100 + index, maxMs: 100 + index })
+    void empty.start()
+    await later(first, 20_000)
+    await assertWhole(second)
+  })
 })
 
 test('a member that missed the first write does not join another cluster that it meets first', async () => {
