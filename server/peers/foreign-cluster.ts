@@ -33,6 +33,9 @@ export function foreignClusterReason(
     return `${both}: both hold data, so they stay two clusters. ${fixSeeds}; to move a node, start it with an empty data directory`
   }
   if (!other.sealed) {
+    if (isNamesake(cluster, peer)) {
+      return `${both}: both have a node ${peer.nodeId}, so they stay two clusters. ${fixSeeds}; to make them one, start the nodes of one with empty data directories`
+    }
     if (!cluster.directory.isOriginalMember(peer)) return null
     return `${both}, which was started from a copy: an empty node at an address of the original cluster does not join the copy. To add it to the copy, give it another address`
   }
@@ -47,6 +50,17 @@ export function foreignClusterReason(
   const isFellow = shareClusterId(own.ids, other.ids) || member?.peer === peer.peerAddress
   if (isFellow || cluster.seesAllMembers()) return null
   return `${both}: node ${self.nodeId} does not change clusters while members that may hold data are down. ${fixSeeds}`
+}
+
+/**
+ * Whether an empty peer has the node id of one of our founders, but has met other founders through other seeds. If the two groups
+ * pooled their ids, they would still be two clusters, and could no longer tell each other apart.
+ */
+function isNamesake(cluster: OwnCluster, { nodeId, clusterIds, seeds }: Greeting): boolean {
+  const { ids, sealed } = cluster.identity
+  if (sealed || cluster.member(nodeId) === undefined) return false
+  const areTwoGroups = ids.length > 1 && clusterIds.length > 1 && !shareClusterId(ids, clusterIds)
+  return areTwoGroups && seeds.some((address) => !cluster.knowsAddress(address))
 }
 
 /**

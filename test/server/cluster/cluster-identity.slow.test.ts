@@ -104,6 +104,29 @@ describe('an empty node whose seeds name two clusters with data', () => {
   })
 })
 
+test('two empty clusters with the same node ids keep their own ids if a wrong seed joins them', async () => {
+  const first = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await first.start())
+  const second = new SimCluster({ seed: 2, nodes: 3, beside: first })
+  assert.ok(await second.start())
+  const [wrongSeed = assert.fail(), namesake = assert.fail()] = first.nodes
+  const [, misled = assert.fail()] = second.nodes
+  for (const node of [namesake, misled]) await first.settle(node.stop())
+  misled.changeSettings([`seeds=${[wrongSeed, ...second.nodes].map(({ address }) => address)}`])
+  // Its own peers are slower, so it reaches the other cluster first.
+  for (const { host } of second.nodes)
+    first.network.setLatency(host, misled.host, { minMs: 200, maxMs: 200 })
+  void misled.start()
+  await later(first, 20_000)
+  const identities = [first, second].map((one) => one.nodeAt(0).cluster.identity.ids)
+  assert.equal(new Set(identities.flat()).size, 6)
+  assert.deepEqual(
+    identities.map((ids) => ids.length),
+    [3, 3]
+  )
+  assert.match(wrongSeed.node?.peers.foreignRefusals[0] ?? '', /both have a node n2/)
+})
+
 test('a member that missed the first write does not join another cluster that it meets first', async () => {
   const first = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await first.start())

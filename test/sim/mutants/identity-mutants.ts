@@ -130,6 +130,18 @@ export const identityMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'namesakes-pool-ids',
+    rule: 'Two groups of founders with the same node ids refuse each other.',
+    test: twoClustersTest,
+    edits: [
+      {
+        file: 'server/peers/foreign-cluster.ts',
+        find: 'if (isNamesake(cluster, peer))',
+        replace: 'if (false)'
+      }
+    ]
+  },
+  {
     name: 'hints-found-a-cluster',
     rule: 'A node that has lost its metadata delivers no hint to itself.',
     test: lostMetadataTest,
