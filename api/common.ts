@@ -24,7 +24,7 @@ export function operation(
   response: Responses,
   ...errors: readonly ErrorCode[]
 ) {
-  const all: Responses = { ...response, ...problems(...errors) }
+  const all: Responses = { ...problems(...errors), ...response }
   return { tags: [tag], summary, response: all }
 }
 

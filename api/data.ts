@@ -9,6 +9,7 @@ import {
   nullable,
   operation,
   optionalFields,
+  problems,
   text
 } from './common.ts'
 
@@ -62,12 +63,13 @@ const writeConditions = {
   'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
 }
 
-const keyHeaders = {
+const quorumHeaders = {
   'Causal-Context': text('The versions that the client has now seen; opaque'),
   'X-Replicas': text('Replicas that answered / were asked'),
-  'X-Hinted': text('The answers that came from fallbacks; absent if there are none'),
-  ETag: text('Identifies the write, or the set of siblings')
+  'X-Hinted': text('The answers that came from fallbacks; absent if there are none')
 }
+const keyHeaders = { ...quorumHeaders, ETag: text('Identifies the write, or the set of siblings') }
+const deletedHeader = { 'X-Deleted': text('true if the key was deleted, or has expired') }
 const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
 
 const oneValue = {
@@ -107,11 +109,13 @@ const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 const getResponses = {
   200: oneValue,
   300: siblings,
-  304: empty('Not modified', { ...keyHeaders, ...expires })
+  304: empty('Not modified', { ...keyHeaders, ...expires }),
+  404: { ...problems('not_found')[404], headers: { ...quorumHeaders, ...deletedHeader } },
+  412: { ...problems('precondition_failed')[412], headers: quorumHeaders }
 }
 
 export const getSchema = {
-  ...operation('data', 'Read a key', getResponses, ...keyErrors, 'not_found', 'stale'),
+  ...operation('data', 'Read a key', getResponses, ...keyErrors, 'stale'),
   params: keyParams,
   querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
   headers: optionalFields({

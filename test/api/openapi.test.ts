@@ -36,7 +36,9 @@ type Content = Readonly<Record<string, { readonly schema: Shape }>>
 interface Operation {
   readonly parameters?: readonly Parameter[]
   readonly requestBody?: { readonly required: boolean; readonly content: Content }
-  readonly responses: Readonly<Record<string, { readonly content?: Content }>>
+  readonly responses: Readonly<
+    Record<string, { readonly content?: Content; readonly headers?: object }>
+  >
 }
 
 type Paths = Readonly<Record<string, Readonly<Record<string, Operation>>>>
@@ -85,6 +87,20 @@ test('every request that OpenAPI allows gets a documented response', async () =>
   }
 })
 
+test('a read that finds no value, or not the expected one, has only documented headers', async () => {
+  const { get = assert.fail() } = paths['/kv/{bucket}/{key}'] ?? {}
+  const read = async (status: number, headers = {}) => {
+    const answer = await send(url, 'GET', '/kv/headers/k', { headers })
+    assert.equal(answer.status, status)
+    checkAnswer('get', get, answer)
+  }
+  await read(404)
+  await send(url, 'PUT', '/kv/headers/k', { body: 'x' })
+  await read(412, { 'If-Match': '"other"' })
+  await send(url, 'DELETE', '/kv/headers/k')
+  await read(404)
+})
+
 test('a null body is not accepted as an object', async () => {
   const headers = { 'Content-Type': 'application/json' }
   const calls = Object.entries(paths).flatMap(([path, operations]) =>
@@ -117,11 +133,24 @@ test('Allow names the methods of the description, and no others', async () => {
   }
 })
 
-/** Checks that the status and the body are as documented, and that a valid request is not called malformed. */
+/** The headers that only some responses have. */
+const ownHeaders = [
+  'causal-context',
+  'x-replicas',
+  'x-hinted',
+  'x-deleted',
+  'x-expires',
+  'x-cursor'
+]
+
+/** Checks that the status, the headers and the body are as documented, and that a valid request is not called malformed. */
 function checkAnswer(call: string, { responses }: Operation, answer: Received): void {
   const described = responses[answer.status]
   assert.ok(described !== undefined, `${call}: ${describe(answer)}`)
   assert.notEqual(answer.status, 400, `${call}: ${describe(answer)}`)
+  const declared = Object.keys(described.headers ?? {}).map((name) => name.toLowerCase())
+  for (const name of ownHeaders.filter((one) => answer.headers[one] !== undefined))
+    assert.ok(declared.includes(name), `${call}: ${name} is not described for ${answer.status}`)
   const type = answer.headers['content-type']?.split(';')[0] ?? ''
   if (answer.text === '' || described.content === undefined) return
   const { schema } = described.content[type] ?? described.content['*/*'] ?? {}
