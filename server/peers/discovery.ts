@@ -45,7 +45,7 @@ export class Discovery {
     return ageMs < rememberMs[this.linked.size > 0 ? 'linked' : 'alone'] ? found.id : undefined
   }
 
-  /** Dials new addresses, and closes the links to addresses that are no longer needed. */
+  /** Dials new addresses, closes the links that are no longer needed, and lets standbys take over. */
   refresh(): void {
     const wanted = this.#closed ? [] : this.#wantedAddresses()
     for (const address of wanted) if (!this.dialed.has(address)) this.#dial(address)
@@ -55,9 +55,8 @@ export class Discovery {
       for (const link of remote.links) link.close('the link is no longer needed')
       this.#unlink(remote)
     }
-    // A second address of a node id takes over once the first has gone.
     for (const remote of this.dialed.values()) {
-      if (!remote.isSplit && !this.linked.has(remote.small.peer?.nodeId ?? '')) this.#link(remote)
+      if (remote.isStandby && !this.linked.has(remote.small.peer?.nodeId ?? '')) this.#link(remote)
     }
   }
 
@@ -127,6 +126,7 @@ export class Discovery {
       onHeard: () => remote.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
+        remote.isStandby = false
         const peer = this.#unlink(remote)
         if (peer === undefined) return
         if (remote.pong?.stopping) log.info({ peer, address }, 'peer has stopped')
@@ -154,7 +154,8 @@ export class Discovery {
     if (peer === null || !remote.isReady || directory.isUnconfirmed) return
     if (remote.isSplit) return this.#dropSplit(remote)
     // Of two addresses of one node, the advertised one wins over a seed.
-    if (this.linked.has(peer.nodeId) && address !== cluster.member(peer.nodeId)?.peer) return
+    remote.isStandby = this.linked.has(peer.nodeId) && address !== cluster.member(peer.nodeId)?.peer
+    if (remote.isStandby) return
     this.linked.set(peer.nodeId, remote)
     directory.rememberPeer(peer)
     remote.connected(clock.monotonic())

@@ -20,6 +20,8 @@ export class RemoteNode {
   nextGossip: (() => void)[] | null = null
   /** A connection attempt has failed, or a link was lost. */
   hasFailed = false
+  /** Both links are ready, but its node id is linked at another address. It takes over if that link goes. */
+  isStandby = false
   /** When the oldest unanswered ping was sent. */
   awaitsPongSinceMs: number | null = null
   /** By the count of `Heartbeats`. */
