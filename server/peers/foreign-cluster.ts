@@ -56,11 +56,16 @@ export function foreignClusterReason(
  * Whether an empty peer has the node id of one of our founders, but has met other founders through other seeds. If the two groups
  * pooled their ids, they would still be two clusters, and could no longer tell each other apart.
  */
-function isNamesake(cluster: OwnCluster, { nodeId, clusterIds, seeds }: Greeting): boolean {
+function isNamesake(cluster: OwnCluster, peer: Greeting): boolean {
+  const { nodeId, clusterIds } = peer
   const { ids, sealed } = cluster.identity
   if (sealed || cluster.member(nodeId) === undefined) return false
   const areTwoGroups = ids.length > 1 && clusterIds.length > 1 && !shareClusterId(ids, clusterIds)
-  return areTwoGroups && seeds.some((address) => !cluster.knowsAddress(address))
+  return areTwoGroups && unknownSeedOf(cluster, peer) !== undefined
+}
+
+function unknownSeedOf(cluster: OwnCluster, { seeds }: Greeting): string | undefined {
+  return seeds.find((address) => !cluster.knowsAddress(address))
 }
 
 /**
@@ -73,7 +78,7 @@ export function foreignSeedReason(
   peer: Greeting
 ): string | null {
   const own = cluster.identity
-  const seed = peer.seeds.find((address) => !cluster.knowsAddress(address))
+  const seed = unknownSeedOf(cluster, peer)
   if (seed === undefined || !own.sealed || shareClusterId(own.ids, peer.clusterIds)) return null
   return `${describe(self, own)}, which does not know the seed ${seed} of the empty node ${peer.nodeId} at ${peer.peerAddress}. If that node should join this cluster, add ${self.peerAddress} to its seeds`
 }

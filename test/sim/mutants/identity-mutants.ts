@@ -74,8 +74,8 @@ export const identityMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/foreign-cluster.ts',
-        find: 'seeds.find((address) => !cluster.knowsAddress(address))',
-        replace: 'seeds.find((address) => false)'
+        find: 'const seed = unknownSeedOf(cluster, peer)',
+        replace: 'const seed = undefined'
       }
     ]
   },
