@@ -142,6 +142,14 @@ export const identityMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'standby-never-linked',
+    rule: 'A second address of a node id takes over once the first has gone.',
+    test: twoClustersTest,
+    edits: [
+      { file: 'server/peers/discovery.ts', find: 'remote.isStandby && ', replace: 'false && ' }
+    ]
+  },
+  {
     name: 'hints-found-a-cluster',
     rule: 'A node that has lost its metadata delivers no hint to itself.',
     test: lostMetadataTest,
