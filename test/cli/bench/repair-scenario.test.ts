@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { defaultScenarios, parseScenarios } from '../../../cli/bench/repair.ts'
+import { defaultScenarios, parseScenarios } from '../../../cli/bench/commands/repair.ts'
 
 test('a list of scenarios is read in its order', () => {
   assert.deepEqual(parseScenarios('0, 1000+load,empty,empty+load'), [

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { addCommand } from '../common/command.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { addCommand } from '../../common/command.ts'
+import type { Terminal } from '../../common/terminal.ts'
 import { registerBackupBench } from './backup.ts'
 import { registerHintsBench } from './hints.ts'
 import { registerLoadBench } from './load.ts'

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
-import { addErrors } from '../../bench/generator/statistics.ts'
+import { addErrors } from '../../../bench/generator/statistics.ts'
 import {
   formatSecurityReport,
   runSecurityBenchmark,
   type SecurityOptions
-} from '../../bench/security.ts'
-import { addCommand } from '../common/command.ts'
-import { wholeNumber } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
+} from '../../../bench/security.ts'
+import { addCommand } from '../../common/command.ts'
+import { wholeNumber } from '../../common/options.ts'
+import type { Terminal } from '../../common/terminal.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerSecurityBench(bench: Command, terminal: Terminal): void {
