@@ -1,6 +1,6 @@
 import { messageOf } from '../core/errors.ts'
 import type { Clock, Log, TimerHandle, Timers } from '../core/ports.ts'
-import type { BackupTimes } from '../wire/frames.ts'
+import type { BackupTimes } from '../server/peers/codec/frames.ts'
 
 export interface ScheduleOptions {
   readonly selfId: string

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
-import { parseAddress } from '../config/address.ts'
-import type { ConfigFlags } from '../config/sources.ts'
+import { parseAddress } from '../server/config/address.ts'
+import type { ConfigFlags } from '../server/config/sources.ts'
 import { addCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
 import type { Terminal } from './common/terminal.ts'
@@ -26,7 +26,7 @@ export function registerStart(program: Command, terminal: Terminal): void {
     .option('--region <region>', 'the region of this node')
     .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
     .action(async (flags: ConfigFlags) => {
-      const { loadConfig } = await import('../config/load-config.ts')
+      const { loadConfig } = await import('../server/config/load-config.ts')
       const readFile = (path: string): string => readFileSync(path, 'utf8')
       const config = loadConfig({ flags, env: terminal.env, readFile })
       // Check the ports before the node writes to the data directory.

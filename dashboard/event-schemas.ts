@@ -1,7 +1,7 @@
 import { type Static, Type } from 'typebox'
-import { count, problems, type Responses, text } from '../api/common.ts'
-import { mapSchema, overviewSchema } from '../api/overview.ts'
-import { type planSchema, topologySchema } from '../api/topology.ts'
+import { count, problems, type Responses, text } from '../core/schema-parts.ts'
+import { type planSchema, topologySchema } from '../server/membership/schemas.ts'
+import { mapSchema, overviewSchema } from '../server/status/schemas.ts'
 
 const { nodes, history, ...summary } = overviewSchema.properties
 

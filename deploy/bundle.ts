@@ -6,7 +6,7 @@ const root = join(import.meta.dirname, '..')
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',
-  'bench/generator/generator-thread.ts'
+  'cli/bench/generator/generator-thread.ts'
 ]
 /** classic-level has a native module, and must share the classes of abstract-level with the bundle. */
 const external = ['classic-level', 'abstract-level']
@@ -23,7 +23,7 @@ export async function bundleServer(packageFolder: string): Promise<void> {
   await mkdir(server, { recursive: true })
   await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
   const switchProgram = 'ethernet_switch.py'
-  await cp(join(root, 'bench', 'network', switchProgram), join(server, switchProgram))
+  await cp(join(root, 'cli', 'bench', 'network', switchProgram), join(server, switchProgram))
   await build({
     absWorkingDir: root,
     entryPoints: programs,

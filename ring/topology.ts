@@ -1,8 +1,8 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
-import { majority } from './bucket-record.ts'
-import type { ClusterMetadata, Member } from './cluster-metadata.ts'
+import { majority } from '../server/cluster/buckets/bucket-record.ts'
+import type { ClusterMetadata, Member } from '../server/cluster/cluster-metadata.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import { buildRing, type Ring, type RingOptions } from './ring.ts'
 

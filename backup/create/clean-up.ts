@@ -1,4 +1,4 @@
-import { shareClusterId } from '../../ring/cluster-identity.ts'
+import { shareClusterId } from '../../server/cluster/cluster-identity.ts'
 import { badPacksOf, type Catalog, type Summary } from '../format/manifest.ts'
 import { numberOf, packNamePattern } from '../format/pack.ts'
 import type { Job } from '../job.ts'

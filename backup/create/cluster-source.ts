@@ -1,8 +1,8 @@
 import type { Hasher } from '../../core/hash.ts'
 import type { Ring } from '../../ring/ring.ts'
+import type { SourceRequest, SourceResponse } from '../../server/peers/codec/frames.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import type { SourceRequest, SourceResponse } from '../../wire/frames.ts'
 import type { Summary } from '../format/manifest.ts'
 
 /** The cluster, as the node that writes a backup sees it. */

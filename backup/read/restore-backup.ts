@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
-import type { BucketProperties } from '../../ring/bucket-record.ts'
+import type { BucketProperties } from '../../server/cluster/buckets/bucket-record.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
 import { isSameCluster } from '../create/clean-up.ts'

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
-import { parseByteSize } from '../../config/byte-size.ts'
+import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { cancel, create, list, restore, verify } from './actions.ts'

@@ -8,7 +8,7 @@ import {
   createAuthority,
   issue,
   type KeyPair
-} from '../../tls/authority/authority.ts'
+} from '../../server/tls/authority/authority.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 
 export interface CreateOptions {

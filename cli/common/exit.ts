@@ -1,7 +1,7 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../../client/index.ts'
-import { ConfigError } from '../../config/config-error.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { ConfigError } from '../../server/config/config-error.ts'
 
 export const exitCodes = { ok: 0, failed: 1, usage: 2, degraded: 3 } as const
 

@@ -1,6 +1,6 @@
 import { lookup } from 'node:dns/promises'
 import { createConnection } from 'node:net'
-import { type Address, formatAddress } from '../../config/address.ts'
+import { type Address, formatAddress } from '../../server/config/address.ts'
 import { CliExit, exitCodes } from './exit.ts'
 
 interface PlannedAddress extends Address {

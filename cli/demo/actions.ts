@@ -1,4 +1,4 @@
-import type { NodeProcess } from '../../bench/cluster/node-process.ts'
+import type { NodeProcess } from '../bench/cluster/node-process.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { type DemoCluster, listIds, type Say } from './cluster.ts'
 import { diverge } from './diverge.ts'

@@ -1,6 +1,6 @@
-import { annealProgram, NodeProcess } from '../../bench/cluster/node-process.ts'
-import { waitForMembers } from '../../bench/cluster/wait.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
+import { annealProgram, NodeProcess } from '../bench/cluster/node-process.ts'
+import { waitForMembers } from '../bench/cluster/wait.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'

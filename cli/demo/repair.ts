@@ -1,5 +1,5 @@
-import { differingPartitions, readTrees } from '../../bench/cluster/compare-replicas.ts'
-import type { NodeProcess } from '../../bench/cluster/node-process.ts'
+import { differingPartitions, readTrees } from '../bench/cluster/compare-replicas.ts'
+import type { NodeProcess } from '../bench/cluster/node-process.ts'
 import { count } from '../common/format.ts'
 import { followRepair, progressLine, runSummary } from '../repair/progress.ts'
 import { type DemoCluster, listIds, type Say } from './cluster.ts'

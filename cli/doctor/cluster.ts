@@ -1,6 +1,6 @@
-import type { Finding } from '../../api/overview.ts'
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
+import type { Finding } from '../../server/status/schemas.ts'
 import { showProgress, showSteps } from '../node/wording.ts'
 import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
 import { showRepairs, showReplicas } from '../status/wording.ts'

@@ -3,8 +3,8 @@ import { type FileHandle, open, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
-import { freeSpace, openFilesAdvice, openFilesWanted } from '../../overview/machine-limits.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
+import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
 import { type Check, grade, machineCheck } from './check.ts'
 
 const openFilesNeeded = 1024

@@ -1,5 +1,5 @@
-import type { Overview } from '../../api/overview.ts'
 import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
+import type { Overview } from '../../server/status/schemas.ts'
 
 export type StatusReport = ReturnType<typeof statusReport>
 export type NodeOverview = Overview['nodes'][number]

@@ -1,5 +1,5 @@
 /**
- * @import { ClusterLoad } from '../../api/overview.ts'
+ * @import { ClusterLoad } from '../../server/status/schemas.ts'
  * @import { Snapshot } from '../event-schemas.ts'
  * @typedef {ClusterLoad['samples'][number]} Sample
  */

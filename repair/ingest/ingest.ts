@@ -20,7 +20,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { Role } from '../moves/filled-partitions.ts'
+import type { Role } from '../membership/filled-partitions.ts'
 import type { StartupReadGate } from '../tombstones/startup-read-gate.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'

@@ -1,17 +1,12 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import { BucketSchema, ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { BucketRecord } from '../../ring/bucket-record.ts'
-import { BucketTable } from '../../ring/bucket-table.ts'
-import { type ClusterMetadata, emptyMetadata } from '../../ring/cluster-metadata.ts'
-import {
-  decodeBuckets,
-  decodeMetadata,
-  encodeBucket,
-  encodeMetadata
-} from '../../ring/metadata-codec.ts'
 import { bucketRowKey, bucketsRange, metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
+import type { BucketRecord } from './buckets/bucket-record.ts'
+import { BucketTable } from './buckets/bucket-table.ts'
+import { type ClusterMetadata, emptyMetadata } from './cluster-metadata.ts'
+import { decodeBuckets, decodeMetadata, encodeBucket, encodeMetadata } from './metadata-codec.ts'
 
 /** The row of the metadata without the buckets, which have one row each. Its name is part of the disk format. */
 export const metadataKey = metaRowKey('cluster-document')

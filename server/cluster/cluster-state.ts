@@ -2,28 +2,24 @@ import { asBuffer, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
-import { TokenTable } from '../../ring/access/token-table.ts'
-import { BucketTable } from '../../ring/bucket-table.ts'
-import {
-  type ClusterIdentity,
-  mergeClusterIds,
-  shareClusterId
-} from '../../ring/cluster-identity.ts'
+import type { Layout } from '../../ring/layout.ts'
+import { nextVersion } from '../../ring/member.ts'
+import type { Replication } from '../../ring/replication.ts'
+import type { Ring, RingOptions } from '../../ring/ring.ts'
+import { memberIn, ringOf } from '../../ring/topology.ts'
+import type { ConflictMode } from '../../storage/versions/version.ts'
+import { TokenTable } from './access/token-table.ts'
+import { BucketTable } from './buckets/bucket-table.ts'
+import { type ClusterIdentity, mergeClusterIds, shareClusterId } from './cluster-identity.ts'
 import {
   type BucketProperties,
   type BucketRecord,
   type ClusterMetadata,
   type Member,
   metadataDigest
-} from '../../ring/cluster-metadata.ts'
-import type { Layout } from '../../ring/layout.ts'
-import { learnFromPeer } from '../../ring/learn-from-peer.ts'
-import { nextVersion } from '../../ring/member.ts'
-import type { Replication } from '../../ring/replication.ts'
-import type { Ring, RingOptions } from '../../ring/ring.ts'
-import { memberIn, ringOf } from '../../ring/topology.ts'
-import type { ConflictMode } from '../../storage/versions/version.ts'
+} from './cluster-metadata.ts'
 import type { ClusterChange } from './cluster-rows.ts'
+import { learnFromPeer } from './learn-from-peer.ts'
 import { OwnRecord } from './own-record.ts'
 
 interface ClusterStateOptions {

@@ -1,8 +1,8 @@
 import type { Log } from '../../core/ports.ts'
-import { copiedClusterIds } from '../../ring/cluster-identity.ts'
-import type { ClusterMetadata } from '../../ring/cluster-metadata.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import { copiedClusterIds } from './cluster-identity.ts'
+import type { ClusterMetadata } from './cluster-metadata.ts'
 import { metadataKey, metadataRow, readMetadataRow } from './cluster-rows.ts'
 
 /** Where a node runs. Empty strings stand for unknown or unset. */

@@ -1,10 +1,10 @@
-import { describeReplication } from '../../config/replicas-setting.ts'
 import { membersMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
-import type { ClusterMetadata, Member } from '../../ring/cluster-metadata.ts'
 import { compareMembers } from '../../ring/member.ts'
 import type { Ring, RingOptions } from '../../ring/ring.ts'
 import { targetOf } from '../../ring/topology.ts'
+import { describeReplication } from '../config/replicas-setting.ts'
+import type { ClusterMetadata, Member } from './cluster-metadata.ts'
 
 interface Settings {
   readonly self: Omit<Member, 'version' | 'state'>

@@ -1,10 +1,10 @@
 import { fromBinary } from '@bufbuild/protobuf'
 import { AccessTokenSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { decodeToken, type TokenRecord, tokenBytes } from '../../ring/access/token-record.ts'
-import { TokenTable } from '../../ring/access/token-table.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
+import { decodeToken, type TokenRecord, tokenBytes } from './access/token-record.ts'
+import { TokenTable } from './access/token-table.ts'
 
 /** One row for each token. An older release rewrites the row of the metadata, but leaves these alone. */
 const rowKeyOf = (id: string) => metaRowKey(`access-token/${id}`)

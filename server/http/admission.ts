@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type Readable, Transform } from 'node:stream'
-import type { Config } from '../../config/schema.ts'
 import { AnnealError } from '../../core/errors.ts'
+import type { Config } from '../config/schema.ts'
 import { SlowReaders } from './connections/slow-readers.ts'
 
 type Limits = Pick<Config['limits'], 'maxInFlightRequests' | 'maxInFlightBytes' | 'maxValueBytes'>

@@ -1,5 +1,5 @@
-import type { Config } from '../../config/schema.ts'
 import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
+import type { Config } from '../config/schema.ts'
 import { jsonOnly } from './body-parsers.ts'
 import {
   type Call,

@@ -1,8 +1,8 @@
 import type { FastifyInstance } from 'fastify'
 import { Check, Compile } from 'typebox/schema'
-import { optionalFields } from '../../api/common.ts'
-import { withReplicas } from '../../api/data.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { optionalFields } from '../../core/schema-parts.ts'
+import { withReplicas } from './schemas/data.ts'
 
 /** The JSON Schema keywords that error messages use. */
 interface Schema {

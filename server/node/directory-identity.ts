@@ -1,7 +1,7 @@
-import { ConfigError } from '../../config/config-error.ts'
-import { replicasSetting } from '../../config/replicas-setting.ts'
-import type { Config } from '../../config/schema.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import { ConfigError } from '../config/config-error.ts'
+import { replicasSetting } from '../config/replicas-setting.ts'
+import type { Config } from '../config/schema.ts'
 
 const identityRow = 'cluster-identity'
 

@@ -1,11 +1,11 @@
-import type { Config } from '../../config/schema.ts'
 import type { AnnealError } from '../../core/errors.ts'
 import type { Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Database } from '../../storage/rows/database.ts'
-import type { NodeTls } from '../../tls/node-tls.ts'
+import type { Config } from '../config/schema.ts'
 import type { DiskSpace } from '../process/full-disk.ts'
 import type { UsageProbe } from '../process/usage.ts'
+import type { NodeTls } from '../tls/node-tls.ts'
 
 /** Everything a node needs from outside. Production passes real ports, the simulator its own. */
 export interface NodePorts {

@@ -1,8 +1,8 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
-import { compareLeaves } from '../../repair/moves/handover.ts'
-import { encodeDetails } from '../../wire/failure-details.ts'
+import { compareLeaves } from '../../repair/membership/handover.ts'
+import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type {
   ExchangeTokensRequest,
   GossipRequest,
@@ -11,7 +11,7 @@ import type {
   Request,
   Response,
   Surveyed
-} from '../../wire/frames.ts'
+} from '../peers/codec/frames.ts'
 import { digestsFor, isRemoved, metadataFor } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'

@@ -2,9 +2,9 @@ import {
   areDifferentClusters,
   type ClusterIdentity,
   shareClusterId
-} from '../../ring/cluster-identity.ts'
-import type { Greeting } from '../../wire/handshake-codec.ts'
+} from '../cluster/cluster-identity.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
 
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {

@@ -1,7 +1,7 @@
 import { batchBytesMax, lingerMsMax, smallMessageBytesMax } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
-import { compressMessage } from '../../wire/compression.ts'
-import { type EncodedFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
+import { compressMessage } from './codec/compression.ts'
+import { type EncodedFrame, encodeLinkMessage } from './codec/frame-codec.ts'
 import type { PeerTraffic } from './traffic.ts'
 
 /** What a sender knows about the peer at the other end. */

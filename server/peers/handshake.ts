@@ -10,7 +10,7 @@ import {
   encodeHandshake,
   type Greeting,
   type HandshakeStep
-} from '../../wire/handshake-codec.ts'
+} from './codec/handshake-codec.ts'
 import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
 import {
   agreedVersion,

@@ -1,6 +1,6 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
-import type { NodeCondition } from '../../wire/frames.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { NodeCondition } from './codec/frames.ts'
 import { digestsFor, gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { Outcome } from './peer-link.ts'

@@ -1,9 +1,9 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
-import { decodeLinkMessage, encodeFrame } from '../../wire/frame-codec.ts'
-import type { Frame, Request, Response } from '../../wire/frames.ts'
-import type { Greeting } from '../../wire/handshake-codec.ts'
+import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
+import type { Frame, Request, Response } from './codec/frames.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
 import {
   AcceptorHandshake,

@@ -1,4 +1,4 @@
-import type { Greeting } from '../../wire/handshake-codec.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
 
 /** The range of peer protocol versions that this program speaks. See docs/internals/peer-protocol.md. */
 export const spokenVersions = { protocolVersion: 3, latestProtocolVersion: 7 } as const

@@ -1,5 +1,5 @@
 import type { Channel } from '../../core/ports.ts'
-import type { Pong } from '../../wire/frames.ts'
+import type { Pong } from './codec/frames.ts'
 import { FailureDetector } from './failure-detector.ts'
 import { PeerClock } from './peer-clock.ts'
 import type { PeerLink } from './peer-link.ts'

@@ -4,7 +4,7 @@ import {
   equalDigests,
   type SecretKeys
 } from '../../core/secrets.ts'
-import type { Greeting } from '../../wire/handshake-codec.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
 
 /** The digests by which a greeting names its sender's secrets. */
 export function secretDigests(keys: ClusterKeys, nonce: Uint8Array): Uint8Array[] {

@@ -1,6 +1,6 @@
-import type { TokenRecord } from '../../ring/access/token-record.ts'
-import type { TokenTable } from '../../ring/access/token-table.ts'
-import type { Request } from '../../wire/frames.ts'
+import type { TokenRecord } from '../cluster/access/token-record.ts'
+import type { TokenTable } from '../cluster/access/token-table.ts'
+import type { Request } from './codec/frames.ts'
 import type { Outcome } from './peer-link.ts'
 
 type Send = (request: Request, callback: (outcome: Outcome) => void) => void

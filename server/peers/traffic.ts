@@ -1,4 +1,4 @@
-import type { Request } from '../../wire/frames.ts'
+import type { Request } from './codec/frames.ts'
 import { RoundTrip } from './round-trip.ts'
 
 /** The usual cause of each kind of request. A caller may name another. */

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
-import { formatAddress, parseAddress } from '../../config/address.ts'
+import { formatAddress, parseAddress } from '../config/address.ts'
 
 /**
  * Replaces port 0 with a free port, because a node advertises its addresses before it listens. An address that cannot

@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../../wire/frames.ts'
+import type { FullDisk } from '../peers/codec/frames.ts'
 
 export interface DiskSpace {
   readonly freeBytes: number

@@ -19,7 +19,7 @@ import type {
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
-import type { Role } from '../../repair/moves/filled-partitions.ts'
+import type { Role } from '../../repair/membership/filled-partitions.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'

@@ -16,7 +16,7 @@ import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { ConflictMode, Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
-import type { Inspected } from '../../wire/frames.ts'
+import type { Inspected } from '../peers/codec/frames.ts'
 
 export interface LocalStore {
   readonly store: Store

@@ -11,14 +11,14 @@ import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import { hashObject } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
 import type {
   PeerCheckRequest,
   ReadRequest,
   ReplicateRequest,
   Response,
   StoreHintRequest
-} from '../../wire/frames.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
+} from '../peers/codec/frames.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { LocalHints } from './local-hints.ts'
 import { behindError, type LocalReplica } from './local-replica.ts'

@@ -1,8 +1,12 @@
-import type { Config } from '../../config/schema.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import { type BucketProperties, type BucketRecord, majority } from '../../ring/bucket-record.ts'
+import {
+  type BucketProperties,
+  type BucketRecord,
+  majority
+} from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 
 interface Coordinator {

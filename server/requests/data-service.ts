@@ -1,7 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
@@ -12,6 +11,7 @@ import {
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { type ClientContext, decodeContext, encodeContext } from './context-token.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'

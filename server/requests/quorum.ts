@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
-import { majority } from '../../ring/bucket-record.ts'
-import type { QuorumSpec } from '../../ring/cluster-metadata.ts'
 import { type Replication, replicaCount } from '../../ring/replication.ts'
+import { majority } from '../cluster/buckets/bucket-record.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Requires answers from `needed` of these replicas. */

@@ -9,7 +9,7 @@ import { openArchive } from '../../backup/access.ts'
 import { Job, type JobStatus } from '../../backup/job.ts'
 import type { CreateRequest } from '../../backup/jobs.ts'
 import { BackupReader, findBackups, noCourtesy, openBackup } from '../../backup/read/read-backup.ts'
-import type { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import type { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 export function temporaryTarget(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'anneal-backup-'))

@@ -1,7 +1,7 @@
 import type { TestContext } from 'node:test'
-import type { ClusterView } from '../../overview/cluster-view.ts'
-import { describeCluster } from '../../overview/describe-cluster.ts'
-import { type FakeNode, fakeView } from '../overview/fake-view.ts'
+import type { ClusterView } from '../../server/status/cluster-view.ts'
+import { describeCluster } from '../../server/status/describe-cluster.ts'
+import { type FakeNode, fakeView } from '../server/status/fake-view.ts'
 import { sendJson, startFakeNode } from './fake-node.ts'
 
 /** Starts the only node of a cluster that can be reached from outside. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { DashboardState } from '../../dashboard/dashboard-state.ts'
-import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 test('a large cluster is described rarely, but soon after a repair starts on another node', async () => {
   const cluster = await OperatedCluster.start({ founders: 12, keys: 1 })

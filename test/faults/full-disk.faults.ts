@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { closeSync, mkdirSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { runCommand } from '../../bench/network/command.ts'
+import { runCommand } from '../../cli/bench/network/command.ts'
 import { call, describe, get, type KvAnswer } from '../support/kv-client.ts'
 import type { Arena } from './arena.ts'
 import type { LaunchedProcess } from './launched-process.ts'

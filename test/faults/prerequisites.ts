@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
-import { runCommand, succeeds } from '../../bench/network/command.ts'
-import { mayCreateNamespaces } from '../../bench/network/namespaces.ts'
+import { runCommand, succeeds } from '../../cli/bench/network/command.ts'
+import { mayCreateNamespaces } from '../../cli/bench/network/namespaces.ts'
 import type { Need } from './scenario.ts'
 
 /** For each prerequisite, its Debian package and a check. */

@@ -1,4 +1,9 @@
-import { addressesIn, launcherIn, Network, type NetworkRules } from '../../bench/network/network.ts'
+import {
+  addressesIn,
+  launcherIn,
+  Network,
+  type NetworkRules
+} from '../../cli/bench/network/network.ts'
 import type { Arena } from './arena.ts'
 import { BulkKeys } from './bulk-keys.ts'
 import type { LaunchedProcess } from './launched-process.ts'

@@ -2,6 +2,11 @@ import { toHex } from '../../core/bytes.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import { type ClusterKeys, deriveKeys } from '../../core/secrets.ts'
 import {
+  decodeHandshake,
+  encodeGreeting,
+  type Greeting
+} from '../../server/peers/codec/handshake-codec.ts'
+import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
   DialerHandshake,
@@ -9,7 +14,6 @@ import {
   type HandshakeOutcome
 } from '../../server/peers/handshake.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
-import { decodeHandshake, encodeGreeting, type Greeting } from '../../wire/handshake-codec.ts'
 import { ownCluster } from '../server/peers/own-cluster.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'

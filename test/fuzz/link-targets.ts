@@ -1,13 +1,17 @@
 import fc from 'fast-check'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Connection, ConnectionEvents, Timers, Transport } from '../../core/ports.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../server/peers/codec/frame-codec.ts'
+import type { Frame, Request, Response } from '../../server/peers/codec/frames.ts'
 import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
 import { isRequest, type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { recentIdsMax } from '../../server/peers/recent-ids.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
-import type { Frame, Request, Response } from '../../wire/frames.ts'
-import { coldBodies, framesOf, hotBodies } from '../wire/bodies.ts'
+import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshake-targets.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'

@@ -3,26 +3,30 @@ import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
 import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { buildRing } from '../../ring/ring.ts'
 import {
   type ClusterMetadata,
   emptyMetadata,
   mergeMetadata,
   metadataDigest,
   validateMetadata
-} from '../../ring/cluster-metadata.ts'
-import { encodeMetadata } from '../../ring/metadata-codec.ts'
-import { buildRing } from '../../ring/ring.ts'
-import { decodeColdBody, encodeColdBody } from '../../wire/cold-codec.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../wire/frame-codec.ts'
-import type { Request, Response } from '../../wire/frames.ts'
+} from '../../server/cluster/cluster-metadata.ts'
+import { encodeMetadata } from '../../server/cluster/metadata-codec.ts'
+import { decodeColdBody, encodeColdBody } from '../../server/peers/codec/cold-codec.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../server/peers/codec/frame-codec.ts'
+import type { Request, Response } from '../../server/peers/codec/frames.ts'
 import {
   createGreeting,
   decodeHandshake,
   encodeHandshake,
   type HandshakeStep
-} from '../../wire/handshake-codec.ts'
+} from '../../server/peers/codec/handshake-codec.ts'
 import { documents, memberOf } from '../ring/arbitraries.ts'
-import { coldBodies, framesOf, hotBodies } from '../wire/bodies.ts'
+import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
 import { mutateFields } from './field-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sample } from './samples.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { OperatedCluster } from '../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 test('the entropy budget follows a cut between two regions, from every node', async () => {
   const cluster = await OperatedCluster.start({

@@ -1,11 +1,4 @@
 import fc from 'fast-check'
-import { BucketTable } from '../../ring/bucket-table.ts'
-import type {
-  BucketRecord,
-  ClusterMetadata,
-  Member,
-  QuorumSpec
-} from '../../ring/cluster-metadata.ts'
 import {
   type Layout,
   layoutStates,
@@ -14,6 +7,13 @@ import {
   type Staged,
   type Step
 } from '../../ring/layout.ts'
+import { BucketTable } from '../../server/cluster/buckets/bucket-table.ts'
+import type {
+  BucketRecord,
+  ClusterMetadata,
+  Member,
+  QuorumSpec
+} from '../../server/cluster/cluster-metadata.ts'
 
 /** A member with defaults for the fields that a test leaves out. */
 export function memberOf(id: string, fields: Partial<Member> = {}): Member {

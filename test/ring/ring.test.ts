@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { Member } from '../../ring/cluster-metadata.ts'
 import { buildRing, type Ring } from '../../ring/ring.ts'
+import type { Member } from '../../server/cluster/cluster-metadata.ts'
 import { documents, foundersOf, memberOf } from './arbitraries.ts'
 
 const partitions = 256

@@ -1,12 +1,8 @@
 import type { Command } from 'commander'
-import {
-  type BackupOptions,
-  formatBackupReport,
-  runBackupBenchmark
-} from '../../../bench/backup.ts'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import { type BackupOptions, formatBackupReport, runBackupBenchmark } from '../backup.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerBackupBench(bench: Command, terminal: Terminal): void {

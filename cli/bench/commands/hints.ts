@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
-import { type HintsOptions, runHintsBenchmark } from '../../../bench/hints.ts'
-import { formatHintsReport } from '../../../bench/hints-report.ts'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import { type HintsOptions, runHintsBenchmark } from '../hints.ts'
+import { formatHintsReport } from '../hints-report.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerHintsBench(bench: Command, terminal: Terminal): void {

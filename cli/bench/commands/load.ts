@@ -1,11 +1,11 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { Durability } from '../../../bench/cluster/cluster.ts'
-import { addErrors } from '../../../bench/generator/statistics.ts'
-import { type LoadOptions, runLoadBenchmark, type Workload } from '../../../bench/load.ts'
-import { formatWorkload } from '../../../bench/load-report.ts'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import type { Durability } from '../cluster/cluster.ts'
+import { addErrors } from '../generator/statistics.ts'
+import { type LoadOptions, runLoadBenchmark, type Workload } from '../load.ts'
+import { formatWorkload } from '../load-report.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 interface LoadFlags extends Omit<LoadOptions, 'subject'> {

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
-import { type MembersOptions, runMembersBenchmark } from '../../../bench/members.ts'
-import { formatMembersReport } from '../../../bench/members-report.ts'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import { type MembersOptions, runMembersBenchmark } from '../members.ts'
+import { formatMembersReport } from '../members-report.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerMembersBench(bench: Command, terminal: Terminal): void {

@@ -2,24 +2,20 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { succeeds } from '../../../bench/network/command.ts'
-import {
-  mayCreateNamespaces,
-  runInNamespaces,
-  settleInNamespaces
-} from '../../../bench/network/namespaces.ts'
-import { regionNames } from '../../../bench/regions/regional-cluster.ts'
-import { formatRegionsReport } from '../../../bench/regions/report.ts'
+import { addCommand } from '../../common/command.ts'
+import { CliExit, exitCodes } from '../../common/exit.ts'
+import { wholeNumber } from '../../common/options.ts'
+import type { Terminal } from '../../common/terminal.ts'
+import { succeeds } from '../network/command.ts'
+import { mayCreateNamespaces, runInNamespaces, settleInNamespaces } from '../network/namespaces.ts'
+import { regionNames } from '../regions/regional-cluster.ts'
+import { formatRegionsReport } from '../regions/report.ts'
 import {
   type RegionsOptions,
   type RegionsReport,
   runRegionsBenchmark,
   scenarioNames
-} from '../../../bench/regions/scenarios.ts'
-import { addCommand } from '../../common/command.ts'
-import { CliExit, exitCodes } from '../../common/exit.ts'
-import { wholeNumber } from '../../common/options.ts'
-import type { Terminal } from '../../common/terminal.ts'
+} from '../regions/scenarios.ts'
 import { benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerRegionsBench(bench: Command, terminal: Terminal): void {

@@ -1,16 +1,16 @@
 import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
 import { type Command, Option } from 'commander'
-import type { BackupReport } from '../../../bench/backup.ts'
-import type { Watcher } from '../../../bench/cluster/cluster.ts'
-import type { Proof } from '../../../bench/cluster/compare-replicas.ts'
-import { annealProgram } from '../../../bench/cluster/node-process.ts'
-import { GeneratorPool } from '../../../bench/generator/pool.ts'
-import { describeErrors, type ErrorCounts } from '../../../bench/generator/statistics.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { valueBytesCeiling } from '../../../core/limits.ts'
 import { CliExit, exitCodes } from '../../common/exit.ts'
 import { wholeNumber } from '../../common/options.ts'
 import { json, onStopSignal, type Terminal } from '../../common/terminal.ts'
+import type { BackupReport } from '../backup.ts'
+import type { Watcher } from '../cluster/cluster.ts'
+import type { Proof } from '../cluster/compare-replicas.ts'
+import { annealProgram } from '../cluster/node-process.ts'
+import { GeneratorPool } from '../generator/pool.ts'
+import { describeErrors, type ErrorCounts } from '../generator/statistics.ts'
 
 interface Outcome {
   readonly report:

@@ -1,13 +1,9 @@
 import type { Command } from 'commander'
-import { addErrors } from '../../../bench/generator/statistics.ts'
-import {
-  formatSecurityReport,
-  runSecurityBenchmark,
-  type SecurityOptions
-} from '../../../bench/security.ts'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import { addErrors } from '../generator/statistics.ts'
+import { formatSecurityReport, runSecurityBenchmark, type SecurityOptions } from '../security.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
 export function registerSecurityBench(bench: Command, terminal: Terminal): void {

@@ -1,10 +1,10 @@
 import type { FastifyRequest } from 'fastify'
-import { problems } from '../../../api/common.ts'
-import { accessOfRoute, type RouteAccess } from '../../../api/roles.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { checkAllBuckets, checkGrant, type Grant } from '../../../ring/access/grant.ts'
+import { problems } from '../../../core/schema-parts.ts'
+import { checkAllBuckets, checkGrant, type Grant } from '../../cluster/access/grant.ts'
 import { certificateRefusal } from '../connections/https.ts'
 import { type App, callOf, type HttpContext } from '../response.ts'
+import { accessOfRoute, type RouteAccess } from '../schemas/roles.ts'
 import { type Authenticator, isRejection } from './authenticator.ts'
 
 declare module 'fastify' {

@@ -1,9 +1,9 @@
 import type { IncomingMessage, Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { AnnealError } from '../../../core/errors.ts'
-import { clientCertificateProblem } from '../../../tls/client-certificate.ts'
-import type { TlsEndpoint } from '../../../tls/endpoint.ts'
 import type { Node } from '../../node/node.ts'
+import { clientCertificateProblem } from '../../tls/client-certificate.ts'
+import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { closingResponse } from './malformed-request.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { noBytes } from '../../../core/bytes.ts'
-import { hasBucket, hasRole } from '../../../ring/access/grant.ts'
+import { hasBucket, hasRole } from '../../cluster/access/grant.ts'
 import { uncountedBodyBytes } from '../admission.ts'
 import { isRejection, type Rejection } from '../auth/authenticator.ts'
 import { certificateRefusal } from '../connections/https.ts'

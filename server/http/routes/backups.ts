@@ -1,11 +1,11 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
-import * as schemas from '../../../api/backup.ts'
-import { json, operation, text } from '../../../api/common.ts'
 import type { Job } from '../../../backup/job.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { json, operation, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
+import * as schemas from '../schemas/backup.ts'
 
 const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const
 const params = Type.Object({ id: text('From the request that started the job') })

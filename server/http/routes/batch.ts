@@ -1,6 +1,5 @@
-import { type BatchOperation, batchSchema } from '../../../api/data.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { checkGrant, type Grant } from '../../../ring/access/grant.ts'
+import { checkGrant, type Grant } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
@@ -11,6 +10,7 @@ import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-forma
 import { problemOf } from '../problem.ts'
 import { requireReady } from '../request-checks.ts'
 import { type App, callOf, type HttpContext } from '../response.ts'
+import { type BatchOperation, batchSchema } from '../schemas/data.ts'
 import { joinBatch, requestsPerTick } from '../tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */

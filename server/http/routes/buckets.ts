@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
-import { bucketSchemas } from '../../../api/buckets.ts'
-import { bucketParams as params } from '../../../api/data.ts'
-import { hasBucket } from '../../../ring/access/grant.ts'
-import type { BucketProperties } from '../../../ring/bucket-record.ts'
+import { hasBucket } from '../../cluster/access/grant.ts'
+import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket, resetBucket } from '../../requests/change-bucket.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
+import { bucketSchemas } from '../schemas/buckets.ts'
+import { bucketParams as params } from '../schemas/data.ts'
 
 /** `/buckets`: bucket properties, which every node holds. */
 export function registerBucketRoutes(app: App, node: Node): void {

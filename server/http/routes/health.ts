@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { operation, text } from '../../../api/common.ts'
+import { operation, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 

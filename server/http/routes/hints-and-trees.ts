@@ -1,10 +1,10 @@
 import { Type } from 'typebox'
-import { json, operation, optionalFields } from '../../../api/common.ts'
-import { hintsSchema, treeSchema } from '../../../api/repair.ts'
+import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import { hintsReport } from '../../../repair/hints/hints-report.ts'
 import { treesReport } from '../../../storage/trees/trees-report.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
+import { hintsSchema, treeSchema } from '../schemas/repair.ts'
 
 const hints = { 200: json('The hints stored on this node, by target', hintsSchema) }
 const list = operation('admin', 'Show the hint backlog', hints)

@@ -1,4 +1,3 @@
-import { deleteSchema, getSchema, putSchema } from '../../../api/data.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import { keepBodiesAsBytes } from '../body-parsers.ts'
@@ -8,6 +7,7 @@ import { putRequestOf } from '../kv/put-request.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { requireReady } from '../request-checks.ts'
 import { type App, callOf, type HttpContext, send } from '../response.ts'
+import { deleteSchema, getSchema, putSchema } from '../schemas/data.ts'
 import { joinBatch } from '../tick-batching.ts'
 
 const path = '/kv/:bucket/:key'

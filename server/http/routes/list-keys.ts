@@ -1,6 +1,5 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
-import { bucketParams, listLimitDefault, listSchema } from '../../../api/data.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import type { Node } from '../../node/node.ts'
@@ -10,6 +9,7 @@ import { prefersOverJson } from '../content-negotiation.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { requireReady } from '../request-checks.ts'
 import type { App } from '../response.ts'
+import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
 
 type ListQuery = Static<typeof listSchema.querystring>
 

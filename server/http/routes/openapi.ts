@@ -1,9 +1,9 @@
 import fastifySwagger from '@fastify/swagger'
-import { problems } from '../../../api/common.ts'
-import { withReplicas } from '../../../api/data.ts'
+import { problems } from '../../../core/schema-parts.ts'
 import { replicaCount } from '../../../ring/replication.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
+import { withReplicas } from '../schemas/data.ts'
 
 const description =
   'A replicated key-value store. Any node serves any key. Every response has the headers Request-Id and X-Coordinator, and every error is a problem document (RFC 9457).'

@@ -1,10 +1,10 @@
 import { Type } from 'typebox'
-import { empty, json, operation, optionalFields, text } from '../../../api/common.ts'
-import { quarantinedSchema } from '../../../api/repair.ts'
-import { hasBucket } from '../../../ring/access/grant.ts'
+import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { hasBucket } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
 import type { App } from '../response.ts'
+import { quarantinedSchema } from '../schemas/repair.ts'
 
 const limitMax = 1000
 const page = { 200: json('Up to `limit` versions, ordered by id', Type.Array(quarantinedSchema)) }

@@ -1,10 +1,10 @@
 import { Type } from 'typebox'
-import { json, operation, optionalFields, text } from '../../../api/common.ts'
-import { backgroundSchema, repairSchema, runSchema } from '../../../api/repair.ts'
+import { json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { backgroundReport, repairReport, runReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
 import type { App } from '../response.ts'
+import { backgroundSchema, repairSchema, runSchema } from '../schemas/repair.ts'
 
 const report = { 200: json('Repair on this node', repairSchema) }
 const show = operation('admin', 'Show repair by partition and peer', report)

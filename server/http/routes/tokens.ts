@@ -1,14 +1,7 @@
-import {
-  bucketPatternsTake,
-  createTokenSchema,
-  listTokensSchema,
-  revokeTokenSchema,
-  whoamiSchema
-} from '../../../api/tokens.ts'
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { allBuckets } from '../../../ring/access/grant.ts'
-import { areBucketPatterns, stateOf, type TokenRecord } from '../../../ring/access/token-record.ts'
+import { allBuckets } from '../../cluster/access/grant.ts'
+import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
 import type { Node } from '../../node/node.ts'
 import { addToken, revokeTokens } from '../../requests/change-tokens.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
@@ -16,6 +9,13 @@ import { rootName } from '../auth/authenticator.ts'
 import { hashOfToken } from '../auth/token-hash.ts'
 import { requireReady } from '../request-checks.ts'
 import type { App } from '../response.ts'
+import {
+  bucketPatternsTake,
+  createTokenSchema,
+  listTokensSchema,
+  revokeTokenSchema,
+  whoamiSchema
+} from '../schemas/tokens.ts'
 
 const idBytes = 8
 const secretBytes = 32

@@ -1,4 +1,4 @@
-import { json, operation } from '../../../api/common.ts'
+import { json, operation } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
   commitSchema,
@@ -6,7 +6,7 @@ import {
   stagedSchema,
   stageSchema,
   topologySchema
-} from '../../../api/topology.ts'
+} from '../../membership/schemas.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 

@@ -1,4 +1,4 @@
-import { findingKinds, healthStates, type Overview } from '../../../api/overview.ts'
+import { findingKinds, healthStates, type Overview } from '../../status/schemas.ts'
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
 

@@ -1,5 +1,5 @@
-import type { TlsEndpoint } from '../../../tls/endpoint.ts'
-import { endpointsOf, hasFailedReload } from '../../../tls/node-tls.ts'
+import type { TlsEndpoint } from '../../tls/endpoint.ts'
+import { endpointsOf, hasFailedReload } from '../../tls/node-tls.ts'
 import type { Node } from '../node.ts'
 import type { MetricEntry, MetricTable } from './node-metrics.ts'
 

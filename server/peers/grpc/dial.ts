@@ -1,8 +1,8 @@
 import { Client, Metadata } from '@grpc/grpc-js'
-import { formatAddress, parseAddress } from '../../../config/address.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
-import { TlsRefusal } from '../../../tls/endpoint.ts'
+import { formatAddress, parseAddress } from '../../config/address.ts'
+import { TlsRefusal } from '../../tls/endpoint.ts'
 import { GrpcConnection } from './connection.ts'
 import { DialCredentials } from './internals.ts'
 import {

@@ -1,6 +1,6 @@
 import type { ChannelOptions } from '@grpc/grpc-js'
 import { asBuffer } from '../../../core/bytes.ts'
-import type { TlsEndpoint } from '../../../tls/endpoint.ts'
+import type { TlsEndpoint } from '../../tls/endpoint.ts'
 
 export interface GrpcTransportOptions {
   /** A larger message, in either direction, ends its connection. */

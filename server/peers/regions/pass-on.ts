@@ -1,6 +1,6 @@
 import { DecodeError } from '../../../core/errors.ts'
 import type { Clock, TimerHandle, Timers } from '../../../core/ports.ts'
-import type { Relayed, RelayRequest } from '../../../wire/frames.ts'
+import type { Relayed, RelayRequest } from '../codec/frames.ts'
 import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
 import type { Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'

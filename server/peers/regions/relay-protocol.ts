@@ -1,4 +1,4 @@
-import type { Receiver, ReplicateRequest, Request } from '../../../wire/frames.ts'
+import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 
 /** A relay's response has one bit for each receiver. */
 export const receiversMax = 31

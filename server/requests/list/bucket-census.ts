@@ -1,7 +1,7 @@
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
 import { isLive } from '../../../storage/versions/version.ts'
-import type { BucketsCounted } from '../../../wire/frames.ts'
+import type { BucketsCounted } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 /** A node that has more rows reads a sample of each partition. */

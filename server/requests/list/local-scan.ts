@@ -4,7 +4,7 @@ import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { isLive } from '../../../storage/versions/version.ts'
-import type { KeysListed, ListedKey, ListKeysRequest } from '../../../wire/frames.ts'
+import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
 import { behindError } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 

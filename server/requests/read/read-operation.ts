@@ -1,10 +1,8 @@
-import type { Config } from '../../../config/schema.ts'
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Conclusions } from '../../../repair/ingest/ingest-rule.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
-import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import {
@@ -21,6 +19,8 @@ import {
   formatDot,
   missingFrom
 } from '../../../storage/versions/version-vector.ts'
+import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
+import type { Config } from '../../config/schema.ts'
 import type { ClientContext } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'

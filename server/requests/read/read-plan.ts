@@ -1,6 +1,6 @@
-import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { Fallbacks } from '../fallbacks.ts'
 import { isMetBy, type Quorum, resolveQuorum, shortfall } from '../quorum.ts'

@@ -1,8 +1,8 @@
-import { objectBytesOf } from '../../../config/object-bytes.ts'
-import type { Config } from '../../../config/schema.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { contentTypeBytesMax } from '../../../core/limits.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
+import { objectBytesOf } from '../../config/object-bytes.ts'
+import type { Config } from '../../config/schema.ts'
 
 type Content = Pick<Sibling, 'value' | 'contentType'>
 

@@ -2,7 +2,6 @@
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import { isQuorumSpec } from '../../../ring/bucket-record.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Write } from '../../../storage/versions/apply-write.ts'
 import {
@@ -16,8 +15,9 @@ import {
   type VersionVector
 } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
-import { decodeDetails } from '../../../wire/failure-details.ts'
-import type { Coordinated, CoordinateRequest } from '../../../wire/frames.ts'
+import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
+import { decodeDetails } from '../../peers/codec/failure-details.ts'
+import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
 import { knowsHeads } from '../context-token.ts'

@@ -3,7 +3,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import type { PutRequest } from '../../../server/requests/data-service.ts'
-import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   contentOf,
   create,

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { backupId } from '../../../backup/format/manifest.ts'
 import { DirectoryTarget } from '../../../backup/target/directory.ts'
 import { TargetLock } from '../../../backup/target/lock.ts'
-import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   create,
   filesIn,

@@ -12,7 +12,7 @@ import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { PutRequest } from '../../../server/requests/data-service.ts'
-import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   create,
   filesIn,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { create, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a new cluster gets every key of a backup', async (t) => {

@@ -4,9 +4,9 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { createAuthority } from '../../../tls/authority/authority.ts'
-import { parseCredentials, readTexts } from '../../../tls/credentials.ts'
-import { trialHandshake } from '../../../tls/trial-handshake.ts'
+import { createAuthority } from '../../../server/tls/authority/authority.ts'
+import { parseCredentials, readTexts } from '../../../server/tls/credentials.ts'
+import { trialHandshake } from '../../../server/tls/trial-handshake.ts'
 import { run } from '../fake-terminal.ts'
 
 const root = await mkdtemp(join(tmpdir(), 'anneal-cert-'))

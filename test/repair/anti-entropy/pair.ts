@@ -18,7 +18,11 @@ import {
 } from '../../../repair/anti-entropy/responder/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../../wire/frame-codec.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../../server/peers/codec/frame-codec.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'

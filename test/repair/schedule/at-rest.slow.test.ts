@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { summarizePairs } from '../../../server/node/repair-report.ts'
-import { OperatedCluster } from '../../server/topology/operated-cluster.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 
 const minuteMs = 60_000
 const keys = 120

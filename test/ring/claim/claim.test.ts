@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Member } from '../../../ring/cluster-metadata.ts'
 import { buildRing, type Ring } from '../../../ring/ring.ts'
+import type { Member } from '../../../server/cluster/cluster-metadata.ts'
 import { foundersOf, memberOf } from '../arbitraries.ts'
 
 const partitions = 256

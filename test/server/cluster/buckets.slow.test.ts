@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { BucketRecord } from '../../../ring/bucket-record.ts'
-import { BucketTable } from '../../../ring/bucket-table.ts'
+import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
+import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
 import { changeBucket, resetBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 

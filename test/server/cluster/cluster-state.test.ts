@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
-import { type ClusterMetadata, emptyMetadata } from '../../../ring/cluster-metadata.ts'
+import { type ClusterMetadata, emptyMetadata } from '../../../server/cluster/cluster-metadata.ts'
 import { ClusterState, defaultProperties } from '../../../server/cluster/cluster-state.ts'
 import { foundersOf } from '../../ring/arbitraries.ts'
-import { tokenRecords } from '../../wire/bodies.ts'
+import { tokenRecords } from '../peers/codec/bodies.ts'
 
 const founders = foundersOf(3)
 

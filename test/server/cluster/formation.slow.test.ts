@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
-import { BucketTable } from '../../../ring/bucket-table.ts'
-import type { BucketRecord } from '../../../ring/cluster-metadata.ts'
+import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
+import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { OperatedCluster } from '../topology/operated-cluster.ts'
+import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 test('a first start, a join, a restart and a leave log no warning, and a crash does', async () => {
   const cluster = await OperatedCluster.start({ keys: 5 })

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Connection, Timers } from '../../../core/ports.ts'
+import { decodeLinkMessage, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import { FrameSender } from '../../../server/peers/frame-sender.ts'
-import { decodeLinkMessage, encodeFrame } from '../../../wire/frame-codec.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { deriveKeys } from '../../../core/secrets.ts'
+import { decodeHandshake, encodeHandshake } from '../../../server/peers/codec/handshake-codec.ts'
 import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 import {
   AcceptorHandshake,
@@ -11,7 +12,6 @@ import {
 } from '../../../server/peers/handshake.ts'
 import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
 import { hasOtherSecret } from '../../../server/peers/shared-secret.ts'
-import { decodeHandshake, encodeHandshake } from '../../../wire/handshake-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'

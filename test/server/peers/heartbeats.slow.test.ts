@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { OperatedCluster } from '../topology/operated-cluster.ts'
+import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 describe('heartbeats at rest', () => {
   it('find a silent node whose predecessor is of an earlier release', async () => {

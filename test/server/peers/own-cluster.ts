@@ -1,4 +1,4 @@
-import type { ClusterIdentity } from '../../../ring/cluster-identity.ts'
+import type { ClusterIdentity } from '../../../server/cluster/cluster-identity.ts'
 import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 
 /** A cluster without seeds or other members, on a directory that is not a copy. */

@@ -2,9 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../../server/peers/codec/frame-codec.ts'
+import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
-import { decodeLinkMessage, encodeFrame, encodeLinkMessage } from '../../../wire/frame-codec.ts'
-import type { Frame, Request, Response } from '../../../wire/frames.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }

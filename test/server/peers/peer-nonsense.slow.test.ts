@@ -2,8 +2,12 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { after, before, test } from 'node:test'
 import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
+import {
+  createGreeting,
+  decodeHandshake,
+  encodeHandshake
+} from '../../../server/peers/codec/handshake-codec.ts'
 import { exchangePath, passThrough } from '../../../server/peers/grpc/options.ts'
-import { createGreeting, decodeHandshake, encodeHandshake } from '../../../wire/handshake-codec.ts'
 import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { residentMib } from '../../support/process-memory.ts'

@@ -1,4 +1,3 @@
-import { replicasSetting } from '../../../config/replicas-setting.ts'
 import { RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeResponse,
@@ -7,9 +6,10 @@ import {
   rootBytes
 } from '../../../repair/anti-entropy/messages.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import { replicasSetting } from '../../../server/config/replicas-setting.ts'
+import type { Request } from '../../../server/peers/codec/frames.ts'
 import { type Outcome, PeerLink } from '../../../server/peers/peer-link.ts'
 import { spokenVersions } from '../../../server/peers/protocol-versions.ts'
-import type { Request } from '../../../wire/frames.ts'
 import { ownCluster } from '../../server/peers/own-cluster.ts'
 import { NodeTime } from '../world/node-time.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'

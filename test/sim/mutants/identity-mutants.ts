@@ -1,7 +1,7 @@
 import { copiedDirectories } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const clusterIdentity = 'ring/cluster-identity.ts'
+const clusterIdentity = 'server/cluster/cluster-identity.ts'
 const twoClustersTest = 'test/server/cluster/cluster-identity.slow.test.ts'
 const lostMetadataTest = 'test/repair/tombstones/lost-metadata.test.ts'
 
@@ -22,7 +22,7 @@ export const identityMutants: readonly Mutant[] = [
   {
     name: 'one-id-for-all-founders',
     rule: 'Founders keep the ids of all founders they have met, not only the lowest.',
-    test: 'test/ring/cluster-identity.test.ts',
+    test: 'test/server/cluster/cluster-identity.test.ts',
     edits: [
       {
         file: clusterIdentity,
@@ -114,7 +114,11 @@ export const identityMutants: readonly Mutant[] = [
     rule: 'Founders that meet through release 0.1 drop their cluster ids.',
     test: 'test/server/cluster/cluster-state.test.ts',
     edits: [
-      { file: 'ring/learn-from-peer.ts', find: 'lackIds && !merged.sealed', replace: 'false' }
+      {
+        file: 'server/cluster/learn-from-peer.ts',
+        find: 'lackIds && !merged.sealed',
+        replace: 'false'
+      }
     ]
   },
   {

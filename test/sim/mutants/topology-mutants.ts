@@ -1,10 +1,10 @@
 import type { Mutant } from './mutant.ts'
 
-const jointQuorums = 'test/server/topology/joint-quorums.slow.test.ts'
-const completion = 'test/server/topology/completion.slow.test.ts'
-const formerReplicas = 'test/server/topology/former-replicas.slow.test.ts'
-const abstention = 'test/server/topology/abstention.slow.test.ts'
-const failures = 'test/server/topology/failures.slow.test.ts'
+const jointQuorums = 'test/server/membership/joint-quorums.slow.test.ts'
+const completion = 'test/server/membership/completion.slow.test.ts'
+const formerReplicas = 'test/server/membership/former-replicas.slow.test.ts'
+const abstention = 'test/server/membership/abstention.slow.test.ts'
+const failures = 'test/server/membership/failures.slow.test.ts'
 
 /** Mutants of the rules for changing the members. */
 export const topologyMutants: readonly Mutant[] = [
@@ -38,7 +38,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: jointQuorums,
     edits: [
       {
-        file: 'ring/changes/transitions.ts',
+        file: 'ring/membership/transitions.ts',
         find: 'return isFilled && isCancel(proposal) ?',
         replace: 'return true ?'
       }
@@ -74,7 +74,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: completion,
     edits: [
       {
-        file: 'repair/moves/catch-up.ts',
+        file: 'repair/membership/catch-up.ts',
         find: "if (ring.phase !== 'joint' || !isNewest",
         replace: 'if (true || !isNewest'
       }
@@ -86,7 +86,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: completion,
     edits: [
       {
-        file: 'repair/moves/catch-up.ts',
+        file: 'repair/membership/catch-up.ts',
         find: '!hasMajority(layout, partition, isEqual, ring.dead)',
         replace: '!layout.replicas[partition]?.some(isEqual)'
       }
@@ -98,18 +98,18 @@ export const topologyMutants: readonly Mutant[] = [
     test: completion,
     edits: [
       {
-        file: 'repair/moves/catch-up.ts',
+        file: 'repair/membership/catch-up.ts',
         find: 'this.#findings = new Map()\n    this.#backoffs.clear()',
         replace:
           "this.#findings = new Map()\n    if (ring.phase === 'filling') this.#earlier.clear()\n    this.#backoffs.clear()"
       },
       {
-        file: 'repair/moves/catch-up.ts',
+        file: 'repair/membership/catch-up.ts',
         find: "  #lastProblem = ''\n  /**",
         replace: "  #lastProblem = ''\n  #earlier = new Map<number, Findings>()\n  /**"
       },
       {
-        file: 'repair/moves/catch-up.ts',
+        file: 'repair/membership/catch-up.ts',
         find: 'const found = new Findings()',
         replace:
           'const found = this.#earlier.get(partition) ?? new Findings()\n      this.#earlier.set(partition, found)'
@@ -122,7 +122,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: completion,
     edits: [
       {
-        file: 'server/topology/holdups.ts',
+        file: 'server/membership/holdups.ts',
         find: 'if (!hasMajority(target, partition, isDone)) return',
         replace: 'if (!wanted.some(isDone)) return'
       }
@@ -134,7 +134,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: completion,
     edits: [
       {
-        file: 'server/topology/holdups.ts',
+        file: 'server/membership/holdups.ts',
         find: 'if (unmet.length > 0) {',
         replace:
           "if (ring.phase === 'filling' && wanted.some(isDone) && unmet.length > 0) return []\n  if (unmet.length > 0) {"
@@ -171,7 +171,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: formerReplicas,
     edits: [
       {
-        file: 'server/topology/holdups.ts',
+        file: 'server/membership/holdups.ts',
         find: 'if (isGone || !mayHold || isDone) continue',
         replace: 'if (isGone || !mayHold || isDone || answer === undefined) continue'
       }
@@ -183,7 +183,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: formerReplicas,
     edits: [
       {
-        file: 'repair/moves/handover.ts',
+        file: 'repair/membership/handover.ts',
         find: 'result: isSafe || row === null ?',
         replace: 'result: true || row === null ?'
       }
@@ -195,7 +195,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: formerReplicas,
     edits: [
       {
-        file: 'repair/moves/handover.ts',
+        file: 'repair/membership/handover.ts',
         find: 'isMajority((equal) => equal?.[leaf] === true)',
         replace: 'answers.some((equal) => equal?.[leaf] === true)'
       }
@@ -219,7 +219,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: formerReplicas,
     edits: [
       {
-        file: 'server/topology/progress.ts',
+        file: 'server/membership/progress.ts',
         find: 'hints.targets.length > 0 || remoteHints',
         replace: 'remoteHints'
       }
@@ -231,7 +231,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: formerReplicas,
     edits: [
       {
-        file: 'repair/moves/filled-partitions.ts',
+        file: 'repair/membership/filled-partitions.ts',
         find: '[...(this.#filled ?? founded)].filter(isKept)',
         replace: 'this.#filled ?? founded'
       }
@@ -311,7 +311,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: failures,
     edits: [
       {
-        file: 'server/topology/holdups.ts',
+        file: 'server/membership/holdups.ts',
         find: "const isGone = state === 'removed' || (state",
         replace: "const isGone = (state !== 'removed' && state"
       }
@@ -323,7 +323,7 @@ export const topologyMutants: readonly Mutant[] = [
     test: failures,
     edits: [
       {
-        file: 'ring/changes/transitions.ts',
+        file: 'ring/membership/transitions.ts',
         find: 'const announced = { ...metadata, layouts, members }',
         replace:
           "const isDead = ({ id }: Member) => proposal.dead.includes(id)\n  const announced = { ...metadata, layouts, members: withState({ ...metadata, members }, 'removed', isDead) }"

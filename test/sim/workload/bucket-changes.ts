@@ -1,4 +1,7 @@
-import { type BucketRecord, compareBucketRecords } from '../../../ring/bucket-record.ts'
+import {
+  type BucketRecord,
+  compareBucketRecords
+} from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'

@@ -1,6 +1,6 @@
 import type { Static } from 'typebox'
-import type { stageSchema } from '../../../api/topology.ts'
-import { majority } from '../../../ring/bucket-record.ts'
+import { majority } from '../../../server/cluster/buckets/bucket-record.ts'
+import type { stageSchema } from '../../../server/membership/schemas.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { ReplicaPlacement } from './replica-placement.ts'

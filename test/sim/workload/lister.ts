@@ -1,5 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
-import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
+import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { type Cursor, decodeCursor, encodeCursor } from '../../../server/requests/list/cursor.ts'
 import type { KeyPage } from '../../../server/requests/list/key-scan.ts'

@@ -1,6 +1,6 @@
-import { majority } from '../../../ring/bucket-record.ts'
-import type { QuorumSpec } from '../../../ring/cluster-metadata.ts'
 import type { Replication } from '../../../ring/replication.ts'
+import { majority } from '../../../server/cluster/buckets/bucket-record.ts'
+import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
 export class ReplicaPlacement {

@@ -1,4 +1,3 @@
-import { formatAddress, parseAddress } from '../../../config/address.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type {
   Acceptor,
@@ -8,6 +7,7 @@ import type {
   Listener,
   Transport
 } from '../../../core/ports.ts'
+import { formatAddress, parseAddress } from '../../../server/config/address.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type EndpointNetwork, SimEndpoint, type SimHost } from './sim-endpoint.ts'
 import { type LatencyRange, SimTopology } from './sim-topology.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
-import { decodeLinkMessage } from '../../../../wire/frame-codec.ts'
+import { decodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
 import { FarCluster } from './far-cluster.ts'
 
 const regions = ['eu', 'us', 'ap']

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { partitionOf } from '../../../../ring/token.ts'
 import type { Cause } from '../../../../server/peers/traffic.ts'
 import type { PutRequest } from '../../../../server/requests/data-service.ts'
-import { OperatedCluster } from '../../topology/operated-cluster.ts'
+import { OperatedCluster } from '../../membership/operated-cluster.ts'
 
 interface Options {
   /** The region of each founder, and then of each spare node. */

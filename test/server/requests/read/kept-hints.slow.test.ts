@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { key, partition, ScriptedCluster } from '../../topology/scripted-cluster.ts'
+import { key, partition, ScriptedCluster } from '../../membership/scripted-cluster.ts'
 
 test('a write survives the death of its fallback in reads, while a replica has it', async () => {
   const cluster = await ScriptedCluster.open(4, 0, ['repair.enabled=false', 'readRepair.mode=off'])

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { CoordinateRequest } from '../../../../server/peers/codec/frames.ts'
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import { changeBucket } from '../../../../server/requests/change-bucket.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
-import type { CoordinateRequest } from '../../../../wire/frames.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 

@@ -1757,7 +1757,7 @@ export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*
   messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
- * Asks for the records of buckets that differ. They are in 256 groups by a hash of the name: see ring/bucket-table.ts.
+ * Asks for the records of buckets that differ. They are in 256 groups by a hash of the name: see server/cluster/buckets/bucket-table.ts.
  *
  * @generated from message anneal.peer.v1.FetchBuckets
  */

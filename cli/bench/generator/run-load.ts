@@ -1,0 +1,238 @@
+import { createHistogram } from 'node:perf_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { TlsOptions } from '../../../client/index.ts'
+import { messageOf } from '../../../core/errors.ts'
+import { Connection } from './connection.ts'
+import { createKeySources, type KeySelection, type KeySource, seedOf } from './keys.ts'
+import { RequestWriter } from './request-writer.ts'
+import type { ErrorCounts, Latencies } from './statistics.ts'
+
+const pollMs = 100
+/** A client gives up after this many failed attempts in a row, about five seconds. */
+const connectAttemptsMax = 50
+
+/** The credentials for a secured cluster. */
+export interface Access {
+  readonly token?: string
+  readonly tls?: TlsOptions
+}
+
+export interface LoadPlan {
+  readonly access?: Access
+  /** Connections are assigned to these nodes round-robin. */
+  readonly urls: readonly string[]
+  /** `put` is blind. `update` reads, then writes with the context. `create` is an update that accepts any or no value. */
+  readonly operation: 'put' | 'get' | 'update' | 'create'
+  readonly bucket: string
+  readonly keys: KeySelection
+  readonly valueBytes: number
+  /** Otherwise the values of a connection differ in four bytes, and a batch of them compresses. */
+  readonly distinctValues?: boolean
+  readonly connections: number
+  /** The number of this thread's first connection within the whole run. */
+  readonly firstConnection?: number
+  /** No operation starts after this time. Default: no limit. */
+  readonly durationMs?: number
+  readonly timeoutMs?: number
+  /** The rate of all connections together. Default: as fast as the nodes respond. */
+  readonly opsPerSecond?: number | undefined
+  /** Leaves the connections open for the thread's next run, which then pays for no handshakes. */
+  readonly keepsConnections?: boolean
+  /** Repeats an operation once through the next node after a 503 or 504. The client would not repeat a put after a 504. */
+  readonly triesNextNode?: boolean
+}
+
+/** Every operation is counted in `sections` or in `errors`. */
+export interface LoadResult {
+  /** Latencies of successful operations, by the section in which they ended. Empty sections are holes. */
+  sections: Latencies[]
+  errors: ErrorCounts
+  reconnects: number
+  /** Operations that were repeated because of `triesNextNode`. */
+  retries: number
+  /** The time from the first request to the last response. */
+  elapsedMs: number
+}
+
+/** Controls a running load from any thread, through shared memory. */
+export class LoadControl {
+  readonly memory: SharedArrayBuffer
+  readonly #section: Int32Array
+  readonly #finished: Int32Array
+
+  constructor(memory = new SharedArrayBuffer(8)) {
+    this.memory = memory
+    this.#section = new Int32Array(memory, 0, 1)
+    this.#finished = new Int32Array(memory, 4, 1)
+  }
+
+  get section(): number {
+    return Atomics.load(this.#section, 0)
+  }
+
+  get isFinished(): boolean {
+    return Atomics.load(this.#finished, 0) === 1
+  }
+
+  /** Starts the next section and returns its index. */
+  mark(): number {
+    return Atomics.add(this.#section, 0, 1) + 1
+  }
+
+  /** Ends the run once the outstanding operations have completed. */
+  finish(): void {
+    Atomics.store(this.#finished, 0, 1)
+  }
+}
+
+interface Client {
+  /** Its key in `kept`. */
+  readonly name: string
+  /** Connects to the client's node, or with `offset` to a later one. */
+  readonly connect: (offset?: number) => Connection
+  readonly nextKey: KeySource
+  readonly requests: RequestWriter
+  connection: Connection
+}
+
+/** The connections that earlier runs on this thread have left open, by URL and number. */
+const kept = new Map<string, Connection>()
+
+/** Runs a plan on this thread. The clock starts once all connections are open. */
+export async function runLoad(plan: LoadPlan, control = new LoadControl()): Promise<LoadResult> {
+  const { urls, keys, firstConnection: first = 0, connections: count, timeoutMs = 10_000 } = plan
+  const clients = createKeySources(keys, { first, count }).map((nextKey, index): Client => {
+    const urlAt = (offset: number) => new URL(urls[(first + index + offset) % urls.length] ?? '')
+    const url = urlAt(0)
+    const seed = seedOf(keys.kind === 'random' ? keys.seed : 0, first + index)
+    const requests = new RequestWriter(
+      url.host,
+      plan.bucket,
+      plan.valueBytes,
+      seed,
+      plan.access?.token
+    )
+    const connect = (offset = 0) => new Connection(urlAt(offset), timeoutMs, plan.access?.tls)
+    const name = `${url} ${first + index}`
+    const connection = kept.get(name) ?? connect()
+    kept.delete(name)
+    return { name, connect, nextKey, requests, connection }
+  })
+  await Promise.all(clients.map(({ connection }) => connection.ready))
+  const run = new LoadRun(plan, control)
+  await Promise.all(clients.map((client) => run.drive(client)))
+  return run.result
+}
+
+class LoadRun {
+  readonly result: LoadResult = {
+    sections: [],
+    errors: {},
+    reconnects: 0,
+    retries: 0,
+    elapsedMs: 0
+  }
+  readonly #startedAt = performance.now()
+  readonly #plan: LoadPlan
+  readonly #control: LoadControl
+  #scheduled = 0
+
+  constructor(plan: LoadPlan, control: LoadControl) {
+    this.#plan = plan
+    this.#control = control
+  }
+
+  /** Runs one operation after another on the client's connection. */
+  async drive(client: Client): Promise<void> {
+    const { opsPerSecond } = this.#plan
+    for (;;) {
+      const dueAt = opsPerSecond === undefined ? null : await this.#untilDue(opsPerSecond)
+      if (!client.connection.isOpen) await this.#reconnect(client)
+      const key = this.#isOver() || !client.connection.isOpen ? -1 : client.nextKey()
+      if (key < 0) break
+      const startedAt = dueAt ?? performance.now()
+      try {
+        await (this.#plan.triesNextNode ? this.#tryTwice(client, key) : this.#operate(client, key))
+        this.#record(performance.now() - startedAt)
+      } catch (error) {
+        this.#countError(messageOf(error))
+      }
+      this.result.elapsedMs = performance.now() - this.#startedAt
+    }
+    if (this.#plan.keepsConnections) kept.set(client.name, client.connection)
+    else client.connection.close()
+  }
+
+  async #tryTwice(client: Client, key: number): Promise<void> {
+    try {
+      return await this.#operate(client, key)
+    } catch (error) {
+      if (!['503', '504'].includes(messageOf(error))) throw error
+    }
+    this.result.retries++
+    const connection = client.connect(1)
+    await connection.ready
+    await this.#operate({ ...client, connection }, key).finally(() => connection.close())
+  }
+
+  async #operate({ connection, requests }: Client, key: number): Promise<void> {
+    const { operation, valueBytes } = this.#plan
+    let context = ''
+    if (operation !== 'put') {
+      const read = await connection.send(requests.get(key))
+      const mustExist = operation !== 'create'
+      if (read.status >= 400 && (mustExist || read.status !== 404))
+        throw new Error(`${read.status}`)
+      if (mustExist && read.status === 200 && read.bodyBytes !== valueBytes) {
+        throw new Error('wrong_length')
+      }
+      if (operation === 'get') return
+      context = read.causalContext()
+    }
+    if (this.#plan.distinctValues) requests.renewValue()
+    const { status } = await connection.send(requests.put(key, context))
+    if (status >= 400) throw new Error(`${status}`)
+  }
+
+  /**
+   * Waits for the next slot and returns the time from which latency counts. An overdue operation counts from when it was
+   * due; otherwise a server pause would hide the operations that it delayed (coordinated omission).
+   */
+  async #untilDue(opsPerSecond: number): Promise<number> {
+    const dueAt = this.#startedAt + (this.#scheduled++ * 1000) / opsPerSecond
+    let now = performance.now()
+    if (dueAt <= now) return dueAt
+    while (now < dueAt && !this.#isOver()) {
+      await sleep(Math.min(Math.ceil(dueAt - now), pollMs))
+      now = performance.now()
+    }
+    return now
+  }
+
+  async #reconnect(client: Client): Promise<void> {
+    for (let attempt = 0; attempt < connectAttemptsMax; attempt++) {
+      this.result.reconnects++
+      client.connection = client.connect()
+      await client.connection.ready
+      if (client.connection.isOpen) return
+      this.#countError('connect')
+      if (this.#isOver()) return
+      await sleep(pollMs)
+    }
+  }
+
+  #isOver(): boolean {
+    const { durationMs = Number.POSITIVE_INFINITY } = this.#plan
+    return this.#control.isFinished || performance.now() - this.#startedAt >= durationMs
+  }
+
+  #record(latencyMs: number): void {
+    const { section } = this.#control
+    this.result.sections[section] ??= createHistogram()
+    this.result.sections[section].record(Math.max(1, Math.round(latencyMs * 1000)))
+  }
+
+  #countError(name: string): void {
+    this.result.errors[name] = (this.result.errors[name] ?? 0) + 1
+  }
+}

@@ -1,0 +1,226 @@
+import { backoffMs } from '../../core/backoff.ts'
+import type { Clock, RandomSource } from '../../core/ports.ts'
+import { sourcesFor } from '../../ring/membership/sources.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
+import { peerIsUnfilled, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import type { OutgoingSessions } from '../schedule/outgoing-sessions.ts'
+import type { FilledPartitions, Moved } from './filled-partitions.ts'
+
+export interface CatchUpOptions {
+  readonly selfId: string
+  readonly clock: Clock
+  readonly random: RandomSource
+  readonly ring: () => Ring
+  /** The id of the newest layout, and the nodes that it names as dead. */
+  readonly newestLayout: () => { readonly id: string; readonly dead: readonly string[] } | undefined
+  readonly filled: FilledPartitions
+  readonly isUp: (peer: string) => boolean
+  /** Why this node takes no rows now; null if it does. */
+  readonly refusal: () => string | null
+  /** Stages the watermarks that sessions have brought. */
+  readonly flushWatermarks: () => void
+}
+
+/** What the sessions of one ring epoch have shown about a partition. */
+class Findings {
+  /** Filled peers that were not behind, and whose rows this node has received. */
+  readonly equal = new Set<string>()
+  readonly unfilled = new Set<string>()
+  /** Peers to try again only after all others. */
+  readonly failed = new Set<string>()
+}
+
+const runName = 'topology'
+/** Few, because a session locks its partitions on both nodes, and a restart repeats the whole session. */
+const fillsPerSession = 16
+const retry = { minMs: 100, maxMs: 3000 }
+
+/**
+ * Runs the sessions that a change of the members needs from this node. A new replica is filled from the nearest
+ * filled one. While several layouts are in force, a replica of the newest also catches up with a majority of each older one.
+ * Otherwise it would miss a write that the old replicas confirmed after it was filled.
+ */
+export class CatchUp {
+  readonly #options: CatchUpOptions
+  readonly #outgoing: OutgoingSessions
+  #ring: Ring | null = null
+  /** Has exactly the partitions that still need a session. */
+  #findings = new Map<number, Findings>()
+  readonly #backoffs = new Map<string, { failures: number; untilMs: number }>()
+  #lastProblem = ''
+  /** The rows received since the node started. */
+  rowsReceived = 0
+
+  constructor(options: CatchUpOptions, outgoing: OutgoingSessions) {
+    this.#options = options
+    this.#outgoing = outgoing
+  }
+
+  get waiting(): readonly number[] {
+    return [...this.#current().keys()]
+  }
+
+  /** The reason for a stall; empty if the partitions make progress. */
+  get problem(): string {
+    return this.#current().size === 0 ? '' : (this.#options.refusal() ?? this.#lastProblem)
+  }
+
+  /** What this node has received for the newest layout, with the sessions that are running. */
+  get moved(): Moved {
+    const { filled, newestLayout } = this.#options
+    let { layout, rows, bytes } = filled.movedFor(newestLayout()?.id ?? '')
+    for (const { run, counters } of this.#outgoing.inFlight) {
+      if (run !== runName) continue
+      rows += counters.rowsReceived
+      bytes += counters.dataBytesReceived
+    }
+    return { layout, rows, bytes }
+  }
+
+  /** Starts the sessions that are due and returns the time until a backoff ends. The end of a session causes a step too. */
+  step(): number {
+    const { clock, filled, refusal } = this.#options
+    const findings = this.#current()
+    const isIdle = findings.size === 0 || this.#outgoing.freeSlots <= 0 || refusal() !== null
+    if (isIdle) return Number.POSITIVE_INFINITY
+    const nowMs = clock.monotonic()
+    const free = [...findings].filter(([partition]) => this.#outgoing.isFree(partition))
+    const byPeer = Map.groupBy(free, ([partition, found]) => this.#nextPeer(partition, found))
+    // The peer with the most partitions goes first, so that all sources finish together.
+    for (const [peer, entries] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
+      const partitions = entries.map(([partition]) => partition)
+      if (peer === null) this.#withoutPeer(partitions)
+      else if (this.#mayStart(peer, nowMs)) {
+        const { fills = [], proofs = [] } = Object.groupBy(partitions, (partition) =>
+          filled.has(partition) ? 'proofs' : 'fills'
+        )
+        void this.#run(peer, [...fills.slice(0, fillsPerSession), ...proofs])
+      }
+    }
+    const waitsMs = this.#backoffs.values().map(({ untilMs }) => untilMs - nowMs)
+    return Math.min(...waitsMs.filter((waitMs) => waitMs > 0))
+  }
+
+  #mayStart(peer: string, nowMs: number): boolean {
+    const isDue = (this.#backoffs.get(peer)?.untilMs ?? 0) <= nowMs
+    return isDue && this.#outgoing.freeSlots > 0 && !this.#outgoing.isRunningWith(peer)
+  }
+
+  #current(): Map<number, Findings> {
+    const ring = this.#options.ring()
+    if (ring === this.#ring) return this.#findings
+    this.#ring = ring
+    this.#findings = new Map()
+    this.#backoffs.clear()
+    this.#lastProblem = ''
+    for (let partition = 0; partition < ring.partitions; partition++) {
+      const found = new Findings()
+      if (!this.#isDone(partition, found)) this.#findings.set(partition, found)
+    }
+    return this.#findings
+  }
+
+  #isDone(partition: number, found: Findings): boolean {
+    const role = this.#options.filled.roleIn(partition)
+    return role !== 'unfilled' && this.#unproven(partition, found).length === 0
+  }
+
+  /** The replicas of the older layouts with whose majority this node has yet to catch up. */
+  #unproven(partition: number, { equal }: Findings): string[] {
+    const { selfId } = this.#options
+    const ring = this.#options.ring()
+    const isNewest = targetOf(ring).replicas[partition]?.includes(selfId) === true
+    if (ring.phase !== 'joint' || !isNewest || !isMoving(ring, partition)) return []
+    const isEqual = (id: string) => id === selfId || equal.has(id)
+    return ring.inForce
+      .slice(0, -1)
+      .filter((layout) => !hasMajority(layout, partition, isEqual, ring.dead))
+      .flatMap((layout) => layout.replicas[partition] ?? [])
+  }
+
+  /** The other holders of the partition that could help, the nearest first. */
+  #candidates(partition: number, found: Findings): string[] {
+    const { selfId, filled } = this.#options
+    const ring = this.#options.ring()
+    const members = [...ring.inForce, targetOf(ring)].flatMap((layout) => layout.members)
+    const self = members.findLast(({ id }) => id === selfId)
+    const sources = self === undefined ? [] : sourcesFor(ring, partition, self)
+    if (filled.has(partition)) {
+      const unproven = this.#unproven(partition, found)
+      return sources.filter((id) => unproven.includes(id) && !found.equal.has(id))
+    }
+    return [...sources, ...ring.pending(partition).filter((id) => id !== selfId)]
+  }
+
+  #nextPeer(partition: number, found: Findings): string | null {
+    const reachable = this.#candidates(partition, found).filter(this.#options.isUp)
+    if (reachable.every((id) => found.failed.has(id))) found.failed.clear()
+    return reachable.find((id) => !found.failed.has(id)) ?? null
+  }
+
+  #withoutPeer(partitions: readonly number[]): void {
+    this.#finish(partitions, [], { rows: 0, bytes: 0 })
+    for (const partition of partitions) {
+      const found = this.#findings.get(partition)
+      if (found === undefined) continue
+      this.#lastProblem = `it needs ${this.#candidates(partition, found).join(' or ')}, which it cannot reach`
+    }
+  }
+
+  async #run(peer: string, partitions: readonly number[]): Promise<void> {
+    const findings = this.#findings
+    const outcome = await this.#outgoing.run({ peer, partitions, catchesUp: true }, runName)
+    const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
+    this.rowsReceived += rows
+    // Only the sessions of the present epoch count.
+    if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
+    const equal = partitions.filter((partition) => this.#note(peer, partition, outcome))
+    this.#finish(partitions, equal, { rows, bytes })
+    if (equal.length > 0) {
+      this.#backoffs.delete(peer)
+      this.#lastProblem = ''
+      return
+    }
+    const { clock, random } = this.#options
+    const failures = (this.#backoffs.get(peer)?.failures ?? 0) + 1
+    const untilMs = clock.monotonic() + backoffMs(failures, retry, random)
+    this.#backoffs.set(peer, { failures, untilMs })
+    const [first] = outcome.partitions.values()
+    const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
+    this.#lastProblem = isBusy
+      ? `it waits for its turn with ${peer}`
+      : `${peer}: ${outcome.reason || first?.reason}`
+  }
+
+  /** Records what a session has shown about a partition, and returns whether it ended equal. */
+  #note(peer: string, partition: number, { end, partitions }: SessionOutcome): boolean {
+    const found = this.#findings.get(partition)
+    const { verdict, reason } = partitions.get(partition) ?? {}
+    if (verdict === 'equal') found?.equal.add(peer)
+    else if (end !== 'busy' && verdict !== 'busy') found?.failed.add(peer)
+    if (reason === peerIsUnfilled) found?.unfilled.add(peer)
+    else found?.unfilled.delete(peer)
+    return verdict === 'equal'
+  }
+
+  #finish(tried: readonly number[], equal: readonly number[], moved: Omit<Moved, 'layout'>): void {
+    const { filled, newestLayout, flushWatermarks } = this.#options
+    const orphaned = tried.filter((partition) => this.#hasNoSource(partition))
+    flushWatermarks()
+    filled.add([...equal, ...orphaned], { layout: newestLayout()?.id ?? '', ...moved })
+    for (const partition of tried) {
+      const found = this.#findings.get(partition)
+      if (found !== undefined && this.#isDone(partition, found)) this.#findings.delete(partition)
+    }
+  }
+
+  /** Whether no filled replica is left. The partition then starts again from what its replicas have. */
+  #hasNoSource(partition: number): boolean {
+    const { filled, newestLayout, isUp } = this.#options
+    const found = this.#findings.get(partition)
+    if (found === undefined || filled.has(partition)) return false
+    const isGone = (id: string) => !isUp(id) && newestLayout()?.dead.includes(id) === true
+    return this.#candidates(partition, found).every((id) => found.unfilled.has(id) || isGone(id))
+  }
+}

@@ -1,0 +1,153 @@
+import { AnnealError } from '../../core/errors.ts'
+import { layoutsMax } from '../../core/limits.ts'
+import type { ClusterMetadata, Member } from '../../server/cluster/cluster-metadata.ts'
+import { rebalance } from '../claim/rebalance.ts'
+import {
+  hasReached,
+  includesMember,
+  type Layout,
+  type LayoutState,
+  layoutsSince,
+  mergeLayouts,
+  type Step
+} from '../layout.ts'
+import { nextVersion } from '../member.ts'
+import { replicaCount } from '../replication.ts'
+import type { Ring } from '../ring.ts'
+import { targetOf } from '../topology.ts'
+import { addSteps, applySteps } from './steps.ts'
+
+/** A layout before it is announced. */
+export type Proposal = Pick<Layout, 'members' | 'replication' | 'replicas' | 'steps' | 'dead'>
+
+export interface Announcement {
+  /** Unique among all layouts. */
+  readonly id: string
+  readonly nowMs: number
+}
+
+/**
+ * Computes the layout that the steps lead to. It includes a change that is still being filled, and supersedes it.
+ *
+ * Errors: those of `applySteps`.
+ */
+export function propose(
+  { members: records, layouts }: ClusterMetadata,
+  ring: Ring,
+  steps: readonly Step[],
+  isUp: (id: string) => boolean
+): Proposal {
+  const next = applySteps(targetOf(ring), steps, { records, isUp })
+  const unfinished = ring.filling === null ? undefined : layouts.at(-1)
+  const all = addSteps(carriedSteps(unfinished), steps)
+  const replaced = all.flatMap((step) =>
+    step.action === 'replace' ? [[step.node, step.by] as const] : []
+  )
+  const { replicas: previous = [], members: former } = ring.inForce.at(-1) ?? {}
+  const replicas = rebalance(previous, next, new Map(replaced), former)
+  // A new step decides again whether its node is dead.
+  const isRestaged = (id: string) => steps.some((step) => 'node' in step && step.node === id)
+  const stillDead = unfinished?.dead.filter((id) => !isRestaged(id)) ?? []
+  const named = [...new Set([...stillDead, ...next.dead])].sort()
+  const proposal = { ...next, replicas, steps: all }
+  return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
+}
+
+/** The force of an earlier removal does not cover the dangers of the next commit. */
+function carriedSteps(unfinished: Layout | undefined): Step[] {
+  const steps = unfinished === undefined || isCancel(unfinished) ? [] : unfinished.steps
+  return steps.map((step) =>
+    step.action === 'remove' ? { action: 'remove', node: step.node } : step
+  )
+}
+
+/**
+ * Returns the layout that the running change started from, without the nodes that are dead now. Null if the newest
+ * layout is complete or a cancel itself.
+ *
+ * Errors: `impossible_change` if too few of those members are left for a majority.
+ */
+export function proposeCancel({ members, layouts }: ClusterMetadata): Proposal | null {
+  const newest = layouts.at(-1)
+  if (newest === undefined || hasReached(newest, 'complete') || isCancel(newest)) return null
+  const before = layouts.slice(0, -1).findLast((layout) => hasReached(layout, 'complete'))
+  if (before === undefined) return null
+  const living = before.members.filter(({ id }) => members.get(id)?.state !== 'removed')
+  const next = { members: living, replication: before.replication }
+  const isIntact = living.length === before.members.length
+  if (!isIntact && 2 * living.length <= replicaCount(before.replication)) {
+    const problem = `only ${living.length} of the previous members can return, which is too few for a quorum: let the change finish, or remove the nodes that it waits for`
+    throw new AnnealError('impossible_change', problem)
+  }
+  const replicas = isIntact
+    ? before.replicas
+    : rebalance(before.replicas, next, new Map(), before.members)
+  return { ...next, replicas, steps: [{ action: 'cancel' }], dead: [] }
+}
+
+export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
+  return steps[0]?.action === 'cancel'
+}
+
+/**
+ * Adds a layout above all known ones. It is in force at once if it needs no filling, so that a cancel is immediate.
+ *
+ * Errors: `impossible_change` if too many changes have not settled.
+ */
+export function announce(
+  metadata: ClusterMetadata,
+  ring: Ring,
+  proposal: Proposal,
+  { id, nowMs }: Announcement
+): ClusterMetadata {
+  const known = metadata.layouts.length > 0 ? metadata.layouts : [foundingLayout(ring)]
+  if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
+    const problem = `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
+    throw new AnnealError('impossible_change', problem)
+  }
+  const { number = 0, id: parent = '' } = known.at(-1) ?? {}
+  const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }
+  const layouts = mergeLayouts(known, [{ ...proposal, ...facts, state: 'announced' }])
+  const members = withState(metadata, 'normal', ({ id }) => includesMember(proposal, id))
+  const announced = { ...metadata, layouts, members }
+  const isFilled = proposal.replicas.every((ids, partition) =>
+    ids.every((id) => ring.replicas(partition).includes(id))
+  )
+  return isFilled && isCancel(proposal) ? advance(announced, { state: 'inForce' }) : announced
+}
+
+const unfinished = { finishedMs: 0, rowsMoved: 0, bytesMoved: 0 }
+
+function foundingLayout(ring: Ring): Layout {
+  const facts = { number: 0, id: ring.epoch, parent: '', startedMs: 0, ...unfinished }
+  return { ...targetOf(ring), ...facts, state: 'settled', steps: [], dead: [] }
+}
+
+/** Records a new fact about the newest layout, and its effect on the members. */
+export function advance(
+  metadata: ClusterMetadata,
+  facts: { readonly state: LayoutState } & Partial<typeof unfinished>
+): ClusterMetadata {
+  const newest = metadata.layouts.at(-1)
+  if (newest === undefined) return metadata
+  const layouts = mergeLayouts(metadata.layouts, [{ ...newest, ...facts }])
+  const hasLeft = ({ id, state }: Member) => state === 'normal' && !includesMember(newest, id)
+  const members =
+    facts.state === 'settled'
+      ? withState(metadata, 'left', hasLeft)
+      : withState(metadata, 'removed', ({ id }) => newest.dead.includes(id))
+  return { ...metadata, layouts, members }
+}
+
+function withState(
+  { members }: ClusterMetadata,
+  state: Member['state'],
+  isAffected: (record: Member) => boolean
+): ClusterMetadata['members'] {
+  const changed = new Map(members)
+  for (const record of members.values()) {
+    if (record.state === state || record.state === 'removed' || !isAffected(record)) continue
+    changed.set(record.id, { ...record, state, version: nextVersion(record.version) })
+  }
+  return changed
+}

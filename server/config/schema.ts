@@ -1,0 +1,294 @@
+import {
+  keyBytesCeiling,
+  lingerMsMax,
+  membersMax,
+  siblingsCeiling,
+  valueBytesCeiling
+} from '../../core/limits.ts'
+import {
+  address,
+  addressList,
+  backupKey,
+  backupTarget,
+  bytes,
+  durationMs,
+  flag,
+  fraction,
+  integer,
+  keepRule,
+  listenAddress,
+  name,
+  nameOrEmpty,
+  oneOf,
+  optional,
+  quorum,
+  replicas,
+  replicasByRegion,
+  type SettingDefinition,
+  secret,
+  setting,
+  text,
+  timeOfDay
+} from './setting-kinds.ts'
+
+const kibi = 1024
+const mebi = 1024 * kibi
+const gibi = 1024 * mebi
+const tebi = 1024 * gibi
+const hourMs = 3_600_000
+const yearMs = 365 * 24 * hourMs
+
+/** Fewer than 8 partitions cannot be balanced over three nodes. The Merkle trees of 4096 take 80 MiB. */
+const partitionCount = oneOf<number>(8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096)
+
+/** The settings of `tls`, for one of the two listeners. */
+function tlsFor(whom: string) {
+  const instead = (name: string) => `For ${whom}, instead of \`tls.${name}\`.`
+  return {
+    cert: optional(text, instead('cert')),
+    key: optional(text, instead('key')),
+    ca: optional(text, instead('ca')),
+    allowPlain: optional(flag, instead('allowPlain'))
+  }
+}
+
+/** Every setting with its type, default and meaning. The published JSON Schema and the reference are generated from this. */
+export const configSchema = {
+  node: {
+    id: setting(name, 'n1', 'The name of this node. It must be unique and never reused.'),
+    data: setting(text, './anneal-data/{id}', 'The data directory. `{id}` stands for `node.id`.'),
+    http: setting(listenAddress, '127.0.0.1:8801', 'The address to listen on for clients.'),
+    peer: setting(listenAddress, '127.0.0.1:9801', 'The address to listen on for other nodes.'),
+    advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
+    advertisePeer: optional(address, 'The address that peers connect to. Default: `node.peer`.'),
+    movedFrom: optional(
+      address,
+      'The previous peer address of a node that was moved permanently by copying its data directory.'
+    ),
+    copiedFrom: optional(
+      address,
+      'The peer address of the original, for a copy that cannot be detected as one, such as a disk snapshot.'
+    ),
+    zone: setting(
+      nameOrEmpty,
+      '',
+      'The zone, such as a rack. Replicas are spread over zones. For a member, use `anneal node set`.'
+    ),
+    region: setting(nameOrEmpty, '', 'The region of this node.'),
+    weight: setting(
+      integer(1, 1000),
+      1,
+      'The share of the ring, relative to the other nodes. For a member, use `anneal node set`.'
+    )
+  },
+  seeds: setting(addressList, [], 'Peer addresses for finding the cluster. May include this node.'),
+  cluster: {
+    name: setting(name, 'anneal', 'Nodes with different cluster names refuse each other.'),
+    secret: optional(
+      secret,
+      'Nodes with different secrets refuse each other. Without one, only loopback addresses are allowed.'
+    ),
+    previousSecret: optional(
+      secret,
+      'A second accepted secret, while the secret is being changed.'
+    ),
+    acceptNoSecret: setting(
+      flag,
+      false,
+      'Also accept nodes and causal contexts without a secret, while a cluster gets its first one.'
+    ),
+    insecure: setting(flag, false, 'Allow non-loopback addresses without a secret.'),
+    partitions: setting(
+      partitionCount,
+      256,
+      'Equal token ranges. Fixed when a cluster is founded.'
+    ),
+    heartbeatMs: setting(
+      durationMs(100, 60_000),
+      1000,
+      'The heartbeat interval. A node that misses three counts as down; an idle cluster takes up to five more. Background tasks use this interval too, clamped to between 1 and 10 seconds.'
+    ),
+    expectedNodes: setting(
+      integer(0, membersMax),
+      0,
+      'The node becomes ready once it knows this many members. 0: it becomes ready alone. Applies until the members are first changed.'
+    ),
+    autoJoin: setting(
+      flag,
+      false,
+      'A new node joins a cluster with data by itself, together with others that start at the same time.'
+    )
+  },
+  replication: {
+    n: setting(
+      replicas,
+      3,
+      'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later.'
+    ),
+    regions: optional(replicasByRegion, 'Replicas in each region, instead of `n`.'),
+    r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
+    w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
+    sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),
+    regionBatchMs: setting(
+      durationMs(0, lingerMsMax),
+      500,
+      'How long a write may wait in all to share messages on its way to another region, if its quorum does not need that region.'
+    ),
+    regionCompression: setting(flag, true, 'Compress messages to other regions.')
+  },
+  durability: setting(
+    oneOf('fsync', 'os'),
+    'fsync',
+    '`fsync`: an acknowledged write is on disk. `os`: it was handed to the operating system.'
+  ),
+  hints: {
+    enabled: setting(flag, true, 'Keep writes for unreachable replicas and deliver them later.'),
+    maxBytesPerTarget: setting(bytes(0, tebi), 256 * mebi, 'The hint limit for each target node.'),
+    maxAgeMs: setting(
+      durationMs(0, yearMs),
+      3 * hourMs,
+      'An older hint is sent to a majority of the replicas instead. Anti-entropy then repairs its target.'
+    )
+  },
+  readRepair: {
+    mode: setting(
+      oneOf('off', 'async', 'sync'),
+      'async',
+      'Whether a read repairs stale replicas, and whether the response waits for that.'
+    ),
+    probability: setting(
+      fraction,
+      0.1,
+      'The probability that a read asks all replicas; with `local_quorum`, all in its region.'
+    ),
+    waitMs: setting(durationMs(), 50, 'How long a read waits for its repair in `sync` mode.')
+  },
+  repair: {
+    enabled: setting(flag, true, 'Run anti-entropy in the background.'),
+    intervalMs: setting(
+      durationMs(100),
+      60_000,
+      'The time between two rounds with one peer. Partitions without changes are compared once in 15 intervals.'
+    ),
+    concurrency: setting(integer(1, 64), 2, 'Concurrent anti-entropy sessions.'),
+    maxBytesPerSecond: setting(bytes(kibi, tebi), 16 * mebi, 'The repair bandwidth of this node.'),
+    maxBytesPerSecondAcrossRegions: setting(
+      bytes(kibi, tebi),
+      4 * mebi,
+      'The repair bandwidth of this node to other regions.'
+    ),
+    latencyTargetMs: setting(
+      durationMs(1),
+      50,
+      'The foreground p99 above which repair slows down and then pauses.'
+    ),
+    scrubRowsPerSecond: setting(
+      integer(0, 1_000_000),
+      1000,
+      'How fast the scrub checks stored rows against the Merkle trees. It rests for up to 15 repair intervals after each pass. 0 turns it off.'
+    )
+  },
+  tombstones: {
+    graceMs: setting(
+      durationMs(0, 10 * yearMs),
+      24 * hourMs,
+      'A tombstone is collected only after this age, and once every replica is proven to have it.'
+    )
+  },
+  backup: {
+    target: optional(
+      backupTarget,
+      'Turns on scheduled backups to this target. Of the nodes with this setting, one runs each backup.'
+    ),
+    intervalMs: setting(
+      durationMs(1000),
+      24 * hourMs,
+      'The time between two scheduled backups. The alert expects a backup this often.'
+    ),
+    at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
+    keep: optional(keepRule, 'The backups that a scheduled backup keeps. Default: all.'),
+    verify: setting(flag, true, 'A scheduled backup is read back whole before it counts as good.'),
+    key: optional(backupKey, 'Encrypts backups, unless the command gives another key.')
+  },
+  limits: {
+    maxValueBytes: setting(bytes(1, valueBytesCeiling), mebi, 'The largest value.'),
+    maxKeyBytes: setting(bytes(1, keyBytesCeiling), kibi, 'The longest key or bucket name.'),
+    maxSiblings: setting(
+      integer(1, siblingsCeiling),
+      64,
+      'Siblings per key. Further writes get 409.'
+    ),
+    maxInFlightRequests: setting(integer(1, 1_000_000), 1024, 'Concurrent requests. More get 503.'),
+    maxInFlightBytes: setting(bytes(kibi, tebi), 32 * mebi, 'Bodies held in memory. More get 503.'),
+    maxConnections: setting(integer(1, 1_000_000), 20_000, 'Open HTTP connections.'),
+    minFreeDiskBytes: optional(
+      bytes(0, 1024 * tebi),
+      'Values are refused below this much free space. Deletes are accepted down to a quarter of it or 64 MiB, whichever is less. Default: 256 MiB, or half of a file system under 512 MiB.'
+    )
+  },
+  tls: {
+    cert: optional(
+      text,
+      'A PEM file with the certificate of this node, then any intermediate ones. Turns on HTTPS, and mutual TLS between nodes.'
+    ),
+    key: optional(text, 'A PEM file with the unencrypted private key of the certificate.'),
+    ca: optional(text, 'A PEM file with the authorities that vouch for peers and clients.'),
+    allowPlain: setting(
+      flag,
+      false,
+      'Also accept connections without TLS, and dial peers that lack it, while a running cluster moves to TLS.'
+    )
+  },
+  peer: { tls: tlsFor('peers') },
+  http: {
+    tls: {
+      ...tlsFor('clients'),
+      clientAuth: setting(
+        flag,
+        false,
+        'Require a client certificate from the CA, except for `/livez` and `/readyz`.'
+      )
+    },
+    requestTimeoutMs: setting(durationMs(1), 30_000, 'The time limit for receiving a request.'),
+    defaultTimeoutMs: setting(durationMs(1), 5000, 'The default `timeout` of data requests.'),
+    drainMs: setting(durationMs(), 5000, 'How long a stopping node lets requests finish.'),
+    fastPath: setting(flag, true, 'Serve plain gets and small puts without the HTTP framework.'),
+    auth: {
+      rootTokenFile: optional(
+        text,
+        'A file with the root token. With it, requests need a token. A change of the file applies at once.'
+      ),
+      open: setting(
+        flag,
+        false,
+        'Allow a non-loopback `node.http` without a root token: every client may then do anything.'
+      ),
+      metrics: setting(flag, false, 'With a root token, `/metrics` needs a token too.')
+    }
+  },
+  storage: {
+    cacheBytes: setting(bytes(0, tebi), 8 * mebi, "LevelDB's block cache."),
+    rowCacheBytes: setting(bytes(0, 16 * gibi), 48 * mebi, 'The cache of recent rows. 0: none.'),
+    writeBufferBytes: setting(
+      bytes(64 * kibi, gibi),
+      16 * mebi,
+      "LevelDB's memtable. A larger one means fewer compactions and a slower start after a crash."
+    ),
+    maxOpenTables: setting(
+      integer(64, 1000),
+      64,
+      'Tables of 1 MiB that LevelDB keeps memory-mapped. More speed up random reads of a large store and use more memory.'
+    )
+  },
+  log: {
+    level: setting(oneOf('debug', 'info', 'warn', 'error'), 'info', 'The lowest level to log.'),
+    pretty: setting(flag, false, 'Log human-readable lines instead of JSON.')
+  }
+}
+
+type ValuesOf<Tree> = Tree extends SettingDefinition
+  ? Tree['default']
+  : { readonly [Key in keyof Tree]: ValuesOf<Tree[Key]> }
+
+/** The settings of a node, with defaults applied. Sizes are in bytes, durations in milliseconds. */
+export type Config = ValuesOf<typeof configSchema>

@@ -1,0 +1,151 @@
+import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
+import { replicasMax } from '../../core/limits.ts'
+import { type QuorumSpec, quorumNames } from '../cluster/buckets/bucket-record.ts'
+import { byteSizePattern, formatByteSize } from './byte-size.ts'
+
+/** The values that a setting accepts. */
+interface ValueType<Value> {
+  /** Decides how the text of a variable or flag is parsed. */
+  readonly kind: 'text' | 'number' | 'fraction' | 'boolean' | 'bytes' | 'duration' | 'list' | 'map'
+  /** Completes "it takes". */
+  readonly allowed: string
+  readonly jsonSchema: object
+  readonly nullable?: true
+  /** The value is never shown, and may come from its own file. */
+  readonly secret?: true
+  readonly default?: Value
+}
+
+export interface SettingDefinition<Value = unknown> extends ValueType<Value> {
+  readonly default: Value
+  readonly description: string
+}
+
+export interface SettingTree {
+  readonly [key: string]: SettingDefinition | SettingTree
+}
+
+export function isDefinition(entry: SettingDefinition | SettingTree): entry is SettingDefinition {
+  return 'jsonSchema' in entry
+}
+
+export function setting<Value>(
+  type: ValueType<Value>,
+  value: NoInfer<Value>,
+  description: string
+): SettingDefinition<Value> {
+  return { ...type, default: value, description }
+}
+
+/** A setting whose default is null. */
+export function optional<Value>(type: ValueType<Value>, description: string) {
+  const jsonSchema = { anyOf: [type.jsonSchema, { type: 'null' }] }
+  const allowed = type.secret ? type.allowed : `${type.allowed}, or null`
+  return setting<Value | null>({ ...type, jsonSchema, allowed, nullable: true }, null, description)
+}
+
+function string(allowed: string, keywords: object): ValueType<string> {
+  return { kind: 'text', allowed, jsonSchema: { type: 'string', ...keywords } }
+}
+
+const textLength = { minLength: 1, maxLength: 4096 }
+export const text = string('a text of 1 to 4096 characters', textLength)
+
+/** Invalid UTF-8 arrives as U+FFFD, which would make different secrets equal. */
+export const secret: ValueType<string> = {
+  ...string('a non-empty text in UTF-8 (quote it in YAML)', {
+    ...textLength,
+    pattern: '^[^\\ufffd]*$'
+  }),
+  secret: true
+}
+
+// Names appear in file names, metric labels and log lines.
+const namePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$'
+const nameWords = 'up to 64 letters, digits, dots, dashes and underscores'
+export const name = string(`${nameWords}, the first a letter or digit`, { pattern: namePattern })
+export const nameOrEmpty = string(`${nameWords}, or nothing`, { pattern: '^[A-Za-z0-9._-]{0,64}$' })
+
+const host = '(\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9._-]+)'
+const port = '([0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])'
+
+/** Port 0 lets the operating system choose. */
+export const listenAddress = string('host:port, such as 127.0.0.1:8801 or [::1]:8801', {
+  pattern: `^${host}:${port}$`
+})
+export const address = string('host:port, such as 10.0.0.7:9801', {
+  pattern: `^${host}:(?!0+$)${port}$`
+})
+export const addressList: ValueType<readonly string[]> = {
+  kind: 'list',
+  allowed: 'a list of host:port (comma-separated in variables and flags)',
+  jsonSchema: { type: 'array', items: address.jsonSchema, maxItems: 1024 }
+}
+
+export const backupTarget = string('an absolute path or s3://bucket/prefix', {
+  pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
+})
+export const backupKey: ValueType<string> = {
+  ...secret,
+  allowed: 'a random text of at least 32 characters',
+  jsonSchema: { ...secret.jsonSchema, minLength: 32 }
+}
+export const keepRule = string(keepWords, { pattern: keepPattern })
+export const timeOfDay = string('hours and minutes, such as "02:30"', {
+  pattern: '^([01][0-9]|2[0-3]):[0-5][0-9]$'
+})
+
+export const flag: ValueType<boolean> = {
+  kind: 'boolean',
+  allowed: 'true or false',
+  jsonSchema: { type: 'boolean' }
+}
+
+export const fraction: ValueType<number> = {
+  kind: 'fraction',
+  allowed: 'a number from 0 to 1',
+  jsonSchema: { type: 'number', minimum: 0, maximum: 1 }
+}
+
+export function oneOf<const Value>(...values: readonly Value[]): ValueType<Value> {
+  const kind = typeof values[0] === 'number' ? 'number' : 'text'
+  return { kind, allowed: `one of ${values.join(', ')}`, jsonSchema: { enum: values } }
+}
+
+export function integer(minimum: number, maximum: number): ValueType<number> {
+  const allowed = `a whole number from ${minimum} to ${maximum}`
+  return { kind: 'number', allowed, jsonSchema: { type: 'integer', minimum, maximum } }
+}
+
+/** The default maximum is the longest delay of a Node.js timer, nearly 25 days. */
+export function durationMs(minimum = 0, maximum = 2 ** 31 - 1): ValueType<number> {
+  const allowed = `a whole number of milliseconds from ${minimum} to ${maximum}`
+  return { ...integer(minimum, maximum), kind: 'duration', allowed }
+}
+
+export function bytes(minimum: number, maximum: number): ValueType<number> {
+  const range = `from ${formatByteSize(minimum)} to ${formatByteSize(maximum)}`
+  const allowed = `a size ${range}: a whole number of bytes or a text such as "16 MiB" (B, KiB, MiB, GiB, TiB)`
+  const anyOf = [integer(minimum, maximum).jsonSchema, { type: 'string', pattern: byteSizePattern }]
+  return { kind: 'bytes', allowed, jsonSchema: { anyOf } }
+}
+
+export const replicas = integer(1, replicasMax)
+
+export const quorum: ValueType<QuorumSpec> = {
+  kind: 'number',
+  allowed: `${replicas.allowed}, or one of ${quorumNames.join(', ')}`,
+  jsonSchema: { anyOf: [replicas.jsonSchema, { enum: quorumNames }] }
+}
+
+export const replicasByRegion: ValueType<Readonly<Record<string, number>>> = {
+  kind: 'map',
+  allowed: `names, each with ${replicas.allowed} (eu=3,us=3 in variables and flags)`,
+  jsonSchema: {
+    type: 'object',
+    patternProperties: { [namePattern]: replicas.jsonSchema },
+    additionalProperties: false,
+    minProperties: 1,
+    maxProperties: 64
+  }
+}

@@ -1,0 +1,92 @@
+import { Type } from 'typebox'
+import { keepWords } from '../../../backup/create/keep-rule.ts'
+import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+
+const flag = (description: string) => Type.Boolean({ description })
+
+/** The secrets have no pattern, because a refusal would quote them. */
+const access = {
+  target: text('An absolute path on the node, or s3://bucket/prefix. Default: backup.target'),
+  key: text('The encryption key. Default: backup.key, or no encryption'),
+  s3: Type.Object(
+    {
+      accessKeyId: Type.String(),
+      secretAccessKey: Type.String(),
+      sessionToken: Type.Optional(Type.String()),
+      region: Type.Optional(Type.String()),
+      endpoint: Type.Optional(Type.String())
+    },
+    { additionalProperties: false, description: "Default: the node's AWS_* variables" }
+  )
+}
+const job = { ...access, maxBytesPerSecond: Type.Integer({ minimum: 1024, maximum: 2 ** 40 }) }
+
+export const listBody = optionalFields(access)
+
+export const createBody = optionalFields({
+  ...job,
+  keep: text(`The backups to keep: ${keepWords}. Default: all`),
+  full: flag('Use no pack of an earlier backup'),
+  verify: flag('Read the backup back before it counts and older ones are deleted')
+})
+
+export const verifyBody = optionalFields({
+  ...job,
+  backup: text('An id or a number. Default: all')
+})
+
+export const restoreBody = optionalFields({
+  ...job,
+  backup: text('An id or a number. Default: the newest'),
+  bucket: text('Restore only this bucket'),
+  prefix: text('Restore only the keys with this prefix'),
+  into: text('Write to this bucket instead. Needs bucket'),
+  ifAbsent: flag('Leave keys alone that have a value'),
+  dryRun: flag('Check and count, but write nothing'),
+  skipDamaged: flag('Restore the intact part of a damaged backup')
+})
+
+export const jobSchema = Type.Object({
+  id: Type.String(),
+  action: Type.Enum(['create', 'verify', 'restore']),
+  state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
+  phase: Type.Enum(['waiting', 'copying', 'cleaning', 'checking', 'restoring']),
+  target: Type.String(),
+  backup: nullable(text('The id of the backup')),
+  reason: nullable(text('Why the job waits or has failed')),
+  startedAt: dateTime,
+  finishedAt: nullable(dateTime),
+  progress: Type.Number({ description: 'The completed fraction of the phase' }),
+  etaSeconds: nullable(count('The time left in the phase')),
+  rows: count('Rows in the backup, including tombstones'),
+  rowsSent: count('create: rows that the target did not have'),
+  bytes: count('Bytes written to the target, or read from it'),
+  keys: count('verify: keys with a value. restore: keys that match the request'),
+  restored: count('restore: keys written, or that a dry run would write'),
+  skipped: count('restore: keys that had a value, or expired meanwhile'),
+  failed: count('restore: keys that exceed a limit of this cluster'),
+  removed: Type.Array(text('create: a backup that retention deleted')),
+  problems: Type.Array(text('A damaged or missing file, or a refused key. At most 100')),
+  notes: Type.Array(text('Something else that the operator should know. At most 100'))
+})
+
+export const listSchema = Type.Object({
+  target: Type.String(),
+  encrypted: Type.Boolean(),
+  backups: Type.Array(
+    Type.Object({
+      id: Type.String(),
+      startedAt: dateTime,
+      finishedAt: dateTime,
+      cluster: text('The name of the cluster'),
+      clusterId: Type.String(),
+      release: Type.String(),
+      rows: count('Includes tombstones'),
+      bytes: count('The size of all its packs'),
+      addedBytes: count('The size of the packs that were written for it'),
+      badPacks: Type.Array(text('A pack that is missing or known to be damaged'))
+    }),
+    { description: 'Oldest first' }
+  ),
+  problems: Type.Array(text('A manifest that cannot be read'))
+})

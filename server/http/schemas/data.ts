@@ -1,0 +1,242 @@
+import { type Static, Type } from 'typebox'
+import { batchOperationsMax, siblingsCeiling } from '../../../core/limits.ts'
+import {
+  count,
+  dateTime,
+  empty,
+  json,
+  nullable,
+  operation,
+  optionalFields,
+  problems,
+  text
+} from '../../../core/schema-parts.ts'
+import { quorumNames, ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
+
+export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
+export const keyParams = Type.Object({
+  ...bucketParams.properties,
+  key: text('Percent-encoded UTF-8; %2F for a slash')
+})
+
+const quorumChoices = (replicas: number | 'N') =>
+  `a number of the ${replicas} replicas of a key, 1 to ${replicas}, or one, quorum, all, local_quorum or each_quorum`
+
+/** Marks a schema as a quorum, whose limits `withReplicas` adds. */
+export const quorumMark = { 'x-takes': quorumChoices('N') }
+
+/** Copies a schema or a document and limits its quorums. The number of replicas can change while a node runs. */
+export function withReplicas<Schema>(schema: Schema, replicas: number): Schema {
+  const counts = Array.from({ length: replicas }, (_, index) => index + 1)
+  const limits: Record<string, object> = {
+    string: { pattern: `^(${[...counts, ...quorumNames].join('|')})$` },
+    integer: { maximum: replicas }
+  }
+  const limited = (_name: string, value: { type?: string; 'x-takes'?: string } | null) =>
+    value?.['x-takes'] === quorumMark['x-takes']
+      ? { ...value, ...limits[value.type ?? ''], 'x-takes': quorumChoices(replicas) }
+      : value
+  return JSON.parse(JSON.stringify(schema, limited))
+}
+
+const dataQuery = {
+  r: Type.String({ ...quorumMark, description: `The read quorum: ${quorumMark['x-takes']}` }),
+  w: Type.String({ ...quorumMark, description: `The write quorum: ${quorumMark['x-takes']}` }),
+  sloppy: Type.Boolean({ description: 'false: fallbacks do not count towards the quorum' }),
+  timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
+}
+
+const ttl = Type.Integer({
+  minimum: 0,
+  maximum: ttlSecondsMax,
+  description: 'Seconds until the value expires; 0: never, even if the bucket has a ttl'
+})
+const bytes = Type.Unsafe<unknown>({ type: 'string', format: 'binary' })
+
+const requestHeaders = {
+  'Causal-Context': text('The unchanged Causal-Context of an earlier response for this key'),
+  'If-Match': text('412 if the key has another ETag')
+}
+const writeConditions = {
+  ...requestHeaders,
+  'If-None-Match': text('*: 412 if the key has a value'),
+  'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
+}
+
+const quorumHeaders = {
+  'Causal-Context': text('The versions that the client has now seen; opaque'),
+  'X-Replicas': text('Replicas that answered / were asked'),
+  'X-Hinted': text('The answers that came from fallbacks; absent if there are none')
+}
+const keyHeaders = { ...quorumHeaders, ETag: text('Identifies the write, or the set of siblings') }
+const deletedHeader = { 'X-Deleted': text('true if the key was deleted, or has expired') }
+const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
+
+const oneValue = {
+  description: 'The value, with its Content-Type',
+  headers: {
+    ...keyHeaders,
+    ...expires,
+    'Last-Modified': text('When the value was written'),
+    'X-Meta-*': text('The metadata that was written with the value'),
+    'X-Omitted-Meta': text('The number of X-Meta headers that did not fit, if any')
+  },
+  content: { '*/*': { schema: bytes } }
+}
+const sibling = Type.Object({
+  value: text('base64'),
+  contentType: Type.String(),
+  lastModified: dateTime,
+  expires: nullable(dateTime, { description: 'null: never' }),
+  meta: Type.Record(Type.String(), Type.String()),
+  etag: Type.String()
+})
+const siblingList = Type.Object({
+  detail: text('How to resolve the conflict'),
+  siblings: Type.Array(sibling)
+})
+const siblings = {
+  description: 'Siblings: the values of concurrent writes',
+  headers: keyHeaders,
+  content: { 'application/json': { schema: siblingList }, 'multipart/mixed': { schema: bytes } }
+}
+
+const dataErrors = ['bad_parameter', 'not_ready', 'overloaded'] as const
+const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout'] as const
+const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as const
+const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
+
+const getResponses = {
+  200: oneValue,
+  300: siblings,
+  304: empty('Not modified', { ...keyHeaders, ...expires }),
+  404: { ...problems('not_found')[404], headers: { ...quorumHeaders, ...deletedHeader } },
+  412: { ...problems('precondition_failed')[412], headers: quorumHeaders }
+}
+
+export const getSchema = {
+  ...operation('data', 'Read a key', getResponses, ...keyErrors, 'stale'),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
+  headers: optionalFields({
+    ...requestHeaders,
+    'If-None-Match': text('304 if the key still has this ETag'),
+    Accept: text('multipart/mixed: one part per sibling')
+  })
+}
+
+const putResponses = {
+  200: { ...oneValue, description: 'With ?return=body: the current value' },
+  204: empty('Written', { ...keyHeaders, ...expires }),
+  300: { ...siblings, description: 'With ?return=body: the current siblings' }
+}
+const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
+
+export const putSchema = {
+  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl, return: returnBody }),
+  headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
+  consumes: ['*/*'],
+  body: bytes
+}
+
+const deleted = empty('Deleted, or the key had no value', keyHeaders)
+
+export const deleteSchema = {
+  ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
+  params: keyParams,
+  querystring: optionalFields(dataQuery),
+  headers: optionalFields(writeConditions)
+}
+
+export const listLimitDefault = 1000
+
+const cursor = nullable(Type.String(), { description: 'null on the last page' })
+const page = {
+  description: 'Keys in no particular order',
+  headers: { 'X-Cursor': text('The cursor; absent on the last page, or if it is very long') },
+  content: {
+    'application/json': { schema: Type.Object({ keys: Type.Array(Type.String()), cursor }) },
+    'application/x-ndjson': { schema: text('One {"key":…} per line') }
+  }
+}
+
+export const listSchema = {
+  ...operation(
+    'data',
+    'List the keys of a bucket by scanning all partitions',
+    { 200: page },
+    ...quorumErrors
+  ),
+  querystring: optionalFields({
+    ...dataQuery,
+    prefix: text('Only keys with this prefix'),
+    limit: Type.Integer({
+      minimum: 1,
+      maximum: 10_000,
+      default: listLimitDefault,
+      description: 'Keys per page'
+    }),
+    cursor: text('From the previous page; empty for the first page')
+  })
+}
+
+const givenSibling = Type.Object(
+  {
+    value: text('base64'),
+    contentType: Type.Optional(Type.String()),
+    meta: Type.Optional(
+      Type.Record(Type.String(), Type.String(), { 'x-takes': 'a JSON object of strings' })
+    ),
+    expires: Type.Optional(nullable(text("ISO 8601; null: never; absent: the bucket's ttl"))),
+    lastModified: Type.Optional(text('ISO 8601; only selects the winner for an lww bucket')),
+    etag: Type.Optional(text('Ignored, so that the siblings of a read can be sent back unchanged'))
+  },
+  { additionalProperties: false }
+)
+
+export type SiblingJson = Static<typeof givenSibling>
+
+const batchOperation = Type.Object(
+  {
+    op: Type.Enum(['get', 'put', 'delete', 'set']),
+    bucket: Type.String(),
+    key: Type.String(),
+    value: Type.Optional(text('base64')),
+    context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
+    contentType: Type.Optional(Type.String()),
+    ttl: Type.Optional(nullable(ttl)),
+    siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
+    ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add'])),
+    copies: Type.Optional(Type.Integer({ minimum: 1, maximum: siblingsCeiling }))
+  },
+  { additionalProperties: false }
+)
+
+export type BatchOperation = Static<typeof batchOperation>
+
+const batchResult = Type.Object(
+  { status: count('The status that the operation would have as a single request') },
+  {
+    description:
+      'A get adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a set adds outcome and written; an error adds the fields of a problem'
+  }
+)
+
+const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
+const batchResponses = { 200: json('One result per operation, in order', results) }
+const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
+
+export const batchSchema = {
+  ...operation(
+    'data',
+    'Run several operations in one request; not atomic',
+    batchResponses,
+    'bad_body',
+    'value_too_large',
+    ...dataErrors
+  ),
+  querystring: optionalFields(dataQuery),
+  body: Type.Object({ ops }, { additionalProperties: false })
+}

@@ -1,0 +1,140 @@
+import { Type } from 'typebox'
+import { count, dateTime, nullable, text } from '../../../core/schema-parts.ts'
+
+const time = nullable(dateTime)
+const reason = nullable(text('A human-readable explanation of the state'))
+const traffic = {
+  differences: count('Keys that differed'),
+  rowsSent: Type.Integer(),
+  rowsReceived: Type.Integer(),
+  bytesSent: count('Row bytes'),
+  bytesReceived: count('Row bytes'),
+  roundTrips: Type.Integer()
+}
+const counts = {
+  ...traffic,
+  keysCompared: Type.Integer(),
+  rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
+  indexBytes: count('Bytes other than rows, in both directions'),
+  dataBytes: count('Row bytes in both directions'),
+  quarantined: Type.Integer(),
+  refused: Type.Integer()
+}
+
+const runSummary = Type.Object({
+  id: Type.String(),
+  mode: Type.String(),
+  state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
+  startedAt: time,
+  finishedAt: time
+})
+
+export const runSchema = Type.Object({
+  ...runSummary.properties,
+  dryRun: Type.Boolean(),
+  reason,
+  partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
+  underWay: count('Pairs that are being compared now'),
+  skipped: Type.Array(text('An unreachable member')),
+  ...counts,
+  etaSeconds: nullable(Type.Number(), { description: 'null while there is no progress' })
+})
+
+const pair = Type.Object({
+  partition: Type.Integer(),
+  peer: Type.String(),
+  state: Type.Enum(['equal', 'differs', 'running', 'waiting', 'never']),
+  lastRepaired: time,
+  ...traffic,
+  sessions: Type.Integer(),
+  reason
+})
+
+export const backgroundSchema = Type.Object({
+  state: Type.Enum(['running', 'slowed', 'paused']),
+  reason,
+  bytesPerSecond: Type.Integer(),
+  bytesPerSecondMax: Type.Integer(),
+  foregroundP99Ms: nullable(Type.Number()),
+  eventLoopDelayMs: Type.Number(),
+  intervalSeconds: Type.Number()
+})
+
+const sessionSchema = Type.Object({
+  peer: Type.String(),
+  run: nullable(Type.String()),
+  partitions: Type.Integer(),
+  startedAt: time,
+  ...counts
+})
+
+export const watermarksSchema = Type.Object({
+  partitions: count('Partitions that this node replicates'),
+  unproven: count('Partitions in which a pair of replicas has no proof yet'),
+  lagging: count('Partitions in which the proof of a pair does not cover all writes'),
+  behind: count('Partitions in which peers have a higher watermark than this node'),
+  oldestSeconds: nullable(count('An upper bound on how long a watermark has lagged')),
+  pairs: Type.Array(
+    Type.Object({
+      nodes: Type.Array(Type.String(), { minItems: 2, maxItems: 2 }),
+      unproven: Type.Integer(),
+      lagging: Type.Integer()
+    }),
+    { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
+  ),
+  membersUnreported: Type.Array(text('A member that has never sent a report'))
+})
+
+const peer = Type.Object({
+  peer: Type.String(),
+  up: Type.Boolean(),
+  partitions: Type.Integer(),
+  priority: count('Partitions that are compared ahead of schedule'),
+  reason
+})
+
+export const repairSchema = Type.Object({
+  background: backgroundSchema,
+  summary: Type.Object({
+    oldestEqualSeconds: nullable(Type.Number(), { description: 'null: some were never verified' }),
+    neverEqual: Type.Integer(),
+    partitions: Type.Record(Type.String(), Type.Integer(), { description: 'By state' })
+  }),
+  peers: Type.Array(peer),
+  sessions: Type.Array(sessionSchema),
+  runs: Type.Array(runSummary),
+  partitions: Type.Array(pair),
+  watermarks: watermarksSchema
+})
+
+export const hintsSchema = Type.Array(
+  Type.Object({
+    target: Type.String(),
+    count: Type.Integer(),
+    bytes: Type.Integer(),
+    oldestSeconds: nullable(Type.Number())
+  })
+)
+
+export const treeSchema = Type.Object({
+  partition: Type.Integer(),
+  keys: Type.Integer(),
+  root: text('Hexadecimal'),
+  verified: Type.Optional(Type.Boolean()),
+  leaves: Type.Optional(Type.Array(count('A leaf that differed from its rows')))
+})
+
+export const quarantinedSchema = Type.Object({
+  id: Type.String(),
+  bucket: Type.String(),
+  key: Type.String(),
+  node: text('The node that quarantined the version'),
+  from: text('The node that still had the version'),
+  since: dateTime,
+  reason: Type.String(),
+  etag: Type.String(),
+  tombstone: Type.Boolean(),
+  bytes: Type.Integer(),
+  lastModified: dateTime
+})

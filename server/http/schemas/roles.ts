@@ -1,0 +1,63 @@
+import type { Role } from '../../cluster/access/grant.ts'
+
+/** What a route asks of a token. */
+export interface RouteAccess {
+  /** `none`: the route needs no token. */
+  readonly role: Role | 'none'
+  /**
+   * `path`: the token must match the bucket in the path. `all`: it must not be limited to some buckets. `any`: the route
+   * names no bucket, or itself hides the buckets that the token does not match.
+   */
+  readonly buckets: 'path' | 'all' | 'any'
+}
+
+/**
+ * The routes that need less than `admin`. A route that is not listed is safe: it needs `admin`.
+ *
+ * A token with bucket patterns must match the `{bucket}` of a path. It gets no `admin` route without a bucket. Any
+ * other route must itself hide the buckets that the token does not match.
+ */
+const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
+  'GET /livez': 'none',
+  'GET /readyz': 'none',
+  'GET /': 'none',
+  'GET /metrics': 'read',
+  'GET /openapi.json': 'read',
+
+  'GET /kv/{bucket}/{key}': 'read',
+  'PUT /kv/{bucket}/{key}': 'write',
+  'DELETE /kv/{bucket}/{key}': 'write',
+  'GET /kv/{bucket}': 'read',
+  'GET /kv/batch': 'read',
+  // Each operation is checked too.
+  'POST /kv/batch': 'read',
+  'GET /buckets': 'read',
+  'GET /buckets/{bucket}': 'read',
+
+  'GET /admin/buckets': 'read',
+  'GET /admin/events': 'read',
+  'GET /admin/hints': 'read',
+  'GET /admin/keys/{bucket}/{key}': 'read',
+  'GET /admin/load': 'read',
+  'GET /admin/quarantine': 'read',
+  'GET /admin/repair': 'read',
+  'GET /admin/repair/{id}': 'read',
+  'GET /admin/ring': 'read',
+  'GET /admin/status': 'read',
+  'GET /admin/topology': 'read',
+  'GET /admin/topology/plan': 'read',
+  'GET /admin/trees': 'read',
+  'GET /admin/whoami': 'read'
+}
+
+/** Routes below `admin` whose responses may name any bucket. */
+const namingAnyBucket = new Set(['GET /admin/topology/plan'])
+
+/** `path` is in Fastify's or OpenAPI's notation. */
+export function accessOfRoute(method: string, path: string): RouteAccess {
+  const route = `${method === 'HEAD' ? 'GET' : method} ${path.replace(/:(\w+)/g, '{$1}')}`
+  // The files of the dashboard hold no data, and it needs them to ask for a token.
+  const role = route.startsWith('GET /dashboard/') ? 'none' : (lesserRoles[route] ?? 'admin')
+  if (route.includes('{bucket}') || route === 'GET /kv/batch') return { role, buckets: 'path' }
+  return { role, buckets: role === 'admin' || namingAnyBucket.has(route) ? 'all' : 'any' }
+}

@@ -1,0 +1,99 @@
+import { Type } from 'typebox'
+import {
+  dateTime,
+  json,
+  nullable,
+  operation,
+  optionalFields,
+  text
+} from '../../../core/schema-parts.ts'
+import { roles } from '../../cluster/access/grant.ts'
+import {
+  bucketPatternCharactersMax,
+  bucketPatternsMax,
+  tokenNamePattern
+} from '../../cluster/access/token-record.ts'
+import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
+
+const role = Type.Enum([...roles])
+const buckets = Type.Array(Type.String(), { description: 'Patterns; `*` stands for any text' })
+const expires = nullable(dateTime)
+const tokenFields = {
+  id: text('The part of the token before the dot'),
+  name: Type.String(),
+  role,
+  buckets,
+  state: Type.Enum(['active', 'expired', 'revoked']),
+  created: dateTime,
+  createdBy: nullable(text('The name of the token that created this one')),
+  expires,
+  revoked: nullable(dateTime)
+}
+const tokens = Type.Array(Type.Object(tokenFields))
+const unreached = Type.Array(Type.String(), {
+  description: 'The nodes that learn of the change once they are back or upgraded'
+})
+const errors = ['not_ready', 'quorum_unavailable', 'disk_full'] as const
+
+export const bucketPatternsTake = `a list of 1 to ${bucketPatternsMax} patterns such as "cart*", each of 1 to ${bucketPatternCharactersMax} characters`
+
+const pattern = Type.String({
+  minLength: 1,
+  maxLength: bucketPatternCharactersMax,
+  'x-takes': `a bucket name or pattern of 1 to ${bucketPatternCharactersMax} characters`
+})
+const newToken = Type.Object(
+  {
+    name: Type.String({
+      pattern: tokenNamePattern.source,
+      'x-takes': 'up to 64 letters, digits and the signs . _ @ -, the first a letter or digit'
+    }),
+    role: Type.Optional(Type.Enum([...roles], { description: 'Default: read' })),
+    buckets: Type.Optional(
+      Type.Array(pattern, {
+        minItems: 1,
+        maxItems: bucketPatternsMax,
+        description: 'Patterns; `*` stands for any text. Default: all buckets',
+        'x-takes': bucketPatternsTake
+      })
+    ),
+    expiresInSeconds: Type.Optional(
+      Type.Integer({ minimum: 1, maximum: ttlSecondsMax, description: 'Default: never' })
+    )
+  },
+  { additionalProperties: false }
+)
+const created = json(
+  'The token. Its secret is shown only this once',
+  Type.Object({ token: text('ID.SECRET'), ...tokenFields, unreached })
+)
+const createErrors = ['bad_body', 'bad_parameter', 'token_exists', 'value_too_large'] as const
+
+export const createTokenSchema = {
+  ...operation('tokens', 'Create a token', { 201: created }, ...createErrors, ...errors),
+  body: newToken
+}
+
+const listed = { 200: json('The tokens, by name', Type.Object({ tokens })) }
+export const listTokensSchema = {
+  ...operation('tokens', 'List the tokens, without their secrets', listed, 'bad_parameter'),
+  querystring: optionalFields({ all: Type.Boolean({ description: 'Include revoked tokens' }) })
+}
+
+const revoked = { 200: json('The revoked tokens', Type.Object({ tokens, unreached })) }
+export const revokeTokenSchema = {
+  ...operation(
+    'tokens',
+    'Revoke a token for ever',
+    revoked,
+    'bad_parameter',
+    'not_found',
+    ...errors
+  ),
+  params: Type.Object({ name: text('The name or the id of the token') })
+}
+
+const name = nullable(text('Null on a node without authentication'))
+export const whoamiSchema = operation('tokens', 'Show what the token of this request allows', {
+  200: json('The token', Type.Object({ name, role, buckets, expires }))
+})

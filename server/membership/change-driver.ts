@@ -1,0 +1,160 @@
+import { toHex } from '../../core/bytes.ts'
+import { advance, announce, type Proposal, propose } from '../../ring/membership/transitions.ts'
+import type { Progress } from '../peers/codec/frames.ts'
+import { describeSteps } from '../status/wording.ts'
+import { type Holdups, holdupsOf } from './holdups.ts'
+import { describePlan } from './plan.ts'
+import {
+  type Answers,
+  askProgress,
+  hasHandedOver,
+  reachableNodes,
+  type TopologyParts,
+  totalMoved
+} from './progress.ts'
+
+export interface Survey {
+  readonly answers: Answers
+  readonly holdups: Holdups
+  readonly moved: ReturnType<typeof totalMoved>
+}
+
+const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
+/** Longer than a restart. */
+const longGoneMs = 30_000
+/** How long the nodes that join by themselves wait for further ones. */
+const autoJoinSettleMs = 5000
+
+/**
+ * Takes a change from one state to the next, and joins the nodes that have `cluster.autoJoin`. Any node could do this
+ * safely at any time. Only the reachable member with the lowest id does, to save messages.
+ */
+export class ChangeDriver {
+  readonly #parts: TopologyParts
+  /** When each node was first found silent, by the monotonic clock. */
+  readonly #silentSinceMs = new Map<string, number>()
+  /** The latest answer of each node about the newest layout, so that the totals do not fall while one is down. */
+  #latest = { layout: '', answers: new Map<string, Progress>() }
+  #joiners = { ids: '', sinceMs: 0, hasWarned: false }
+  #logged: string
+
+  constructor(parts: TopologyParts) {
+    this.#parts = parts
+    this.#logged = this.#describeNewest()
+    parts.cluster.onChange(() => this.#logState())
+  }
+
+  /** A background task. */
+  readonly run = async (): Promise<number> => {
+    const { selfId, cluster, peers, pollMs } = this.#parts
+    this.#markLeft()
+    const { phase, memberIds } = cluster.ring
+    const isDriver = memberIds.find((id) => id === selfId || peers.isUp(id)) === selfId
+    if (!isDriver || peers.awaited.length > 0) return pollMs
+    if (phase === 'settled' || phase === 'handover') await this.#autoJoin()
+    const { ring } = cluster
+    if (ring.phase === 'settled') return pollMs
+    const { moved, holdups } = await this.survey()
+    if (cluster.ring === ring && holdups.size === 0) this.#advance(nextState[ring.phase], moved)
+    return cluster.ring === ring && ring.phase !== 'joint' ? pollMs / 2 : pollMs / 5
+  }
+
+  /** Asks all nodes what the running change waits for. The result is void if the ring has changed meanwhile. */
+  async survey(): Promise<Survey> {
+    const { cluster, clock } = this.#parts
+    const { ring, metadata, digest: metadataDigest } = cluster
+    const reachable = reachableNodes(this.#parts)
+    const answers = await askProgress(this.#parts, reachable)
+    const nowMs = clock.monotonic()
+    for (const id of ring.memberIds) {
+      if (answers.has(id)) this.#silentSinceMs.delete(id)
+      else this.#silentSinceMs.set(id, this.#silentSinceMs.get(id) ?? nowMs)
+    }
+    const layout = metadata.layouts.at(-1)?.id ?? ''
+    const earlier = layout === this.#latest.layout ? this.#latest.answers : []
+    if (cluster.ring === ring) this.#latest = { layout, answers: new Map([...earlier, ...answers]) }
+    const isLongGone = (id: string) => nowMs - (this.#silentSinceMs.get(id) ?? nowMs) >= longGoneMs
+    return {
+      answers,
+      moved: totalMoved(this.#latest.answers),
+      holdups: holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
+    }
+  }
+
+  /** Announces a layout and returns its number. Errors: those of `announce`. */
+  announce(proposal: Proposal): number {
+    const { selfId, cluster, random } = this.#parts
+    const announcement = { id: `${selfId}/${toHex(random.bytes(8))}`, nowMs: this.#nowMs }
+    cluster.update(announce(cluster.metadata, cluster.ring, proposal, announcement))
+    return cluster.metadata.layouts.at(-1)?.number ?? 0
+  }
+
+  get #nowMs(): number {
+    return Math.max(0, Math.floor(this.#parts.clock.now()))
+  }
+
+  #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
+    const { cluster } = this.#parts
+    const finishedMs = state === 'complete' ? this.#nowMs : 0
+    cluster.update(advance(cluster.metadata, { state, finishedMs, ...moved }))
+  }
+
+  /** A node that has handed everything over may be stopped, even if the change still waits for another. */
+  #markLeft(): void {
+    const { selfId, cluster, log } = this.#parts
+    const record = cluster.metadata.members.get(selfId)
+    const isOutside = cluster.hasLayouts && !cluster.ring.memberIds.includes(selfId)
+    if (!isOutside || record?.state !== 'normal' || !hasHandedOver(this.#parts)) return
+    cluster.putMember({ ...record, state: 'left' })
+    log.info({}, 'this node has left the cluster and holds no data; it can be stopped')
+  }
+
+  async #autoJoin(): Promise<void> {
+    const { cluster, peers, clock, log } = this.#parts
+    const waiting = cluster.others.filter(({ id }) => cluster.isWaiting(id) && peers.isUp(id))
+    const answers = await askProgress(
+      this.#parts,
+      waiting.map(({ id }) => id)
+    )
+    const ids = [...answers].flatMap(([id, { autoJoin }]) => (autoJoin ? [id] : []))
+    const nowMs = clock.monotonic()
+    if (ids.join() !== this.#joiners.ids) {
+      this.#joiners = { ids: ids.join(), sinceMs: nowMs, hasWarned: false }
+    }
+    if (ids.length === 0 || nowMs - this.#joiners.sinceMs < autoJoinSettleMs) return
+    this.#joiners.sinceMs = nowMs
+    const { ring } = cluster
+    const sizes = await askProgress(this.#parts, reachableNodes(this.#parts), true)
+    const isRunning = ring.phase === 'filling' || ring.phase === 'joint'
+    if (cluster.ring !== ring || isRunning || !ids.every((id) => cluster.isWaiting(id))) return
+    const steps = ids.map((node) => ({ action: 'join', node }) as const)
+    const proposal = propose(cluster.metadata, ring, steps, (id) => sizes.has(id))
+    const { warnings } = describePlan(this.#parts, proposal, sizes)
+    if (warnings.length === 0) this.announce(proposal)
+    else if (!this.#joiners.hasWarned) {
+      this.#joiners.hasWarned = true
+      log.warn({ nodes: ids, warnings }, 'nodes wait to join; see `anneal node join` and `plan`')
+    }
+  }
+
+  #describeNewest(): string {
+    const { layouts } = this.#parts.cluster.metadata
+    return `${layouts.at(-1)?.id} ${layouts.at(-1)?.state}`
+  }
+
+  #logState(): void {
+    const { cluster, log } = this.#parts
+    const newest = cluster.metadata.layouts.at(-1)
+    if (newest === undefined || this.#logged === this.#describeNewest()) return
+    this.#logged = this.#describeNewest()
+    const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
+    log.info(fields, `the change of the members is ${stateWords[newest.state]}`)
+  }
+}
+
+const stateWords = {
+  announced: 'announced: new replicas are being filled',
+  inForce: 'in force: requests need a quorum in the old and the new layout',
+  complete: 'complete: former replicas hand over their rows',
+  settled: 'settled'
+}

@@ -1,0 +1,139 @@
+import { showSize } from '../../core/show-size.ts'
+import { includesMember, type Placement } from '../../ring/layout.ts'
+import { holdsData } from '../../ring/membership/steps.ts'
+import type { Proposal } from '../../ring/membership/transitions.ts'
+import { quotasOf, replicaCount } from '../../ring/replication.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { hasMajority, targetOf } from '../../ring/topology.ts'
+import type { Answers, TopologyParts } from './progress.ts'
+
+interface Receiver {
+  readonly id: string
+  readonly partitionsBefore: number
+  readonly partitionsAfter: number
+  readonly bytesIn: number
+}
+
+/** LevelDB needs room to compact what it receives. */
+const diskHeadroom = 1.25
+
+/** Lists the reasons for which a commit needs force. */
+export function dangersOf(
+  parts: TopologyParts,
+  proposal: Proposal,
+  nodes: readonly Receiver[],
+  answers: Answers
+): string[] {
+  const { ring } = parts.cluster
+  return [
+    ...lostMajorities(ring, proposal, answers),
+    ...nodeDangers(parts, proposal, answers),
+    ...nodes.flatMap((node) => receiverDangers(node, answers)),
+    ...spreadDangers(targetOf(ring), proposal),
+    ...quorumDangers(parts, proposal)
+  ]
+}
+
+function lostMajorities(ring: Ring, proposal: Proposal, answers: Answers): string[] {
+  const dead = new Set([...ring.dead, ...proposal.dead])
+  const count = (test: (partition: number) => boolean) =>
+    proposal.replicas.filter((_, partition) => test(partition)).length
+  const isLost = (partition: number) =>
+    ring.inForce.some((layout) => !hasMajority(layout, partition, (id) => !dead.has(id)))
+  const isEmptied = (partition: number) => ring.replicas(partition).every((id) => dead.has(id))
+  const isBlocked = (partition: number) =>
+    !hasMajority(proposal, partition, (id) => answers.has(id)) ||
+    ring.inForce.some((layout) => !hasMajority(layout, partition, (id) => answers.has(id), dead))
+  const [lost, emptied, blocked] = [isLost, isEmptied, isBlocked].map(count)
+  const silent = [...new Set([...ring.memberIds, ...proposal.members.map(({ id }) => id)])].filter(
+    (id) => !answers.has(id) && !dead.has(id)
+  )
+  return [
+    lost &&
+      `without ${[...dead].join(', ')}, ${lost} partitions lose the majority of their replicas: confirmed writes that only those nodes hold are lost`,
+    emptied && `${emptied} partitions lose all their replicas: all their keys are lost`,
+    blocked &&
+      `${blocked} partitions have no reachable majority, and the change waits until they have: bring back ${silent.join(', ')}, or remove them if they are dead`
+  ].filter((danger) => typeof danger === 'string')
+}
+
+function nodeDangers({ cluster }: TopologyParts, proposal: Proposal, answers: Answers): string[] {
+  const current = targetOf(cluster.ring)
+  const { dead = [] } = cluster.metadata.layouts.at(-1) ?? {}
+  const startsToLeave = (id: string) => includesMember(current, id) || dead.includes(id)
+  const dangers = proposal.steps.flatMap((step) => {
+    if (step.action === 'remove' && answers.has(step.node)) {
+      return `${step.node} is running: a removed node hands nothing over and can never return; use \`anneal node leave\``
+    }
+    if (step.action === 'leave' && !answers.has(step.node) && startsToLeave(step.node)) {
+      return `${step.node} does not answer and cannot hand over its rows: start it, or use \`anneal node remove\` if it is dead`
+    }
+    return []
+  })
+  for (const member of proposal.members) {
+    if (includesMember(current, member.id) || holdsData(proposal.replication, member)) continue
+    dangers.push(`${member.id} would hold nothing: its region "${member.region}" has no replicas`)
+  }
+  return dangers
+}
+
+function receiverDangers(node: Receiver, answers: Answers): string[] {
+  const { id, bytesIn, partitionsBefore, partitionsAfter } = node
+  const answer = answers.get(id)
+  if (answer === undefined) {
+    return partitionsAfter > partitionsBefore
+      ? [`${id} would get partitions, but does not answer`]
+      : []
+  }
+  const { freeBytes = Number.POSITIVE_INFINITY, reservedBytes } = answer
+  const neededBytes = bytesIn * diskHeadroom + reservedBytes
+  if (bytesIn === 0 || neededBytes <= freeBytes) return []
+  return [
+    `the disk of ${id} is too small: it has ${showSize(freeBytes)} free, and needs ${showSize(neededBytes)} to take ${showSize(bytesIn)}`
+  ]
+}
+
+/** Warns only of what the change makes worse. */
+function spreadDangers(before: Placement, after: Placement): string[] {
+  return quotasOf(after.replication).flatMap(({ region, copies }, i) => {
+    const copiesBefore = quotasOf(before.replication)[i]?.copies ?? copies
+    const [was, now] = [before, after].map(({ members }) => {
+      const local = members.filter((member) => region === null || member.region === region)
+      return { nodes: local.length, zones: new Set(local.map(({ zone }) => zone)).size }
+    })
+    if (was === undefined || now === undefined) return []
+    const place = region === null ? '' : ` in region ${region}`
+    if (copies - now.nodes > Math.max(0, copiesBefore - was.nodes)) {
+      const effect =
+        2 * now.nodes > copies ? 'keys have fewer copies' : 'majority quorums always fail'
+      const advice =
+        now.nodes === 0 ? 'A region cannot be retired' : 'Join nodes, or use `anneal node replicas`'
+      return `${copies} replicas need ${copies} nodes${place}, and there would be ${now.nodes}: ${effect}. ${advice}`
+    }
+    if (now.zones >= Math.min(copies, was.zones)) return []
+    return `too few zones${place}: ${now.zones} for ${copies} replicas, so the loss of one zone takes several copies of a key`
+  })
+}
+
+/** Checks the quorums that are given as numbers against a new number of replicas. */
+function quorumDangers({ cluster, config }: TopologyParts, { replication }: Proposal): string[] {
+  const [before, after] = [
+    replicaCount(targetOf(cluster.ring).replication),
+    replicaCount(replication)
+  ]
+  if (before === after) return []
+  const buckets = [...cluster.metadata.buckets].flatMap(([name, { properties }]) =>
+    properties === null ? [] : [{ ...properties, owner: `bucket ${JSON.stringify(name)}` }]
+  )
+  const dangers = [{ ...config.replication, owner: 'the settings' }, ...buckets].flatMap(
+    ({ r, w, owner }) => {
+      if ([r, w].some((quorum) => typeof quorum === 'number' && quorum > after)) {
+        return `r or w of ${owner} is above ${after} replicas, so requests would be refused`
+      }
+      const isNumeric = typeof r === 'number' && typeof w === 'number'
+      if (!isNumeric || r + w <= before || r + w > after) return []
+      return `r=${r} and w=${w} of ${owner} no longer overlap with ${after} replicas, so reads may miss writes`
+    }
+  )
+  return dangers.slice(0, 10)
+}

@@ -1,0 +1,90 @@
+import { hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
+import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
+import type { Answers } from './progress.ts'
+
+/** What is known about a change in one ring epoch. */
+export interface Situation {
+  readonly metadata: ClusterMetadata
+  readonly metadataDigest: string
+  readonly ring: Ring
+  /** Given in the epoch of `ring`. */
+  readonly answers: Answers
+  readonly reachable: readonly string[]
+  /** Whether the node has been silent for so long that the change goes on without it, if it safely can. */
+  readonly isLongGone: (id: string) => boolean
+}
+
+/** Maps each node that the next state waits for to its partitions. The list of a node may be empty. */
+export type Holdups = ReadonlyMap<string, readonly number[]>
+
+/** Decides what keeps the newest layout from its next state. It may advance if the result is empty. */
+export function holdupsOf(situation: Situation): Holdups {
+  const { ring, answers } = situation
+  if (ring.phase === 'settled') return new Map()
+  if (ring.phase === 'handover') return handoverHoldups(situation)
+  const waiting = new Map([...answers].map(([id, progress]) => [id, new Set(progress.waiting)]))
+  const holdups = new Map<string, number[]>()
+  for (let partition = 0; partition < ring.partitions; partition++) {
+    const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
+    for (const id of nodesAwaited(situation, partition, isDone)) {
+      const partitions = holdups.get(id) ?? []
+      holdups.set(id, partitions)
+      partitions.push(partition)
+    }
+  }
+  return holdups
+}
+
+/**
+ * Safety needs majorities, also in a partition that does not move. Otherwise two rival layouts that move different
+ * partitions could both complete. Beyond that, the change waits for every replica that has work to do, so that no
+ * partition ends with fewer copies than before.
+ */
+function nodesAwaited(
+  { metadata, ring, answers, isLongGone }: Situation,
+  partition: number,
+  isDone: (id: string) => boolean
+): readonly string[] {
+  const target = targetOf(ring)
+  const wanted = target.replicas[partition] ?? []
+  const lost = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
+  const older = ring.inForce.filter((layout) => layout !== target)
+  const unmet = older.filter(
+    (layout) => !hasMajority(layout, partition, (id) => answers.has(id), lost)
+  )
+  if (unmet.length > 0) {
+    const replicas = new Set(unmet.flatMap((layout) => layout.replicas[partition] ?? []))
+    return [...replicas].filter((id) => !answers.has(id) && !lost.has(id))
+  }
+  if (!hasMajority(target, partition, isDone)) return wanted.filter((id) => !isDone(id))
+  const isFilling = ring.phase === 'filling'
+  const working = isFilling ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
+  // The operator decides about a new node that has died, because a cancel still costs nothing.
+  const isNew = (id: string) => isFilling && !older.some((layout) => includesMember(layout, id))
+  const mayPass = (id: string) => ring.dead.has(id) || (isLongGone(id) && !isNew(id))
+  return working.filter((id) => !isDone(id) && !mayPass(id))
+}
+
+/** A member of any layout that has counted may hold the last copy of a write. Other nodes hold only further copies. */
+function handoverHoldups(situation: Situation): Holdups {
+  const { metadata, metadataDigest, ring, answers, reachable } = situation
+  const counted = layoutsSince(metadata.layouts, 'settled').filter((layout) =>
+    hasReached(layout, 'inForce')
+  )
+  const holdups = new Map<string, readonly number[]>()
+  for (const { id, state } of metadata.members.values()) {
+    const isGone = state === 'removed' || (state !== 'normal' && !ring.memberIds.includes(id))
+    const mayHold = reachable.includes(id) || counted.some((layout) => includesMember(layout, id))
+    const answer = answers.get(id)
+    // The epoch does not show a rival layout of a lower number, whose members would have to be asked too.
+    const isDone = answer?.hasHandedOver && answer.metadataDigest === metadataDigest
+    if (isGone || !mayHold || isDone) continue
+    const former = Array.from({ length: ring.partitions }, (_, i) => i).filter(
+      (i) => !ring.holds(i, id) && counted.some(({ replicas }) => replicas[i]?.includes(id))
+    )
+    holdups.set(id, answer?.waiting ?? former)
+  }
+  return holdups
+}

@@ -1,0 +1,102 @@
+import { toHex } from '../../core/bytes.ts'
+import { hash128 } from '../../core/hash.ts'
+import { sourcesFor } from '../../ring/membership/sources.ts'
+import type { Proposal } from '../../ring/membership/transitions.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { dangersOf } from './dangers.ts'
+import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { plannedSeconds } from './time-left.ts'
+
+/** A partition whose replicas change. */
+export interface Shift {
+  readonly id: number
+  readonly before: readonly string[]
+  readonly after: readonly string[]
+  readonly rows: number
+  readonly bytes: number
+}
+
+/** Works out what a proposal would move. `planSchema` describes the fields. */
+export function describePlan(parts: TopologyParts, proposal: Proposal, answers: Answers) {
+  const { cluster, config } = parts
+  const { ring } = cluster
+  const shifts = shiftsOf(ring, proposal, answers)
+  const nodes = nodesOf(ring, proposal, shifts, answers)
+  const most = (field: 'rowsIn' | 'bytesIn') => Math.max(0, ...nodes.map((node) => node[field]))
+  const secondsAtCap = most('bytesIn') / config.repair.maxBytesPerSecond
+  const { members, replicas, steps, dead } = proposal
+  const base = cluster.metadata.layouts.at(-1)?.id ?? ring.epoch
+  const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
+  // Force must not accept a danger that the operator has not seen. The figures after the colon may drift.
+  const dangers = warnings.map((warning) => warning.split(':')[0])
+  const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
+  return {
+    digest: toHex(hash128(Buffer.from(shown))),
+    changes: steps,
+    removed: dead,
+    moves: movesOf(ring, proposal, shifts, answers),
+    nodes,
+    partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
+    etaSeconds:
+      steps.length === 0 ? 0 : plannedSeconds(shifts.length, most('rowsIn'), secondsAtCap),
+    warnings
+  }
+}
+
+function shiftsOf(ring: Ring, proposal: Proposal, answers: Answers): Shift[] {
+  const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
+  const rowBytes = samples.reduce((sum, size) => sum + size / samples.length, 0)
+  return proposal.replicas.flatMap((after, id) => {
+    const before = ring.inForce.at(-1)?.replicas[id] ?? []
+    if (before.length === after.length && before.every((node) => after.includes(node))) return []
+    const rows = rowsIn(answers, id)
+    return { id, before, after, rows, bytes: Math.round(rows * rowBytes) }
+  })
+}
+
+function total(shifts: readonly Shift[], field: 'rows' | 'bytes'): number {
+  return shifts.reduce((sum, shift) => sum + shift[field], 0)
+}
+
+const gains = (id: string) => (shift: Shift) =>
+  shift.after.includes(id) && !shift.before.includes(id)
+const loses = (id: string) => (shift: Shift) =>
+  shift.before.includes(id) && !shift.after.includes(id)
+
+function movesOf(ring: Ring, { members }: Proposal, shifts: readonly Shift[], answers: Answers) {
+  return members.flatMap((member) => {
+    const sourceOf = ({ id }: Shift) => {
+      const sources = sourcesFor(ring, id, member)
+      return sources.find((source) => answers.has(source)) ?? null
+    }
+    const bySource = Map.groupBy(shifts.filter(gains(member.id)), sourceOf)
+    return [...bySource.keys()].sort().map((from) => {
+      const moved = bySource.get(from) ?? []
+      const sizes = { rows: total(moved, 'rows'), bytes: total(moved, 'bytes') }
+      return { from, to: member.id, partitions: moved.length, ...sizes }
+    })
+  })
+}
+
+export type NodeEffect = ReturnType<typeof nodesOf>[number]
+
+function nodesOf(ring: Ring, proposal: Proposal, shifts: readonly Shift[], answers: Answers) {
+  const current = ring.inForce.at(-1) ?? proposal
+  const members = new Map([...current.members, ...proposal.members].map((one) => [one.id, one]))
+  const count = (table: Proposal['replicas'], id: string) =>
+    table.filter((replicas) => replicas.includes(id)).length
+  return [...members.keys()].sort().map((id) => {
+    const [gained, lost] = [shifts.filter(gains(id)), shifts.filter(loses(id))]
+    return {
+      id,
+      zone: members.get(id)?.zone ?? '',
+      partitionsBefore: count(current.replicas, id),
+      partitionsAfter: count(proposal.replicas, id),
+      rowsIn: total(gained, 'rows'),
+      bytesIn: total(gained, 'bytes'),
+      rowsOut: total(lost, 'rows'),
+      bytesOut: total(lost, 'bytes'),
+      freeBytes: answers.get(id)?.freeBytes ?? null
+    }
+  })
+}

@@ -1,0 +1,124 @@
+import type { Clock, Log, RandomSource } from '../../core/ports.ts'
+import type { CatchUp } from '../../repair/membership/catch-up.ts'
+import type { Handover } from '../../repair/membership/handover.ts'
+import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import { partitionRange } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { HashTrees } from '../../storage/trees/hash-trees.ts'
+import { isLargeValue } from '../../storage/versions/object-codec.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Config } from '../config/schema.ts'
+import type { Progress } from '../peers/codec/frames.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { DiskWatch } from '../process/full-disk.ts'
+
+/** The parts of a node that changes of the members depend on. */
+export interface TopologyParts {
+  readonly selfId: string
+  readonly config: Config
+  readonly clock: Clock
+  readonly random: RandomSource
+  readonly log: Log
+  readonly pollMs: number
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly store: Store
+  readonly trees: HashTrees
+  readonly disk: DiskWatch | null
+  readonly hints: HintStore
+  readonly remoteHints: RemoteHints
+  readonly catchUp: CatchUp
+  readonly handover: Handover
+}
+
+/** The progress of the nodes that answered, by id. */
+export type Answers = ReadonlyMap<string, Progress>
+
+const timeoutMs = 3000
+const sampledPartitions = 8
+const sampledRows = 32
+
+/** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
+export async function ownProgress(parts: TopologyParts, wantsSizes: boolean): Promise<Progress> {
+  const { cluster, catchUp, handover, trees, disk, config } = parts
+  const { phase, partitions } = cluster.ring
+  const { rows: rowsMoved, bytes: bytesMoved } = catchUp.moved
+  const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+  const facts = {
+    waiting: phase === 'handover' ? handover.leftovers : catchUp.waiting,
+    reason: phase === 'handover' ? handover.problem : catchUp.problem,
+    hasHandedOver: hasHandedOver(parts),
+    ...(disk?.space && { freeBytes: disk.space.freeBytes }),
+    reservedBytes: disk?.minFreeBytes ?? 0,
+    autoJoin: config.cluster.autoJoin,
+    metadataDigest: cluster.digest
+  }
+  const rowBytes = wantsSizes ? await sampleRowBytes(parts, rows) : 0
+  // A node that forgot the epoch in a crash would confirm writes by the old layout again.
+  if (phase !== 'settled') await (parts.disk?.unlessFull(parts.store.sync()) ?? parts.store.sync())
+  return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
+}
+
+/** Whether this node holds nothing that the replicas lack. A member's hints are covered by the reports instead. */
+export function hasHandedOver(parts: TopologyParts): boolean {
+  const { selfId, cluster, handover, hints, remoteHints } = parts
+  const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
+  return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
+}
+
+async function sampleRowBytes({ store }: TopologyParts, rows: readonly number[]): Promise<number> {
+  const sampled = [...rows.keys()].filter((i) => rows[i] !== 0).slice(0, sampledPartitions)
+  let [count, bytes] = [0, 0]
+  for (const partition of sampled) {
+    const slice = await store.scan(partitionRange(partition, rows.length), sampledRows)
+    for (const { key, row } of slice.rows) {
+      const large = row?.versions.filter(isLargeValue) ?? []
+      bytes += key.row.length + (row?.objectBytes.length ?? 0)
+      for (const { size } of large) bytes += size
+      count++
+    }
+  }
+  return count === 0 ? 0 : bytes / count
+}
+
+/** Asks the nodes for their progress. A node of another ring epoch gives no answer. */
+export async function askProgress(
+  parts: TopologyParts,
+  ids: readonly string[],
+  wantsSizes = false
+): Promise<Answers> {
+  const { selfId, peers } = parts
+  const ask = (id: string) =>
+    new Promise<Progress | null>((resolve) => {
+      if (id === selfId) ownProgress(parts, wantsSizes).then(resolve, () => resolve(null))
+      else {
+        peers.request(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs, (outcome) =>
+          resolve(outcome.kind === 'progress' ? outcome : null)
+        )
+      }
+    })
+  const answers = await Promise.all(ids.map(async (id) => [id, await ask(id)] as const))
+  return new Map(answers.flatMap(([id, progress]) => (progress === null ? [] : [[id, progress]])))
+}
+
+/** This node and all peers that are up, whether or not they are members. */
+export function reachableNodes({ selfId, cluster, peers }: TopologyParts): string[] {
+  return cluster.members
+    .filter(({ id, state }) => state !== 'removed' && (id === selfId || peers.isUp(id)))
+    .map(({ id }) => id)
+}
+
+/** The number of rows in a partition, by the replica that has the most. */
+export function rowsIn(answers: Answers, partition: number): number {
+  return Math.max(0, ...answers.values().map(({ rows }) => rows[partition] ?? 0))
+}
+
+/** Adds up what the nodes have received for the newest layout. */
+export function totalMoved(answers: Answers): { rowsMoved: number; bytesMoved: number } {
+  const sum = (field: 'rowsMoved' | 'bytesMoved') => {
+    const total = answers.values().reduce((sum, progress) => sum + progress[field], 0)
+    return Number.isSafeInteger(total) && total > 0 ? Math.min(total, 2 ** 52) : 0
+  }
+  return { rowsMoved: sum('rowsMoved'), bytesMoved: sum('bytesMoved') }
+}

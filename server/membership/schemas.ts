@@ -1,0 +1,156 @@
+import { Type } from 'typebox'
+import { membersMax, replicasMax } from '../../core/limits.ts'
+import { count, dateTime, nullable, optionalFields, text } from '../../core/schema-parts.ts'
+
+const characters = 'of the characters A-Z a-z 0-9 . _ -'
+const nodeId = Type.String({
+  pattern: '^[A-Za-z0-9._-]{1,64}$',
+  'x-takes': `the id of a node, 1 to 64 ${characters}`
+})
+const nodeIds = (description: string) => Type.Array(nodeId, { maxItems: membersMax, description })
+const byNode = { maxProperties: membersMax, propertyNames: nodeId }
+
+const attributes = optionalFields({
+  zone: Type.String({ pattern: '^[A-Za-z0-9._-]{0,64}$', 'x-takes': `up to 64 ${characters}` }),
+  weight: Type.Integer({ minimum: 1, maximum: 1000 })
+})
+
+export const stageSchema = optionalFields({
+  join: nodeIds('Running nodes that wait to join'),
+  leave: nodeIds('Running members that hand over their rows'),
+  remove: nodeIds('Dead nodes. Their ids can never be used again'),
+  replace: Type.Record(Type.String(), nodeId, {
+    ...byNode,
+    'x-takes': 'an object such as {"n1":"n6"}',
+    description: 'Maps a member to the waiting node that takes its place'
+  }),
+  set: Type.Record(Type.String(), attributes, {
+    ...byNode,
+    'x-takes': 'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000'
+  }),
+  replicas: Type.Integer({
+    minimum: 1,
+    maximum: replicasMax,
+    description: 'With regions: in each region'
+  }),
+  force: Type.Boolean({ description: 'With remove: the commit goes ahead despite warnings' })
+})
+
+const step = Type.Object({
+  action: Type.Enum(['join', 'leave', 'remove', 'replace', 'set', 'replicas', 'cancel']),
+  node: Type.Optional(Type.String()),
+  by: Type.Optional(text('For replace: the new node')),
+  zone: Type.Optional(Type.String()),
+  weight: Type.Optional(Type.Integer()),
+  replicas: Type.Optional(Type.Integer()),
+  force: Type.Optional(Type.Boolean())
+})
+
+const steps = Type.Array(step)
+const share = Type.Number({ description: 'Its fraction of all copies, from 0 to 1' })
+
+export const stagedSchema = Type.Object({ staged: steps })
+
+const member = Type.Object({
+  id: Type.String(),
+  state: Type.Enum(['joining', 'normal', 'leaving']),
+  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
+  up: Type.Boolean({ description: 'As this node sees it' }),
+  zone: Type.String(),
+  region: Type.String(),
+  weight: Type.Integer(),
+  share
+})
+
+const change = Type.Object({
+  changes: steps,
+  started: dateTime,
+  phase: Type.Enum(['filling', 'joint', 'handover']),
+  partitions: Type.Object({
+    done: count('Partitions that have finished this phase'),
+    total: count('Partitions whose replicas change'),
+    waiting: Type.Array(Type.Integer(), { description: 'The partitions that are not done' })
+  }),
+  rowsMoved: Type.Integer(),
+  bytesMoved: Type.Integer(),
+  progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
+  etaSeconds: nullable(Type.Number({ description: 'Until the end of the last phase' })),
+  waitingFor: Type.Array(
+    Type.Object({
+      node: Type.String(),
+      partitions: count('How many partitions wait for this node'),
+      reason: Type.String()
+    })
+  )
+})
+
+const pastChange = Type.Object({
+  layout: Type.Integer(),
+  changes: steps,
+  started: dateTime,
+  finished: nullable(dateTime),
+  rowsMoved: Type.Integer(),
+  bytesMoved: Type.Integer(),
+  outcome: Type.Enum(['running', 'completed', 'cancelled', 'superseded'])
+})
+
+export const topologySchema = Type.Object({
+  layout: count('The number of the newest layout; 0 until the first change'),
+  state: Type.Enum(['settled', 'filling', 'joint']),
+  replicas: count('Copies of each key in the newest layout, over all regions'),
+  members: Type.Array(member),
+  staged: steps,
+  change: nullable(change, {
+    description: 'The running change. In its handover phase, the state is settled already'
+  }),
+  history: Type.Array(pastChange, { description: 'The latest changes, the oldest first' })
+})
+
+export const planSchema = Type.Object({
+  digest: text('Identifies this plan in a commit'),
+  changes: steps,
+  removed: Type.Array(
+    text('A node that counts as dead: it hands nothing over, and its id can never return')
+  ),
+  moves: Type.Array(
+    Type.Object({
+      from: nullable(text('null: no replica of these partitions is left')),
+      to: Type.String(),
+      partitions: count('How many'),
+      rows: Type.Integer(),
+      bytes: Type.Integer()
+    })
+  ),
+  nodes: Type.Array(
+    Type.Object({
+      id: Type.String(),
+      zone: Type.String(),
+      partitionsBefore: Type.Integer(),
+      partitionsAfter: Type.Integer(),
+      rowsIn: Type.Integer(),
+      bytesIn: Type.Integer(),
+      rowsOut: count('Rows that the node deletes afterwards'),
+      bytesOut: Type.Integer(),
+      freeBytes: nullable(count('Free disk space now; null if unknown'))
+    })
+  ),
+  partitions: Type.Array(
+    Type.Object({
+      id: Type.Integer(),
+      before: Type.Array(Type.String()),
+      after: Type.Array(Type.String())
+    }),
+    { description: 'The partitions whose replicas change' }
+  ),
+  etaSeconds: Type.Number(),
+  warnings: Type.Array(text('A danger. A commit needs force if there is one'))
+})
+
+export const commitSchema = Type.Object(
+  { digest: text('From the plan'), force: Type.Optional(Type.Boolean()) },
+  { additionalProperties: false }
+)
+
+export const announcedSchema = Type.Object({
+  layout: nullable(count('The announced layout; null if there was no change to cancel'))
+})

@@ -1,0 +1,105 @@
+import { hasReached, type Layout } from '../../ring/layout.ts'
+import { historyOf } from '../../ring/membership/history.ts'
+import { replicaCount } from '../../ring/replication.ts'
+import { isMoving, targetOf } from '../../ring/topology.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import type { Survey } from './change-driver.ts'
+import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { progressOf, secondsLeft } from './time-left.ts'
+
+const work = {
+  filling: 'is being filled',
+  joint: 'catches up with the old replicas',
+  handover: 'hands over its rows'
+}
+
+/** Describes the members and their changes. `topologySchema` describes the fields. */
+export function describeTopology(parts: TopologyParts, survey: Survey | null) {
+  const { selfId, cluster, peers } = parts
+  const { ring, metadata } = cluster
+  const target = targetOf(ring)
+  const copies = target.replicas.flat()
+  const shares = Map.groupBy(copies, (id) => id)
+  const members = cluster.members.filter(isPresent).map(({ id, state, zone, region, weight }) => {
+    const share = (shares.get(id)?.length ?? 0) / (copies.length || 1)
+    const up = id === selfId || peers.isUp(id)
+    return { id, state, waiting: cluster.isWaiting(id), up, zone, region, weight, share }
+  })
+  const newest = metadata.layouts.at(-1)
+  return {
+    layout: newest?.number ?? 0,
+    state: ring.phase === 'handover' ? 'settled' : ring.phase,
+    replicas: replicaCount(target.replication),
+    members,
+    staged: metadata.staged.steps,
+    change: newest && survey ? describeChange(parts, newest, survey) : null,
+    history: historyOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
+      layout: layout.number,
+      changes: layout.steps,
+      started: new Date(layout.startedMs).toISOString(),
+      finished: finishedMs === null ? null : new Date(finishedMs).toISOString(),
+      rowsMoved: layout.rowsMoved,
+      bytesMoved: layout.bytesMoved,
+      outcome
+    }))
+  }
+}
+
+function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
+  const { ring, metadata } = parts.cluster
+  const { phase } = ring
+  if (phase === 'settled') return null
+  const waiting = new Set([...survey.holdups.values()].flat())
+  // Once a layout is complete, the ring no longer shows where the partitions came from.
+  const before = metadata.layouts.slice(0, -1).findLast((one) => hasReached(one, 'complete'))
+  const moving = { ...ring, inForce: [...(before ? [before] : []), ...ring.inForce] }
+  const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
+  const { moved } = survey
+  const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
+  const toFill = phase === 'filling' ? rowsToFill(survey) : 0
+  const standing = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
+  return {
+    changes: layout.steps,
+    started: new Date(layout.startedMs).toISOString(),
+    phase,
+    partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
+    rowsMoved,
+    bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
+    progress: progressOf(standing),
+    etaSeconds: isStuck(survey, waiting.size)
+      ? null
+      : secondsLeft(standing, layout, parts.clock.now()),
+    waitingFor: [...survey.holdups].map(([node, partitions]) => ({
+      node,
+      partitions: partitions.length,
+      reason: reasonFor(parts, node, survey.answers, work[phase])
+    }))
+  }
+}
+
+function reasonFor(
+  { peers }: TopologyParts,
+  node: string,
+  answers: Answers,
+  doing: string
+): string {
+  const answer = answers.get(node)
+  if (answer !== undefined) return answer.reason === '' ? doing : `${doing}; ${answer.reason}`
+  if (peers.isUp(node)) return 'has not answered yet'
+  return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
+}
+
+/** Whether the change waits for a node that is down, or for hints. No time can be promised then. */
+function isStuck({ answers, holdups }: Survey, waiting: number): boolean {
+  const isHeld = (id: string) => !answers.has(id) || (waiting === 0 && answers.get(id)?.reason)
+  return [...holdups.keys()].some(isHeld)
+}
+
+function rowsToFill({ answers, holdups }: Survey): number {
+  let rows = 0
+  for (const [id, unfilled] of holdups) {
+    const held = answers.get(id)?.rows ?? []
+    for (const partition of unfilled) rows += rowsIn(answers, partition) - (held[partition] ?? 0)
+  }
+  return rows
+}

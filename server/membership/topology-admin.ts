@@ -1,0 +1,224 @@
+import type { Static } from 'typebox'
+import { AnnealError } from '../../core/errors.ts'
+import { membersMax } from '../../core/limits.ts'
+import type { Step } from '../../ring/layout.ts'
+import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
+import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
+import { targetOf } from '../../ring/topology.ts'
+import { removedNotice } from '../cluster/own-record.ts'
+import { layoutsVersion } from '../peers/protocol-versions.ts'
+import { ChangeDriver } from './change-driver.ts'
+import { describePlan } from './plan.ts'
+import { askProgress, ownProgress, reachableNodes, type TopologyParts } from './progress.ts'
+import type { stageSchema } from './schemas.ts'
+import { describeTopology } from './status.ts'
+
+export type StageRequest = Static<typeof stageSchema>
+
+const gossipTimeoutMs = 2000
+const attemptsMax = 3
+
+/**
+ * Lets an operator stage, plan, commit and cancel changes of the members. Every method but `status` first merges the
+ * metadata of the reachable nodes, and rejects with `not_ready` while this node does not know the cluster.
+ */
+export class TopologyAdmin {
+  readonly driver: ChangeDriver
+  readonly #parts: TopologyParts
+
+  constructor(parts: TopologyParts) {
+    this.#parts = parts
+    this.driver = new ChangeDriver(parts)
+  }
+
+  /** Answers a peer. */
+  progress(wantsSizes: boolean) {
+    return ownProgress(this.#parts, wantsSizes)
+  }
+
+  /** The members and the staged steps. Unlike `status`, it asks no peer. */
+  describe() {
+    const { change: _, history: __, ...described } = describeTopology(this.#parts, null)
+    return described
+  }
+
+  async status() {
+    const { cluster } = this.#parts
+    for (let attempt = 1; ; attempt++) {
+      const { ring } = cluster
+      const survey = ring.phase === 'settled' ? null : await this.driver.survey()
+      if (cluster.ring === ring || attempt === attemptsMax)
+        return describeTopology(this.#parts, survey)
+    }
+  }
+
+  /**
+   * Adds steps and resolves with all that are staged. Restating an attribute or the number of replicas stages nothing,
+   * and withdraws the staged step about it. Errors: `impossible_change` if the steps are impossible.
+   */
+  async stage(request: StageRequest): Promise<readonly Step[]> {
+    await this.#prepare()
+    const { selfId, cluster } = this.#parts
+    for (let attempt = 1; ; attempt++) {
+      const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request)).filter(
+        (step) => !restatesLayout(step, targetOf(cluster.ring))
+      )
+      if (steps.length > 2 * membersMax)
+        throw new AnnealError('impossible_change', 'too many steps are staged')
+      this.#propose(steps)
+      this.#setStaged(steps)
+      const { version } = cluster.metadata.staged
+      await this.#spread()
+      // Another node may have staged its steps at the same moment, and won the merge.
+      const { staged } = cluster.metadata
+      const hasLost = staged.version === version && staged.writer !== selfId
+      if (!hasLost || attempt === attemptsMax) return steps
+    }
+  }
+
+  async discard(): Promise<void> {
+    await this.#prepare()
+    this.#setStaged([])
+    await this.#spread()
+  }
+
+  /** Errors: `impossible_change` if the staged steps have become impossible. */
+  async plan() {
+    await this.#prepare()
+    const answers = await this.#askSizes()
+    return describePlan(this.#parts, this.#proposeStaged(), answers)
+  }
+
+  /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
+  async commit({ digest, force = false }: { digest: string; force?: boolean }) {
+    const { cluster } = this.#parts
+    await this.#prepare()
+    if (!cluster.metadata.sealed && cluster.metadata.staged.steps.length > 0) {
+      // From now on, new nodes must wait for a join.
+      cluster.seal()
+      await this.#spread()
+    }
+    const answers = await this.#askSizes()
+    const proposal = this.#proposeStaged()
+    const { warnings, ...plan } = describePlan(this.#parts, proposal, answers)
+    if (plan.digest !== digest) {
+      const message =
+        'the staged steps, the members or the dangers have changed since that plan: look at the plan again'
+      throw new AnnealError('plan_changed', message)
+    }
+    if (proposal.steps.length === 0) {
+      throw new AnnealError(
+        'impossible_change',
+        'nothing is staged: stage a step such as a join first'
+      )
+    }
+    const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
+    if (warnings.length > 0 && !isForced) {
+      const message = `the plan has dangers, so the commit needs force: ${warnings.join('; ')}`
+      throw new AnnealError('plan_has_warnings', message, { warnings })
+    }
+    const layout = this.driver.announce(proposal)
+    this.#setStaged([])
+    await this.#spread()
+    return { layout }
+  }
+
+  /** Announces the members from before the running change. The layout is null if no change runs. */
+  async cancel() {
+    await this.#prepare()
+    const proposal = proposeCancel(this.#parts.cluster.metadata)
+    const layout = proposal && this.driver.announce(proposal)
+    await this.#spread()
+    return { layout }
+  }
+
+  #propose(steps: readonly Step[]): Proposal {
+    const { selfId, cluster, peers } = this.#parts
+    if (steps.length === 0) return { ...targetOf(cluster.ring), steps, dead: [] }
+    return propose(cluster.metadata, cluster.ring, steps, (id) => id === selfId || peers.isUp(id))
+  }
+
+  #proposeStaged(): Proposal {
+    try {
+      return this.#propose(this.#parts.cluster.metadata.staged.steps)
+    } catch (thrown) {
+      if (!(thrown instanceof AnnealError)) throw thrown
+      throw new AnnealError(
+        thrown.code,
+        `${thrown.message}; \`anneal node discard\` forgets the staged steps`
+      )
+    }
+  }
+
+  #setStaged(steps: readonly Step[]): void {
+    const { selfId: writer, cluster } = this.#parts
+    const { metadata } = cluster
+    if (steps.length + metadata.staged.steps.length === 0) return
+    const version = Math.min(metadata.staged.version + 1, 2 ** 32 - 1)
+    cluster.update({ ...metadata, staged: { version, writer, steps } })
+  }
+
+  /** A running change may enter its next epoch during the question, and some nodes would then seem to be down. */
+  async #askSizes() {
+    for (let attempt = 1; ; attempt++) {
+      const { ring } = this.#parts.cluster
+      const reachable = reachableNodes(this.#parts)
+      const answers = await askProgress(this.#parts, reachable, true)
+      if (answers.size === reachable.length || attempt === attemptsMax) return answers
+      await this.#gossip()
+      if (this.#parts.cluster.ring === ring && attempt > 1) return answers
+    }
+  }
+
+  async #prepare(): Promise<void> {
+    const { cluster, peers } = this.#parts
+    await this.#gossip()
+    const older = cluster.others.find(
+      ({ id }) => peers.isUp(id) && peers.versionOf(id) < layoutsVersion
+    )
+    const refuse = (problem: string) => {
+      throw new AnnealError('not_ready', `cannot change the members: ${problem}`)
+    }
+    if (cluster.self?.state === 'removed') refuse(removedNotice)
+    if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
+      refuse('this node has not found its cluster yet; retry, or use another node')
+    }
+    if (older !== undefined) refuse(`node ${older.id} runs an older release; upgrade it first`)
+  }
+
+  /** Resolves once the metadata is on this disk and with the reachable nodes. */
+  async #spread(): Promise<void> {
+    const { cluster, disk } = this.#parts
+    await (disk?.unlessFull(cluster.persisted) ?? cluster.persisted)
+    await this.#gossip()
+  }
+
+  async #gossip(): Promise<void> {
+    const { peers } = this.#parts
+    const gossipWith = (id: string) =>
+      new Promise<void>((done) => peers.gossipMetadata(id, gossipTimeoutMs, done))
+    await Promise.all(reachableNodes(this.#parts).map(gossipWith))
+  }
+}
+
+function stepsOf(request: StageRequest): Step[] {
+  const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas, force } = request
+  const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
+  const twice = named.find((id, i) => named.indexOf(id) !== i)
+  if (twice !== undefined) {
+    throw new AnnealError(
+      'impossible_change',
+      `node ${twice} is named twice: give each node one step`
+    )
+  }
+  return [
+    ...join.map((node): Step => ({ action: 'join', node })),
+    ...leave.map((node): Step => ({ action: 'leave', node })),
+    ...remove.map((node): Step => ({ action: 'remove', node, ...(force && { force }) })),
+    ...Object.entries(replace).map(([node, by]): Step => ({ action: 'replace', node, by })),
+    ...Object.entries(set).map(([node, { zone, weight }]): Step => {
+      return { action: 'set', node, ...(zone !== undefined && { zone }), ...(weight && { weight }) }
+    }),
+    ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])
+  ]
+}

@@ -1,0 +1,119 @@
+import { ByteWriter, noBytes, varintRoom } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import { FrameSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { inflateMessage } from './compression.ts'
+import type { Frame, Request, Response } from './frames.ts'
+import { decodeBody, encodeBody } from './hot-codec.ts'
+import {
+  FieldReader,
+  lengthOfBytes,
+  lengthOfMessage,
+  lengthOfUint,
+  writeBytes,
+  writeMessage,
+  writeMessageHead,
+  writeUint
+} from './wire-format.ts'
+
+type Kind = (Request | Response)['kind']
+
+const bodyFields = FrameSchema.fields.filter(({ oneof }) => oneof !== undefined)
+const kindOfField = new Map(bodyFields.map(({ number, localName }) => [number, localName as Kind]))
+
+const framesField = 1
+const idField = 1
+const epochField = 2
+
+// A write sends the same immutable body to several replicas in a row, and the ring epoch rarely changes.
+let lastBody: Request | Response | null = null
+let lastBodyBytes: Uint8Array = noBytes
+let lastEpoch = ''
+let epochBytes = noBytes
+
+/** A frame with an encoded body. Frames that wait for several replicas share the bytes of their body. */
+export interface EncodedFrame {
+  readonly id: number
+  readonly epoch: Uint8Array
+  readonly field: number
+  readonly body: Uint8Array
+  /** The length of the whole frame. */
+  readonly bytes: number
+}
+
+export function encodeFrame({ id, epoch, body }: Frame): EncodedFrame {
+  if (body !== lastBody) {
+    lastBodyBytes = encodeBody(body)
+    lastBody = body
+  }
+  if (epoch !== lastEpoch) {
+    epochBytes = Buffer.from(epoch)
+    lastEpoch = epoch
+  }
+  const field = FrameSchema.field[body.kind].number
+  const bytes =
+    lengthOfUint(idField, id) +
+    lengthOfBytes(epochField, epochBytes) +
+    lengthOfMessage(field, lastBodyBytes.length)
+  return { id, epoch: epochBytes, field, body: lastBodyBytes, bytes }
+}
+
+/** Batches frames into one message of the stream. */
+export function encodeLinkMessage(frames: readonly EncodedFrame[]): Buffer {
+  let length = 0
+  for (const { bytes } of frames) length += lengthOfMessage(framesField, bytes)
+  const writer = new ByteWriter(length + varintRoom)
+  for (const { id, epoch, field, body, bytes } of frames) {
+    writeMessageHead(writer, framesField, bytes)
+    writeUint(writer, idField, id)
+    writeBytes(writer, epochField, epoch)
+    writeMessage(writer, field, body)
+  }
+  return writer.finish()
+}
+
+/**
+ * Decodes a batch of frames. `onUnknown` receives the id of each frame whose body belongs to a later release,
+ * and `onFrame` the id and the length of every other frame.
+ *
+ * Errors: DecodeError if the message is malformed.
+ */
+export function decodeLinkMessage(
+  message: Uint8Array,
+  onUnknown: (id: number) => void = refuseUnknown,
+  onFrame?: (id: number, bytes: number) => void
+): Frame[] {
+  const fields = new FieldReader(inflateMessage(message))
+  const frames: Frame[] = []
+  for (let field = fields.next(); field !== 0; field = fields.next()) {
+    if (field !== framesField) continue
+    const part = fields.message()
+    const bytes = part.remaining
+    const frame = decodeFrame(part)
+    if (typeof frame === 'number') onUnknown(frame)
+    else {
+      onFrame?.(frame.id, bytes)
+      frames.push(frame)
+    }
+  }
+  return frames
+}
+
+function refuseUnknown(id: number): never {
+  throw new DecodeError(`frame ${id} has an unknown body`)
+}
+
+/** Returns only the id if the body is unknown. */
+function decodeFrame(fields: FieldReader): Frame | number {
+  let id = 0
+  let epoch = ''
+  let body: Request | Response | null = null
+  for (let field = fields.next(); field !== 0; field = fields.next()) {
+    if (field === idField) id = fields.uint()
+    else if (field === epochField) epoch = fields.string()
+    else {
+      const kind = kindOfField.get(field)
+      if (kind !== undefined) body = decodeBody(kind, fields)
+    }
+  }
+  return body === null ? id : { id, epoch, body }
+}

@@ -1,0 +1,84 @@
+import { showSize } from '../../../core/show-size.ts'
+import type { ClusterView } from '../cluster-view.ts'
+import type { Overview } from '../schemas.ts'
+import { amount, describeSteps, names, repairName } from '../wording.ts'
+import type { Liveness } from './liveness.ts'
+import { hintsByTarget } from './replicas.ts'
+
+const timeOf = (ms: number) => new Date(ms).toISOString()
+
+/** The sessions of a change of the members are part of that change, and are not listed. */
+export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
+  return answered.flatMap(({ id: node, answer }) =>
+    answer.repairs
+      .filter(({ kind }) => kind !== 'move')
+      .map((repair) => ({
+        id: repair.id || null,
+        node,
+        kind: repair.kind,
+        peers: [...repair.peers],
+        startedAt: timeOf(repair.startedMs),
+        partitions: { done: repair.partitionsDone, total: repair.partitionsTotal },
+        progress: Math.min(1, Number(repair.progress.toFixed(3))),
+        etaSeconds: repair.etaSeconds === 0 ? null : Number(repair.etaSeconds.toFixed(1)),
+        differences: repair.differences,
+        rows: repair.rows,
+        bytes: repair.bytes
+      }))
+  )
+}
+
+export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['waits'] {
+  const { answered, down, isUp } = liveness
+  const waits: Overview['waits'] = []
+  for (const [target, { count, holders }] of hintsByTarget(liveness)) {
+    const waitsFor = isUp(target) ? `delivery to ${target}` : `${target} to come back`
+    waits.push({ what: `${amount(count, 'hint')} on ${names(holders)}`, waitsFor })
+  }
+  for (const { id, answer } of answered) {
+    for (const { kind, reason } of answer.repairs) {
+      if (reason !== '') waits.push({ what: `the ${repairName(kind)} on ${id}`, waitsFor: reason })
+    }
+  }
+  for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
+    const nodes = names(group.map(({ node }) => node).sort())
+    const waitsFor = `${nodes}, ${group.length > 1 ? 'each of ' : ''}which ${reason}`
+    waits.push({ what: 'the change of the members', waitsFor })
+  }
+  const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
+  const awaited = [...new Set([...down, ...unreported])].sort()
+  if (change !== null || awaited.length > 0) {
+    const waitsFor = change === null ? names(awaited) : 'the end of the change'
+    waits.push({ what: 'the collection of new tombstones', waitsFor })
+  }
+  return waits
+}
+
+/** The changes of the members come from the cluster metadata, and the rest from the shared history. */
+export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['history'] {
+  const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
+    kind: 'members' as const,
+    node: null,
+    subject: describeSteps(layout.steps),
+    outcome: outcome === 'completed' ? 'done' : outcome,
+    detail:
+      finishedMs === null
+        ? ''
+        : `${amount(layout.rowsMoved, 'row')} moved (${showSize(layout.bytesMoved)})`,
+    startedAt: timeOf(layout.startedMs),
+    finishedAt: finishedMs === null ? null : timeOf(finishedMs)
+  }))
+  const others = view.history.map(
+    ({ kind, node, subject, outcome, detail, ...times }) =>
+      ({
+        kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',
+        node,
+        subject,
+        outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
+        detail,
+        startedAt: timeOf(times.startedMs),
+        finishedAt: times.finishedMs === 0 ? null : timeOf(times.finishedMs)
+      }) as const
+  )
+  return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
+}

@@ -1,0 +1,157 @@
+import type { ClusterView } from '../cluster-view.ts'
+import type { CopyState } from '../schemas.ts'
+import type { Answered, Liveness } from './liveness.ts'
+
+/** One partition on one node. */
+export interface Copy {
+  readonly node: string
+  readonly state: CopyState
+  /** When it last equalled another replica; 0: never. */
+  readonly verifiedMs: number
+}
+
+export interface PartitionState {
+  readonly copies: readonly Copy[]
+  /** Since then, every running replica has equalled the others. 0: never. Infinite without two to compare. */
+  readonly verifiedMs: number
+}
+
+/** What node `a` knows about itself and `b` in one partition. */
+interface Pair {
+  readonly a: string
+  readonly b: string
+  readonly equalMs: number
+  readonly differsMs: number
+  /** From a running session. */
+  now: 'differs' | 'repairing' | 'copied' | null
+  receiver?: string
+  /** How many more keys `b` has than `a`, in all partitions in which that session has found differences. */
+  surplus?: number
+}
+
+/** Combines the ledgers and the running sessions of all members into the state of each copy. */
+export function assessCopies({ ring }: ClusterView, liveness: Liveness): PartitionState[] {
+  const pairs = Array.from({ length: ring.partitions }, (): Pair[] => [])
+  for (const member of liveness.answered) addPairs(pairs, member, liveness)
+  const listed = (name: 'behind' | 'unfilled') =>
+    new Map(liveness.answered.map(({ id, answer }) => [id, new Set(answer.facts[name])]))
+  const [behind, unfilled] = [listed('behind'), listed('unfilled')]
+  return pairs.map((all, partition) => {
+    const holders = [...ring.replicas(partition), ...ring.pending(partition)]
+    const known = all.filter(({ b }) => holders.includes(b)).map((p) => since(p, all, liveness))
+    const suspects = suspectsOf(known, partition, liveness)
+    const copies = holders.map((node): Copy => {
+      const own = known.filter(({ a, b }) => a === node || b === node)
+      const verifiedMs = Math.max(0, ...own.map(({ equalMs }) => equalMs))
+      const isCopied = own.some(({ now }) => now === 'copied')
+      let state =
+        suspects.get(node) ??
+        afterRestart(liveness, ring.replicas(partition), partition, { node, verifiedMs }) ??
+        (verifiedMs === 0 ? 'unverified' : 'verified')
+      if (holders.length === 1) state = 'verified'
+      if (behind.get(node)?.has(partition)) state = isCopied ? 'copied' : 'repairing'
+      if (unfilled.get(node)?.has(partition)) state = isCopied ? 'copied' : 'filling'
+      return { node, verifiedMs, state: liveness.isUp(node) ? state : 'down' }
+    })
+    const [first = '', ...others] = ring.replicas(partition).filter(liveness.isUp)
+    return { copies, verifiedMs: Math.min(...others.map((id) => linkedMs(known, first, id))) }
+  })
+}
+
+function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered, liveness: Liveness): void {
+  for (const { peer: b, partitions, equalMs, differsMs } of answer.ledger.peers) {
+    for (const [i, partition] of partitions.entries()) {
+      const times = { equalMs: equalMs[i] ?? 0, differsMs: differsMs[i] ?? 0 }
+      pairs[partition]?.push({ a, b, ...times, now: null })
+    }
+  }
+  for (const { kind, sessions } of answer.repairs) {
+    for (const { peer: b, differing, copied, receiver } of sessions) {
+      const surplus = [...differing, ...copied].reduce(
+        (sum, id) => sum + keysIn(liveness, b, id) - keysIn(liveness, a, id),
+        0
+      )
+      const mark = (partition: number, now: Pair['now']) => {
+        const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
+        if (pair !== undefined) Object.assign(pair, { now, receiver, surplus })
+        else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver, surplus })
+      }
+      for (const id of differing) mark(id, kind === 'dry run' ? 'differs' : 'repairing')
+      for (const id of copied) mark(id, 'copied')
+    }
+  }
+}
+
+function keysIn(liveness: Liveness, node: string, partition: number): number {
+  return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
+}
+
+/** A replica that has come back with fewer keys than another has missed writes, even if no session has shown it yet. */
+function afterRestart(
+  liveness: Liveness,
+  replicas: readonly string[],
+  partition: number,
+  { node, verifiedMs }: Omit<Copy, 'state'>
+): CopyState | null {
+  const own = liveness.member(node)?.answer
+  const keys = own?.keys.counts[partition]
+  if (!own || keys === undefined || verifiedMs >= own.facts.startedMs || !replicas.includes(node))
+    return null
+  const answers = replicas.flatMap((id) => liveness.member(id)?.answer ?? [])
+  if (answers.every((answer) => (answer.keys.counts[partition] ?? 0) <= keys)) return null
+  const isIdle = answers.every(
+    ({ facts, repairs }) =>
+      facts.repairState === 'paused' && repairs.every(({ kind }) => kind === 'dry run')
+  )
+  return isIdle ? 'differs' : 'repairing'
+}
+
+/** Drops a verification that `b` has forgotten at its last start: it may have another disk now. */
+function since(pair: Pair, all: readonly Pair[], liveness: Liveness): Pair {
+  const isForgotten = all.some(({ a, b, equalMs }) => a === pair.b && b === pair.a && equalMs === 0)
+  const startedMs = liveness.member(pair.b)?.answer?.facts.startedMs ?? 0
+  return isForgotten && pair.equalMs < startedMs ? { ...pair, equalMs: 0 } : pair
+}
+
+/**
+ * The latest time since which a chain of equal pairs has linked two replicas. Not every pair is compared, so a chain
+ * must do.
+ */
+function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
+  const best = new Map([[from, Number.POSITIVE_INFINITY]])
+  const extend = (near: string, far: string, equalMs: number) => {
+    const ms = Math.min(best.get(near) ?? 0, equalMs)
+    return ms > (best.get(far) ?? 0) && best.set(far, ms).size > 0
+  }
+  while (pairs.some(({ a, b, equalMs }) => extend(a, b, equalMs) || extend(b, a, equalMs)));
+  return best.get(to) ?? 0
+}
+
+/** Finds the copies that probably lack something. Of two that differ, that is the one that gets the rows, has fewer keys, or differs from more replicas. */
+function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Liveness) {
+  const suspects = new Map<string, CopyState>()
+  const disputes = pairs.filter(
+    ({ a, b, now, differsMs }) =>
+      liveness.isUp(b) && (now !== null || (differsMs > 0 && linkedMs(pairs, a, b) <= differsMs))
+  )
+  const keysOn = (id: string) => keysIn(liveness, id, partition)
+  const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
+  const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
+  // Running sessions come last, because they know best.
+  for (const { a, b, now, differsMs, receiver, surplus = 0 } of disputes.toSorted(
+    (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
+  )) {
+    const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
+    // A repair that has made `a` equal to a third replica gets to this pair next.
+    if (now === null && isRepairing && pairs.some((p) => p.a === a && p.equalMs > differsMs)) {
+      suspects.set(a, 'copied')
+      continue
+    }
+    const received = Number(receiver === a) - Number(receiver === b)
+    const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
+    const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
+    if (lead >= 0) suspects.set(a, state)
+    if (lead <= 0) suspects.set(b, state)
+  }
+  return suspects
+}

@@ -1,0 +1,171 @@
+import type { ClusterView, NodeFigures } from '../cluster-view.ts'
+import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
+import type { Finding } from '../schemas.ts'
+import { amount, names, namesThat } from '../wording.ts'
+import { type Answered, hasAnswered, type Liveness } from './liveness.ts'
+
+/** Above this share of the open-file limit, few descriptors are left for connections. */
+const openFilesShareMax = 0.8
+const skewMs = { warning: 2000, problem: 60_000 }
+const lookAtLogs = 'check the logs of these nodes and the network between them'
+
+export function finding(
+  severity: Finding['severity'],
+  kind: Finding['kind'],
+  text: string,
+  advice = ''
+): Finding {
+  return { severity, kind, text, advice }
+}
+
+/** The findings about the nodes and their machines. */
+export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
+  const { answered } = liveness
+  const measured = answered.flatMap(({ id, answer: { figures, facts } }) =>
+    figures === null ? [] : [{ id, figures, refusal: facts.diskRefusal }]
+  )
+  return [
+    ...reachability(view, liveness),
+    ...view.members.filter(hasAnswered).flatMap(ownProblems),
+    ...epochs(view, answered),
+    ...membership(view, liveness),
+    ...versions(view),
+    ...clocks(answered),
+    ...measured.flatMap(({ id, figures, refusal }) => disk(id, figures, refusal)),
+    ...files(measured)
+  ]
+}
+
+function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding[] {
+  const { down, members, isUp } = liveness
+  const found: Finding[] = []
+  if (down.length > 0) {
+    const advice = `start ${down.length === 1 ? 'it' : 'them'}. If a node is gone for good, use \`anneal node replace\` or \`anneal node remove\``
+    found.push(finding('problem', 'reachability', namesThat(down, 'is down', 'are down'), advice))
+  }
+  const running = members.filter(({ id }) => isUp(id))
+  const doubted = running.filter(({ id }) => liveness.doubtersOf(id).length > 0)
+  for (const [doubters, group] of Map.groupBy(doubted, ({ id }) =>
+    names(liveness.doubtersOf(id))
+  )) {
+    const text = `${doubters} cannot reach ${names(group.map(({ id }) => id))}`
+    found.push(finding('problem', 'reachability', text, lookAtLogs))
+  }
+  const silent = running.filter(({ isReachable, answer }) => isReachable && answer === null)
+  if (hasAskedAll && silent.length > 0) {
+    const ids = silent.map(({ id }) => id)
+    const text = `${namesThat(ids, 'has', 'have')} not answered in time`
+    found.push(finding('problem', 'reachability', text, 'look for a paused or overloaded process'))
+  }
+  return found
+}
+
+/** A node that waits to join holds no data, so its problems do not degrade the cluster. */
+function ownProblems({ id, waiting, state, answer: { facts } }: Answered): Finding[] {
+  const severity = waiting ? 'warning' : 'problem'
+  const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
+  if (facts.unreadiness !== '') {
+    const text = `${id} is ${state === 'removed' ? 'no member and is ' : ''}not ready: ${facts.unreadiness}`
+    found.push(finding(severity, 'reachability', text, `check the log of ${id}`))
+  }
+  for (const text of facts.strangers) {
+    const advice =
+      'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
+    found.push(finding('warning', 'identity', text, advice))
+  }
+  if (facts.isDamaged) {
+    const advice = 'repair fetches the rows from other replicas; if damage recurs, replace the disk'
+    found.push(finding('warning', 'damage', `stored rows of ${id} were damaged`, advice))
+  }
+  if (facts.quarantined > 0) {
+    const text = `${id} keeps ${amount(facts.quarantined, 'resurrected version')} in quarantine`
+    const advice = '`anneal quarantine` lists them; drop or restore them'
+    found.push(finding('warning', 'quarantine', text, advice))
+  }
+  return found
+}
+
+/** A change passes through several epochs, and the members do not answer at the same moment. */
+function epochs({ ring, change }: ClusterView, answered: readonly Answered[]): Finding[] {
+  const groups = [...Map.groupBy(answered, ({ answer }) => answer.facts.epoch)]
+  if (groups.length < 2 || change !== null || ring.phase !== 'settled') return []
+  const views = groups.map(([epoch, group]) => `${epoch} (${names(group.map(({ id }) => id))})`)
+  return [
+    finding('problem', 'reachability', `ring epoch mismatch: ${views.join(', ')}`, lookAtLogs)
+  ]
+}
+
+function membership({ members, change }: ClusterView, { isUp }: Liveness): Finding[] {
+  const found: Finding[] = []
+  const waiting = members.filter((member) => member.waiting).map(({ id }) => id)
+  const [ready, gone] = [waiting.filter(isUp), waiting.filter((id) => !isUp(id))]
+  if (ready.length > 0) {
+    const text = `${namesThat(ready, 'is', 'are')} waiting to join`
+    found.push(finding('info', 'members', text, `run \`anneal node join ${ready.join(' ')}\``))
+  }
+  if (gone.length > 0) {
+    const text = `${namesThat(gone, 'was waiting to join and is', 'were waiting to join and are')} down`
+    found.push(finding('info', 'members', text))
+  }
+  for (const { id } of members.filter(({ state }) => state === 'left')) {
+    found.push(finding('info', 'members', `${id} has left the cluster`, 'it can be stopped'))
+  }
+  const awaited = change?.waitingFor.map(({ node }) => node).filter((id) => !isUp(id)) ?? []
+  if (awaited.length > 0) {
+    const text = `the change of the members waits for ${names(awaited)}`
+    const advice =
+      'start the node; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
+    found.push(finding('warning', 'members', text, advice))
+  }
+  return found
+}
+
+function versions({ members }: ClusterView): Finding[] {
+  const releases = new Set(members.flatMap(({ answer }) => answer?.facts.release ?? []))
+  const text = `mixed versions: ${[...releases].sort().join(', ')}`
+  const advice = 'finish the upgrade; run mixed versions only briefly'
+  return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
+}
+
+/** Blames the clock that is farthest from the median. */
+function clocks(answered: readonly Answered[]): Finding[] {
+  const probes = answered
+    .flatMap(({ id, answer }) => (answer.figures === null ? [] : [{ id, ...answer.clock }]))
+    .sort((a, b) => a.offsetMs - b.offsetMs)
+  const [slowest, median, fastest] = [probes[0], probes[probes.length >> 1], probes.at(-1)]
+  if (slowest === undefined || median === undefined || fastest === undefined) return []
+  const spreadMs = fastest.offsetMs - slowest.offsetMs
+  if (spreadMs - fastest.errorMs - slowest.errorMs <= skewMs.warning) return []
+  const seconds = `${Math.round(spreadMs / 1000)} s`
+  const text =
+    probes.length > 2 && median.offsetMs - slowest.offsetMs > spreadMs / 2
+      ? `the clock of ${slowest.id} is ${seconds} behind`
+      : `the clock of ${fastest.id} is ${seconds} ahead`
+  const advice =
+    'synchronize the clocks (chrony, systemd-timesyncd): `lww` buckets, expiry and Last-Modified depend on them'
+  return [finding(spreadMs > skewMs.problem ? 'problem' : 'warning', 'clocks', text, advice)]
+}
+
+function disk(id: string, { diskFreeBytes, diskBytes }: NodeFigures, refusal: string): Finding[] {
+  const advice =
+    'free or add disk space there, or delete keys; below limits.minFreeDiskBytes a node refuses values but serves reads and most deletes'
+  if (refusal !== '') return [finding('problem', 'disks', refusal, advice)]
+  const { isLow, shown } = freeSpace(diskFreeBytes, diskBytes)
+  return isLow ? [finding('warning', 'disks', `the disk of ${id} has ${shown}`, advice)] : []
+}
+
+function files(measured: readonly { id: string; figures: NodeFigures }[]): Finding[] {
+  const limited = measured.filter(({ figures }) => figures.openFilesMax > 0)
+  const found = limited
+    .filter(({ figures }) => figures.openFiles > figures.openFilesMax * openFilesShareMax)
+    .map(
+      ({ id, figures }) => `${id} has ${figures.openFiles} of ${figures.openFilesMax} files open`
+    )
+    .map((text) => finding('problem', 'files', text, openFilesAdvice))
+  const few = limited.filter(({ figures }) => figures.openFilesMax < openFilesWanted)
+  for (const [limit, group] of Map.groupBy(few, ({ figures }) => figures.openFilesMax)) {
+    const text = `${names(group.map(({ id }) => id))} may open only ${limit} files`
+    found.push(finding('warning', 'files', text, openFilesAdvice))
+  }
+  return found
+}

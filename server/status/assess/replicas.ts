@@ -1,0 +1,185 @@
+import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
+import type { ClusterView } from '../cluster-view.ts'
+import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
+import { amount, names, namesThat, roughDuration } from '../wording.ts'
+import type { PartitionState } from './copies.ts'
+import type { Liveness } from './liveness.ts'
+import { finding } from './node-findings.ts'
+
+/** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
+const overdueIntervals = 20
+const lacking: readonly CopyState[] = ['differs', 'repairing', 'copied']
+
+/** Says whether the replicas are equal, and what keeps them from it. */
+export function assessReplicas(
+  view: ClusterView,
+  liveness: Liveness,
+  states: readonly PartitionState[]
+) {
+  const differences = differencesOf(view, states, lacking)
+  const hints = hintsByTarget(liveness)
+  const hinted = [...hints.keys()].filter((id) => liveness.member(id) !== undefined)
+  const writes = hinted.reduce((sum, id) => sum + (hints.get(id)?.count ?? 0), 0)
+  const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
+  const oldestMs = states.reduce((oldest, { verifiedMs }) => Math.min(oldest, verifiedMs), Infinity)
+  const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
+  const copied =
+    differences.partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
+  const confirming =
+    copied === 0 ? '' : ` (${copied} ${copied === 1 ? 'is' : 'are'} copied and being confirmed)`
+  const known = [
+    differences.partitions > 0 &&
+      `${namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}${confirming}`,
+    hinted.length > 0 &&
+      `${amount(writes, 'hint')} ${writes === 1 ? 'waits' : 'wait'} for ${names(hinted)}`
+  ].filter((text) => text !== false)
+  const among = liveness.down.length > 0 ? ' among the running replicas' : ''
+  const rest =
+    unverified > 0
+      ? `, but ${of(unverified)} ${unverified === 1 ? 'is' : 'are'} not verified yet`
+      : ''
+  const keysIn = (partition: number) =>
+    Math.max(
+      0,
+      ...(states[partition]?.copies ?? []).map(
+        ({ node }) => liveness.member(node)?.answer?.keys.counts[partition] ?? 0
+      )
+    )
+  const replicas: Overview['replicas'] = {
+    summary: known.join(', and ') || `no difference is known${among}${rest}`,
+    partitions: states.length,
+    differing: differences.partitions,
+    unverified,
+    verifiedAt: oldestMs > 0 && Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null,
+    keys: states.reduce((sum, _, partition) => sum + keysIn(partition), 0)
+  }
+  const findings = [
+    ...unrepaired(view, liveness, states),
+    ...overdue(view, liveness, replicas, oldestMs),
+    ...pausedRepair(liveness),
+    ...overdueHints(liveness)
+  ]
+  const lacks = [...new Set([...differences.nodes, ...hinted.filter(liveness.isUp)])].sort()
+  return { replicas, findings, lacks }
+}
+
+/** Returns a test of whether a copy is known to lack rows. */
+export function lackingIn(map: PartitionMap) {
+  const byId = new Map(map.nodes.map((node) => [node.id, node]))
+  return (id: string, partition: number): boolean => {
+    const node = byId.get(id)
+    return lacking.includes(node?.states[node.partitions.indexOf(partition)] ?? 'unverified')
+  }
+}
+
+/** The hints of all nodes. */
+export function hintsByTarget({ answered }: Liveness) {
+  const all = answered.flatMap(({ id, answer }) =>
+    (answer.figures?.hints ?? []).map((hints) => ({ ...hints, holder: id }))
+  )
+  const targets = [...Map.groupBy(all, ({ target }) => target)].sort(([a], [b]) => (a < b ? -1 : 1))
+  return new Map(
+    targets.map(([target, group]) => {
+      const count = group.reduce((sum, hints) => sum + hints.count, 0)
+      return [target, { count, holders: group.map(({ holder }) => holder) }]
+    })
+  )
+}
+
+/** A replica that a change is filling does not count: it serves nothing yet. */
+function differencesOf(
+  { ring }: ClusterView,
+  states: readonly PartitionState[],
+  wanted: readonly CopyState[]
+) {
+  const found = states.map(({ copies }, partition) => {
+    const isFilled = ring.pending(partition).length > 0
+    return copies.filter(
+      ({ state }) => wanted.includes(state) && !(isFilled && state !== 'differs')
+    )
+  })
+  const nodes = [...new Set(found.flat().map(({ node }) => node))].sort()
+  return { nodes, partitions: found.filter(({ length }) => length > 0).length }
+}
+
+function unrepaired(view: ClusterView, { answered }: Liveness, states: readonly PartitionState[]) {
+  const found = answered
+    .filter(({ answer }) => answer.facts.behind.length > 0)
+    .map(({ id, answer }) => {
+      const text = `${id} answers no reads of ${amount(answer.facts.behind.length, 'partition')} until it has caught up`
+      return finding('problem', 'differences', text, 'do not stop another node meanwhile')
+    })
+  const { nodes, partitions } = differencesOf(view, states, ['differs'])
+  if (partitions === 0) return found
+  const reasons = answered.flatMap(({ answer }) => answer.ledger.peers.map(({ reason }) => reason))
+  const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
+  const text = `${namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
+  return [...found, finding('problem', 'differences', text, `run \`anneal repair\` on ${nodes[0]}`)]
+}
+
+function overdueMsOf({ answered }: Liveness): number {
+  return (
+    overdueIntervals * Math.max(0, ...answered.map(({ answer }) => answer.facts.repairIntervalMs))
+  )
+}
+
+/** Nodes that have just started, or have got other partitions, have not had the time to verify everything. */
+function overdue(
+  { nowMs, hasAskedAll, pastChanges }: ClusterView,
+  liveness: Liveness,
+  { unverified }: Overview['replicas'],
+  oldestMs: number
+): Finding[] {
+  const { answered, members, isUp } = liveness
+  const isKnown = members.every(({ id, answer }) => !isUp(id) || answer?.figures)
+  if (!hasAskedAll || !isKnown) return []
+  const changedMs = pastChanges.map(({ finishedMs }) => finishedMs ?? nowMs)
+  const sinceMs = Math.max(...changedMs, ...answered.map(({ answer }) => answer.facts.startedMs))
+  const isPaused = answered.every(({ answer }) => answer.facts.repairState === 'paused')
+  const ageMs = nowMs - (unverified > 0 ? sinceMs : oldestMs)
+  if (ageMs <= overdueMsOf(liveness) && !(unverified > 0 && isPaused)) return []
+  const text =
+    unverified > 0
+      ? `${amount(unverified, 'partition')} ${unverified === 1 ? 'was' : 'were'} never verified`
+      : `a partition was last verified ${roughDuration(ageMs / 1000)} ago`
+  const advice = '`anneal repair status` shows why each peer waits; `anneal repair` compares now'
+  return [finding('warning', 'verification', text, advice)]
+}
+
+function pausedRepair({ answered }: Liveness): Finding[] {
+  const held = answered.filter(({ answer }) => answer.facts.repairState === 'paused')
+  return [...Map.groupBy(held, ({ answer }) => answer.facts.repairReason)].map(
+    ([reason, group]) => {
+      const ids = names(group.map(({ id }) => id))
+      const advice = group.some(({ answer }) => answer.facts.isPausedByOperator)
+        ? 'run `anneal repair resume --all`'
+        : reason.includes('repair.enabled')
+          ? 'enable it, or run `anneal repair` regularly'
+          : 'it yields to clients; find out why their requests are slow'
+      return finding(
+        'warning',
+        'repair',
+        `no background repair on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
+        advice
+      )
+    }
+  )
+}
+
+/** Old hints are normal if their holder cannot reach their target. */
+function overdueHints(liveness: Liveness): Finding[] {
+  const limitSeconds = overdueMsOf(liveness) / 1000
+  const advice =
+    'POST /admin/hints/flush retries now; the log of the target shows why it refuses them'
+  return liveness.answered.flatMap(({ id, answer: { figures, facts } }) =>
+    (figures?.hints ?? [])
+      .filter(
+        ({ target, oldestSeconds }) =>
+          oldestSeconds > limitSeconds && liveness.isUp(target) && !facts.down.includes(target)
+      )
+      .map(
+        ({ target, count }) => `${id} keeps ${amount(count, 'old hint')} for ${target}, which is up`
+      )
+      .map((text) => finding('warning', 'hints', text, advice))
+  )
+}

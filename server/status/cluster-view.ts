@@ -1,0 +1,59 @@
+import type { Plain } from '../../core/protobuf.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/overview_pb.ts'
+import type { Member } from '../../ring/member.ts'
+import type { PastChange } from '../../ring/membership/history.ts'
+import type { Ring } from '../../ring/ring.ts'
+import type { Overview } from './schemas.ts'
+
+export type NodeFacts = Plain<schema.NodeFacts>
+export type NodeFigures = Plain<schema.NodeFigures>
+export type PeerLedger = Plain<schema.NodeLedger_Peer>
+export type RunningRepair = Plain<schema.RunningRepair>
+export type HistoryEntry = Plain<schema.HistoryEntry>
+export type LoadSample = Plain<schema.LoadSample>
+
+/** What a node says about itself. overview.proto describes the fields. */
+export interface NodeStatus {
+  readonly facts: NodeFacts
+  readonly ledger: { readonly peers: readonly PeerLedger[] }
+  readonly keys: { readonly counts: readonly number[] }
+  /** Null from a node of an earlier release, whose ledger and keys are empty too. */
+  readonly figures: NodeFigures | null
+  readonly repairs: readonly RunningRepair[]
+}
+
+export interface Answer extends NodeStatus {
+  /** The node's clock minus this node's, by Cristian's algorithm. */
+  readonly clock: { readonly offsetMs: number; readonly errorMs: number }
+}
+
+export interface MemberView extends Member {
+  readonly waiting: boolean
+  /** Both are from this node's heartbeats. */
+  readonly isReachable: boolean
+  readonly acceptsWrites: boolean
+  /** Null if the member was not asked, or has not answered. */
+  readonly answer: Answer | null
+}
+
+/** A quorum is met if every group has `needed` answers. */
+export type Quorum = readonly { readonly replicas: readonly string[]; readonly needed: number }[]
+
+/** Everything that an overview is computed from. */
+export interface ClusterView {
+  readonly selfId: string
+  readonly nowMs: number
+  readonly ring: Ring
+  /** Sorted by id. */
+  readonly members: readonly MemberView[]
+  /** False if only this node has been asked. */
+  readonly hasAskedAll: boolean
+  /** The default quorum of a request that a node of the region coordinates. */
+  readonly quorumOf: (operation: 'r' | 'w', partition: number, region: string) => Quorum
+  readonly hasFallbacks: boolean
+  /** Why the cluster has too few members for its quorums. */
+  readonly shortage: string | null
+  readonly change: Overview['change']
+  readonly pastChanges: readonly PastChange[]
+  readonly history: readonly HistoryEntry[]
+}

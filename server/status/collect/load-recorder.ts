@@ -1,0 +1,116 @@
+import type { LoadSample } from '../cluster-view.ts'
+import type { ClusterLoad } from '../schemas.ts'
+
+/** Readings of a node. All but `hints` only rise. */
+export interface Meters {
+  readonly nowMs: number
+  readonly cpuMs: number
+  readonly rowsRepaired: number
+  readonly hints: number
+}
+
+type Sums = Record<(typeof sumNames)[number], number> & { startMs: number; latencies: number[] }
+
+const sumNames = ['reads', 'writes', 'errors', 'rowsRepaired', 'hintSeconds'] as const
+export const loadStepSeconds = 10
+export const loadKeptSeconds = 6 * 3600
+/** Two classes for each doubling, from 0.125 ms to 23 s. */
+const latencyClasses = 36
+
+/** Keeps the load of this node over the last hours, in memory. Steps in which nothing happened take no room. */
+export class LoadRecorder {
+  /** Between the last two ticks. */
+  current = { cpu: 0, requestsPerSecond: 0 }
+  readonly #samples = new Map<number, Sums>()
+  #open = noSums(0)
+  #last: Meters | null = null
+
+  /** Called for every data request. */
+  observe(isRead: boolean, durationMs: number, status: number): void {
+    const open = this.#open
+    if (isRead) open.reads++
+    else open.writes++
+    if (status >= 500) open.errors++
+    const wanted = Math.ceil(2 * Math.log2(durationMs * 8))
+    const latency = Math.max(0, Math.min(latencyClasses - 1, wanted))
+    open.latencies[latency] = (open.latencies[latency] ?? 0) + 1
+  }
+
+  /** Books what has happened since the previous tick. */
+  tick(meters: Meters): void {
+    const [last, open] = [this.#last ?? meters, this.#open]
+    const elapsedMs = meters.nowMs - last.nowMs
+    this.#last = meters
+    if (elapsedMs <= 0) return
+    this.#open = noSums(0)
+    open.rowsRepaired = Math.max(0, meters.rowsRepaired - last.rowsRepaired)
+    open.hintSeconds = (meters.hints * elapsedMs) / 1000
+    this.current = {
+      cpu: (meters.cpuMs - last.cpuMs) / elapsedMs,
+      requestsPerSecond: ((open.reads + open.writes) * 1000) / elapsedMs
+    }
+    if (sumNames.every((name) => open[name] === 0)) return
+    addTo(this.#samples, { ...open, startMs: meters.nowMs - elapsedMs / 2 }, loadStepSeconds)
+    for (const startMs of this.#samples.keys()) {
+      if (this.#samples.size <= loadKeptSeconds / loadStepSeconds) break
+      this.#samples.delete(startMs)
+    }
+  }
+
+  since(fromMs: number, stepSeconds: number): LoadSample[] {
+    const steps = new Map<number, Sums>()
+    for (const sample of this.#samples.values()) {
+      if (sample.startMs >= fromMs) addTo(steps, sample, Math.max(loadStepSeconds, stepSeconds))
+    }
+    return [...steps.values()]
+  }
+}
+
+/** Adds up the samples of all nodes, for every step from `fromMs` on. The last step is still growing. */
+export function sumLoads(
+  samples: readonly LoadSample[],
+  { fromMs, toMs, stepSeconds }: Record<'fromMs' | 'toMs' | 'stepSeconds', number>
+): ClusterLoad['samples'] {
+  const steps = new Map<number, Sums>()
+  for (const sample of samples) addTo(steps, sample, stepSeconds)
+  const length = Math.max(0, Math.ceil((toMs - fromMs) / 1000 / stepSeconds))
+  return Array.from({ length }, (_, i) => {
+    const startMs = fromMs + i * stepSeconds * 1000
+    const sums = steps.get(startMs) ?? noSums(startMs)
+    const seconds = Math.min(stepSeconds, (toMs - startMs) / 1000)
+    const rate = (sum: number) => Number((sum / seconds).toFixed(2))
+    return {
+      at: startMs / 1000,
+      reads: rate(sums.reads),
+      writes: rate(sums.writes),
+      errors: rate(sums.errors),
+      rowsRepaired: rate(sums.rowsRepaired),
+      hints: rate(sums.hintSeconds),
+      p50Ms: percentileMs(sums.latencies, 0.5),
+      p99Ms: percentileMs(sums.latencies, 0.99)
+    }
+  })
+}
+
+function noSums(startMs: number): Sums {
+  const latencies = new Array<number>(latencyClasses).fill(0)
+  return { startMs, reads: 0, writes: 0, errors: 0, rowsRepaired: 0, hintSeconds: 0, latencies }
+}
+
+function addTo(steps: Map<number, Sums>, sample: LoadSample, stepSeconds: number): void {
+  const startMs = sample.startMs - (sample.startMs % (stepSeconds * 1000))
+  const sums = steps.get(startMs) ?? noSums(startMs)
+  steps.set(startMs, sums)
+  for (const name of sumNames) sums[name] += sample[name]
+  sums.latencies = sums.latencies.map((count, i) => count + (sample.latencies[i] ?? 0))
+}
+
+function percentileMs(latencies: readonly number[], fraction: number): number | null {
+  let rank = fraction * latencies.reduce((sum, count) => sum + count, 0)
+  for (const [i, count] of latencies.entries()) {
+    if (count > 0 && rank <= count)
+      return Number((2 ** ((i - 1 + rank / count) / 2) / 8).toPrecision(2))
+    rank -= count
+  }
+  return null
+}

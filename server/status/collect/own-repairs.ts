@@ -1,0 +1,127 @@
+import type { Clock } from '../../../core/ports.ts'
+import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
+import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-estimate.ts'
+import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
+import type { RepairService } from '../../../repair/schedule/repair-service.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
+
+type Session = RepairService['outgoing']['inFlight'][number]
+
+export function kindOfRun({ dryRun, mode }: RunStatus): string {
+  return dryRun ? 'dry run' : mode
+}
+
+export function trafficOf(counters: SessionCounters) {
+  return {
+    differences: counters.differences,
+    rows: counters.rowsSent + counters.rowsReceived,
+    bytes: counters.dataBytesSent + counters.dataBytesReceived
+  }
+}
+
+/** Describes this node's ledger and running repairs for its status. */
+export class OwnRepairs {
+  readonly #selfId: string
+  readonly #service: RepairService
+  readonly #clock: Clock
+  /** For the sessions that belong to no run. They are sampled only when a status is wanted. */
+  readonly #estimates = new WeakMap<Session['request'], ProgressEstimate>()
+
+  constructor(selfId: string, service: RepairService, clock: Clock) {
+    this.#selfId = selfId
+    this.#service = service
+    this.#clock = clock
+  }
+
+  /** Includes the new replicas of a change of the members, with which no background session runs yet. */
+  ledger(ring: Ring): PeerLedger[] {
+    const held = [...Array(ring.partitions).keys()].filter((id) => ring.holds(id, this.#selfId))
+    const entries = held.flatMap((partition) =>
+      [...ring.replicas(partition), ...ring.pending(partition)]
+        .filter((peer) => peer !== this.#selfId)
+        .map((peer) => ({ peer, entry: this.#service.ledger.entry(partition, peer) }))
+    )
+    return [...Map.groupBy(entries, ({ peer }) => peer)].map(([peer, group]) => ({
+      peer,
+      partitions: group.map(({ entry }) => entry.partition),
+      equalMs: group.map(({ entry }) => entry.lastEqualMs ?? 0),
+      differsMs: group.map(({ entry }) => (entry.last === 'differs' ? entry.lastDiffersMs : 0)),
+      reason: group.find(({ entry }) => entry.last === 'differs')?.entry.reason ?? ''
+    }))
+  }
+
+  /** `pauseReason` is why the governor lets no session work; empty if it does. */
+  running(pauseReason: string): RunningRepair[] {
+    const { inFlight } = this.#service.outgoing
+    const runs = this.#service.runs.list().filter(({ state }) => state === 'running')
+    const others = inFlight.filter(({ run, request }) => run === null || request.catchesUp)
+    const repairs = [
+      ...runs.map((run) =>
+        describeRun(
+          this.#selfId,
+          run,
+          inFlight.filter((session) => session.run === run.id)
+        )
+      ),
+      ...others.map((session) => this.#describeSession(session))
+    ]
+    return repairs.map((repair) => ({ ...repair, reason: pauseReason || repair.reason }))
+  }
+
+  #describeSession(session: Session): RunningRepair {
+    const { request, counters, startedAtMs, unfinished, peer } = session
+    const nowMs = this.#clock.monotonic()
+    const estimate =
+      this.#estimates.get(request) ??
+      new ProgressEstimate(nowMs - (this.#clock.now() - startedAtMs))
+    this.#estimates.set(request, estimate)
+    estimate.observe(workOf(counters, false), nowMs)
+    const total = request.partitions.length
+    return {
+      id: '',
+      kind: request.catchesUp ? 'move' : 'background',
+      peers: [peer],
+      startedMs: startedAtMs,
+      partitionsDone: total - unfinished.difference(session.progress().handled).size,
+      partitionsTotal: total,
+      progress: estimate.fraction,
+      etaSeconds: estimate.etaSeconds(nowMs) ?? 0,
+      ...trafficOf(counters),
+      reason: '',
+      sessions: [partitionsOf(this.#selfId, session)]
+    }
+  }
+}
+
+function describeRun(selfId: string, run: RunStatus, sessions: readonly Session[]): RunningRepair {
+  return {
+    id: run.id,
+    kind: kindOfRun(run),
+    peers: run.peers,
+    startedMs: run.startedAtMs,
+    partitionsDone: run.partitions.done,
+    partitionsTotal: run.partitions.total,
+    progress: run.progress,
+    etaSeconds: run.etaSeconds ?? 0,
+    ...trafficOf(run.counters),
+    reason: sessions.length > 0 ? '' : run.reason.replace(/^waiting for /, ''),
+    sessions: sessions.map((session) => partitionsOf(selfId, session))
+  }
+}
+
+/** Trees also differ by writes that are still on their way, so they count only once a key is found to differ. */
+function partitionsOf(selfId: string, { peer, request, counters, unfinished, progress }: Session) {
+  const { differing, handled } = progress()
+  const isReal = counters.differences + counters.rowsToShip > 0
+  const open = isReal ? [...differing.intersection(unfinished)] : []
+  const isCopied = (partition: number) => !request.dryRun && handled.has(partition)
+  const { rowsSent, rowsReceived } = counters
+  const receiver = rowsSent > 10 * rowsReceived ? peer : rowsReceived > 10 * rowsSent ? selfId : ''
+  return {
+    peer,
+    receiver,
+    differing: open.filter((id) => !isCopied(id)),
+    copied: open.filter(isCopied)
+  }
+}

@@ -1,0 +1,94 @@
+import { toHex } from '../../../core/bytes.ts'
+import { hash64 } from '../../../core/hash.ts'
+import type { Clock } from '../../../core/ports.ts'
+import type { NodeStatusReply, Surveyed } from '../../peers/codec/frames.ts'
+import type { Answer, NodeStatus } from '../cluster-view.ts'
+import { type Ask, tamed } from './ask.ts'
+
+interface StatusExchangeOptions {
+  readonly clock: Clock
+  readonly ask: Ask
+  /** Whether the peer runs a release that only knows `Survey`. */
+  readonly isOlder: (peer: string) => boolean
+  readonly onHistoryDigest: (peer: string, digest: string) => void
+}
+
+export function digestOf(value: unknown): string {
+  return toHex(hash64(Buffer.from(JSON.stringify(value))))
+}
+
+/** Answers `AskStatus`, without the parts that the peer already has. */
+export function statusReply(
+  { facts, ledger, keys, figures, repairs }: NodeStatus,
+  known: readonly string[],
+  historyDigest: string
+): NodeStatusReply {
+  const digests = [facts, ledger, keys].map(digestOf)
+  const [hasFacts, hasLedger, hasKeys] = digests.map((digest, i) => digest === known[i])
+  return {
+    kind: 'nodeStatus',
+    digests,
+    ...(!hasFacts && { facts }),
+    ...(!hasLedger && { ledger }),
+    ...(!hasKeys && { keys }),
+    ...(figures && { figures }),
+    repairs,
+    historyDigest
+  }
+}
+
+/** Asks peers for their status, and remembers the parts that they need not send again. */
+export class StatusExchange {
+  readonly #options: StatusExchangeOptions
+  readonly #known = new Map<string, NodeStatus & { readonly digests: readonly string[] }>()
+
+  constructor(options: StatusExchangeOptions) {
+    this.#options = options
+  }
+
+  /** Resolves with the answers by peer. Never rejects. */
+  async askAll(peers: readonly string[]): Promise<ReadonlyMap<string, Answer>> {
+    for (const id of new Set(this.#known.keys()).difference(new Set(peers))) this.#known.delete(id)
+    const answers = await Promise.all(peers.map(async (id) => [id, await this.#ask(id)] as const))
+    return new Map(answers.flatMap(([id, answer]) => (answer === null ? [] : [[id, answer]])))
+  }
+
+  async #ask(peer: string): Promise<Answer | null> {
+    const { ask, clock, isOlder, onHistoryDigest } = this.#options
+    const known = this.#known.get(peer)
+    const sentMs = clock.now()
+    const response = await ask(
+      peer,
+      isOlder(peer) ? { kind: 'survey' } : { kind: 'askStatus', known: known?.digests ?? [] }
+    )
+    if (response?.kind === 'surveyed') return fromSurvey(tamed(response), sentMs)
+    if (response?.kind !== 'nodeStatus') return null
+    const errorMs = (clock.now() - sentMs) / 2
+    const reply = tamed(response)
+    const { facts = known?.facts, ledger = known?.ledger, keys = known?.keys, figures } = reply
+    if (!facts || !ledger || !keys || !figures) return null
+    const status = { facts, ledger, keys, figures, repairs: reply.repairs }
+    this.#known.set(peer, { ...status, digests: reply.digests })
+    onHistoryDigest(peer, reply.historyDigest)
+    return { ...status, clock: { offsetMs: figures.nowMs - sentMs - errorMs, errorMs } }
+  }
+}
+
+function fromSurvey(survey: Surveyed, nowMs: number): Answer {
+  const { release, state, epoch, down, quarantined, repairPauseReason } = survey
+  const facts = {
+    ...{ release, state, epoch, down, quarantined },
+    ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
+    ...{ tls: [], isChangingSecret: false, needsTokens: false },
+    unreadiness: state === 'starting' ? 'it is starting' : '',
+    startedMs: Math.max(0, nowMs - survey.uptimeSeconds * 1000),
+    diskRefusal: '',
+    isDamaged: false,
+    repairState: repairPauseReason === '' ? 'running' : 'paused',
+    repairReason: repairPauseReason,
+    isPausedByOperator: false,
+    repairIntervalMs: 0
+  }
+  const nothing = { ledger: { peers: [] }, keys: { counts: [] }, figures: null, repairs: [] }
+  return { facts, ...nothing, clock: { offsetMs: 0, errorMs: 0 } }
+}

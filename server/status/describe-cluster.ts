@@ -1,0 +1,148 @@
+import { sum } from '../../core/sum.ts'
+import { historyOf, runningRepairs, waitsOf } from './assess/activity.ts'
+import { type Availability, assessAvailability } from './assess/availability.ts'
+import { assessCopies, type PartitionState } from './assess/copies.ts'
+import { entropyOf } from './assess/entropy.ts'
+import { Liveness } from './assess/liveness.ts'
+import { finding, nodeFindings } from './assess/node-findings.ts'
+import { assessReplicas } from './assess/replicas.ts'
+import { securityFindings } from './assess/security-findings.ts'
+import type { ClusterView, MemberView } from './cluster-view.ts'
+import type { Finding, Overview, PartitionMap } from './schemas.ts'
+import { namesThat } from './wording.ts'
+
+export interface ClusterDescription {
+  readonly overview: Overview
+  readonly map: PartitionMap
+}
+
+const severities: readonly Finding['severity'][] = ['problem', 'warning', 'info']
+
+/**
+ * Describes the cluster. `/admin/status`, `anneal status`, `anneal doctor`, the dashboard and the `anneal_cluster`
+ * metrics all show this result, so they cannot disagree. Pure.
+ */
+export function describeCluster(view: ClusterView): ClusterDescription {
+  const liveness = new Liveness(view)
+  const availability = assessAvailability(view, liveness)
+  const states = assessCopies(view, liveness)
+  const { replicas, lacks, ...assessed } = assessReplicas(view, liveness, states)
+  const findings = [
+    ...availabilityFindings(view, availability),
+    ...nodeFindings(view, liveness),
+    ...securityFindings(liveness.answered, view.nowMs),
+    ...assessed.findings
+  ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
+  const map = mapOf(view, states)
+  const owned = Map.groupBy(view.ring.owners, (id) => id)
+  const overview = {
+    health: healthOf(availability, findings, lacks),
+    replicas,
+    // Several members may report the same.
+    findings: [...new Map(findings.map((each) => [each.text, each])).values()],
+    repairs: runningRepairs(liveness),
+    change: view.change,
+    waits: waitsOf(view, liveness),
+    entropy: entropyOf(liveness),
+    nodes: view.members.map((member, i) => ({
+      ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
+      partitionsOwned: owned.get(member.id)?.length ?? 0
+    })),
+    history: historyOf(view, liveness)
+  }
+  return { overview, map }
+}
+
+function healthOf(
+  { text, advice: _, ...figures }: Availability,
+  findings: readonly Finding[],
+  lacks: readonly string[]
+): Overview['health'] {
+  if (figures.unreadable + figures.unwritable > 0) {
+    return { state: 'unavailable', summary: text, ...figures }
+  }
+  const problem = findings.find(({ severity }) => severity === 'problem')
+  if (problem !== undefined) {
+    const summary = figures.copiesMissing > 0 ? text : `${text}, but ${problem.text}`
+    return { state: 'degraded', summary, ...figures }
+  }
+  if (lacks.length === 0) return { state: 'healthy', summary: text, ...figures }
+  const summary = `${text}, and ${namesThat(lacks, 'is', 'are')} catching up`
+  return { state: 'recovering', summary, ...figures }
+}
+
+function availabilityFindings({ ring, shortage }: ClusterView, availability: Availability) {
+  const { unreadable, unwritable, text } = availability
+  if (unreadable + unwritable === 0) return []
+  const unplaced = ring.partitions - ring.owners.length
+  if (unplaced > 0 && ring.memberIds.length > 0 && ring.dead.size === 0) {
+    const advice = 'compare `region` of the nodes with `replication.regions`'
+    const found = `${unplaced} of ${ring.partitions} partitions have no replica`
+    return [finding('problem', 'availability', found, advice)]
+  }
+  if (shortage !== null) return [finding('problem', 'availability', shortage, 'add members')]
+  return [finding('problem', 'availability', text, availability.advice)]
+}
+
+function mapOf({ members }: ClusterView, states: readonly PartitionState[]): PartitionMap {
+  const nodes = new Map<string, PartitionMap['nodes'][number]>(
+    members.map(({ id }) => [id, { id, partitions: [], states: [], verifiedAt: [] }])
+  )
+  for (const [partition, { copies }] of states.entries()) {
+    for (const { node, state, verifiedMs } of copies) {
+      const lists = nodes.get(node)
+      lists?.partitions.push(partition)
+      lists?.states.push(state)
+      lists?.verifiedAt.push(Math.floor(verifiedMs / 1000))
+    }
+  }
+  return { partitions: states.length, nodes: [...nodes.values()] }
+}
+
+function describeNode(
+  { nowMs }: ClusterView,
+  liveness: Liveness,
+  { id, http, peer, zone, region, state: membership, waiting, answer }: MemberView,
+  verifiedAt: readonly number[]
+) {
+  const { facts, figures } = answer ?? {}
+  const neverEqual =
+    answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
+  const oldest = verifiedAt.reduce((oldest, at) => Math.min(oldest, at), Infinity)
+  const hintsSum = (field: 'count' | 'bytes') =>
+    sum(figures?.hints.map((hints) => hints[field]) ?? [])
+  return {
+    ...{ id, http, peer, zone, region, membership, waiting },
+    state: facts?.state ?? (liveness.isUp(id) ? 'silent' : 'down'),
+    downAsSeenBy: [...liveness.doubtersOf(id)],
+    version: facts?.release ?? null,
+    epoch: facts?.epoch ?? null,
+    uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,
+    partitionsHeld: verifiedAt.length,
+    keys: figures ? sum(answer?.keys.counts ?? []) : null,
+    dataBytes: figures?.dataBytes || null,
+    diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
+    diskBytes: figures?.diskBytes || null,
+    certificateSeconds: facts?.tls.length
+      ? secondsBetween(nowMs, Math.min(...facts.tls.map(({ expiresMs }) => expiresMs)))
+      : null,
+    memoryBytes: figures?.memoryBytes || null,
+    cpu: figures ? Number(figures.cpu.toFixed(3)) : null,
+    requestsPerSecond: figures ? Number(figures.requestsPerSecond.toFixed(1)) : null,
+    hints: figures ? { count: hintsSum('count'), bytes: hintsSum('bytes') } : null,
+    repair: facts
+      ? {
+          state: facts.repairState,
+          reason: facts.repairReason || null,
+          isPaused: facts.isPausedByOperator,
+          oldestEqualSeconds:
+            oldest > 0 && Number.isFinite(oldest) ? secondsBetween(oldest * 1000, nowMs) : null,
+          neverEqual
+        }
+      : null
+  }
+}
+
+function secondsBetween(fromMs: number, toMs: number): number {
+  return Math.max(0, Math.floor((toMs - fromMs) / 1000))
+}

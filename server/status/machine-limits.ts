@@ -1,0 +1,15 @@
+import { showSize } from '../../core/show-size.ts'
+
+const mebi = 1024 * 1024
+
+/** Enough for about 9,600 clients, the peers and the database. */
+export const openFilesWanted = 16_000
+export const openFilesAdvice =
+  'a low limit restricts connections; raise it with `ulimit -n 65536`, or LimitNOFILE= in a systemd unit'
+
+/** Judges the free space of a disk. With the default settings, a node refuses values below `needed`. */
+export function freeSpace(free: number, size: number) {
+  const needed = Math.min(256 * mebi, size * 0.05)
+  const share = size === 0 ? 0 : Math.round((free / size) * 100)
+  return { needed, isLow: free < 4 * needed, shown: `${showSize(free)} free (${share} %)` }
+}

@@ -1,0 +1,138 @@
+import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { OverviewRequest, Response } from '../peers/codec/frames.ts'
+import type { Answer, ClusterView, NodeStatus } from './cluster-view.ts'
+import { type Ask, tamed } from './collect/ask.ts'
+import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'
+import { sharedResult } from './collect/shared-result.ts'
+import { StatusExchange, statusReply } from './collect/status-exchange.ts'
+import { type ClusterDescription, describeCluster } from './describe-cluster.ts'
+import { AlarmWatch, type Vitals } from './history/alarm-watch.ts'
+import type { History } from './history/history.ts'
+import type { ClusterLoad, Overview } from './schemas.ts'
+
+/** What the overview needs from its node. */
+export interface OverviewSources {
+  readonly selfId: string
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly history: History
+  readonly ask: Ask
+  /** All other nodes, and the nodes that are up. */
+  readonly others: () => readonly string[]
+  readonly peers: () => readonly string[]
+  readonly isOlder: (peer: string) => boolean
+  /** Updates the figures that need I/O. */
+  readonly measure: () => Promise<void>
+  readonly status: (load: LoadRecorder['current']) => NodeStatus
+  readonly meters: () => Meters
+  /** Null while the node starts or stops. */
+  readonly vitals: () => Vitals | null
+  readonly change: () => Promise<Overview['change']>
+  readonly view: (
+    answers: ReadonlyMap<string, Answer>
+  ) => Omit<ClusterView, 'change' | 'hasAskedAll' | 'history'>
+}
+
+const tickMs = 2000
+/** Callers share a result for this long for each node, which bounds the cost of any number of them. */
+const keepMsPerNode = 20
+
+/** Describes the cluster on demand. Until then it sends nothing but new entries of the history. */
+export class OverviewService {
+  readonly load = new LoadRecorder()
+  /** Asks all members. */
+  readonly collect: () => Promise<ClusterDescription>
+  readonly #sources: OverviewSources
+  readonly #exchange: StatusExchange
+  readonly #alarms: AlarmWatch
+  #timer: TimerHandle | null = null
+
+  constructor(sources: OverviewSources) {
+    const { selfId, clock, history, others } = sources
+    this.#sources = sources
+    this.#alarms = new AlarmWatch(selfId, history, () => this.#viewOf(new Map()))
+    this.#exchange = new StatusExchange({
+      ...sources,
+      onHistoryDigest(peer, digest) {
+        if (digest !== history.digest) void history.share(peer)
+      }
+    })
+    const keepMs = () => keepMsPerNode * (others().length + 1)
+    this.collect = sharedResult(clock, keepMs, () => this.#collect())
+  }
+
+  /** Asks no peer. It knows of them only what their heartbeats say. */
+  describeAlone(): Overview {
+    return describeCluster(this.#viewOf(new Map())).overview
+  }
+
+  /** The load of the whole cluster in the last `seconds`. */
+  async collectLoad(seconds: number, step: number): Promise<ClusterLoad> {
+    const { clock, ask, others } = this.#sources
+    const stepSeconds = Math.ceil(step / loadStepSeconds) * loadStepSeconds
+    // The nodes book their load at every tick, so the time since the last one is still empty.
+    const toMs = Math.floor((clock.now() - 100) / tickMs) * tickMs
+    const fromMs = Math.floor((toMs / 1000 - seconds) / stepSeconds) * stepSeconds * 1000
+    const ids = others()
+    const replies = await Promise.all(
+      ids.map((id) => ask(id, { kind: 'askLoad', fromMs, stepSeconds }))
+    )
+    const theirs = replies.flatMap((reply) => (reply?.kind === 'load' ? tamed(reply.samples) : []))
+    const samples = [...this.load.since(fromMs, stepSeconds), ...theirs]
+    const missing = ids.filter((_, i) => replies[i]?.kind !== 'load')
+    return { stepSeconds, missing, samples: sumLoads(samples, { fromMs, toMs, stepSeconds }) }
+  }
+
+  async answer(request: OverviewRequest): Promise<Response> {
+    const { history, measure } = this.#sources
+    if (request.kind === 'shareHistory') return history.answer(request)
+    if (request.kind === 'askLoad') {
+      return { kind: 'load', samples: this.load.since(request.fromMs, request.stepSeconds) }
+    }
+    this.#checkAlarms()
+    await measure()
+    return statusReply(this.#sources.status(this.load.current), request.known, history.digest)
+  }
+
+  /** A node without a history waits for its peer to begin. */
+  cameUp(peer: string): void {
+    const { history } = this.#sources
+    if (history.entries.length > 0) void history.share(peer)
+  }
+
+  start(): void {
+    const { timers, clock, meters } = this.#sources
+    this.load.tick(meters())
+    this.#checkAlarms()
+    // Ticks follow the wall clock, so that the steps of all nodes line up.
+    const delayMs = tickMs - (clock.now() % tickMs)
+    this.#timer = timers.set(() => this.start(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
+  }
+
+  stop(): void {
+    if (this.#timer !== null) this.#sources.timers.clear(this.#timer)
+  }
+
+  async #collect(): Promise<ClusterDescription> {
+    const { peers, change, measure } = this.#sources
+    this.#checkAlarms()
+    const [answers, running] = await Promise.all([
+      this.#exchange.askAll(peers()),
+      change(),
+      measure()
+    ])
+    return describeCluster({ ...this.#viewOf(answers), change: running, hasAskedAll: true })
+  }
+
+  #viewOf(answers: ReadonlyMap<string, Answer>): ClusterView {
+    const { selfId, status, view, history } = this.#sources
+    const own = { ...status(this.load.current), clock: { offsetMs: 0, errorMs: 0 } }
+    const all = new Map(answers).set(selfId, own)
+    return { ...view(all), history: history.entries, change: null, hasAskedAll: false }
+  }
+
+  #checkAlarms(): void {
+    const vitals = this.#sources.vitals()
+    if (vitals !== null) this.#alarms.check(vitals)
+  }
+}

@@ -1,0 +1,186 @@
+import { type Static, Type } from 'typebox'
+import { count, dateTime, nullable, text } from '../../core/schema-parts.ts'
+import { topologySchema } from '../membership/schemas.ts'
+
+const ids = (description: string) => Type.Array(Type.String(), { description })
+const share = (description: string) => Type.Number({ description: `${description}, from 0 to 1` })
+const figure = (description: string) => nullable(Type.Number(), { description })
+
+export const healthStates = ['healthy', 'recovering', 'degraded', 'unavailable'] as const
+
+export const findingKinds = [
+  'availability',
+  'reachability',
+  'members',
+  'identity',
+  'versions',
+  'clocks',
+  'disks',
+  'files',
+  'damage',
+  'quarantine',
+  'certificates',
+  'transitions',
+  'differences',
+  'verification',
+  'repair',
+  'hints'
+] as const
+
+const health = Type.Object({
+  state: Type.Enum(healthStates),
+  summary: text('What the state means for clients that use the default quorums'),
+  unreadable: share('The keys that cannot be read'),
+  unwritable: share('The keys that cannot be written'),
+  copiesMissing: count('The most replicas of one partition that are down')
+})
+
+const replicas = Type.Object({
+  summary: text('Whether the replicas are equal, as far as any member knows'),
+  partitions: Type.Integer(),
+  differing: count('Partitions in which a replica is known to lack something'),
+  unverified: count('Partitions whose running replicas were never found equal'),
+  verifiedAt: nullable(dateTime, { description: 'The oldest verification of any partition' }),
+  keys: count('Keys in the cluster, with the tombstones that are not collected yet')
+})
+
+const finding = Type.Object({
+  severity: Type.Enum(['problem', 'warning', 'info'], {
+    description: 'A problem makes the cluster degraded'
+  }),
+  kind: Type.Enum(findingKinds),
+  text: Type.String(),
+  advice: text('What to do; may be empty')
+})
+
+const repair = Type.Object({
+  id: nullable(text('For /admin/repair/{id} on its node; null for background repair')),
+  node: text('The node that runs it'),
+  kind: text('incremental, full, dry run or background'),
+  peers: ids('The nodes that it compares with'),
+  startedAt: dateTime,
+  partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
+  progress: share('The estimated share of the work that is done'),
+  etaSeconds: figure('null while there is no progress'),
+  differences: count('Keys found to differ'),
+  rows: count('Rows shipped, in both directions'),
+  bytes: Type.Integer()
+})
+
+const entropy = Type.Object({
+  regions: ids('Two regions, or the same one twice'),
+  backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
+  divergingPerSecond: Type.Number({ description: 'Over the last half minute' }),
+  convergingPerSecond: Type.Number(),
+  etaSeconds: figure('At these rates; null if the backlog does not shrink, or a repair is running'),
+  summary: Type.String()
+})
+
+const wait = Type.Object({ what: Type.String(), waitsFor: Type.String() })
+
+const node = Type.Object({
+  id: Type.String(),
+  http: Type.String(),
+  peer: Type.String(),
+  zone: Type.String(),
+  region: Type.String(),
+  membership: Type.String(),
+  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
+  state: text('ready, starting, stopping, down, or silent if it runs but has not answered'),
+  downAsSeenBy: ids('The members that cannot reach it'),
+  version: nullable(Type.String()),
+  epoch: nullable(Type.String()),
+  uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
+  partitionsOwned: Type.Integer(),
+  partitionsHeld: Type.Integer(),
+  keys: figure('With tombstones'),
+  dataBytes: figure('The size of its data directory'),
+  diskFreeBytes: figure('On the disk of its data directory'),
+  diskBytes: figure('The size of that disk'),
+  certificateSeconds: figure('Until its first certificate expires; null without TLS'),
+  memoryBytes: figure('Resident'),
+  cpu: figure('In cores'),
+  requestsPerSecond: figure('Data requests of clients'),
+  hints: nullable(Type.Object({ count: count('Kept for other nodes'), bytes: Type.Integer() })),
+  repair: nullable(
+    Type.Object({
+      state: text('Of background repair: running, slowed or paused'),
+      reason: nullable(Type.String()),
+      isPaused: Type.Boolean({ description: 'By an operator' }),
+      oldestEqualSeconds: figure('null: some of its partitions were never verified'),
+      neverEqual: count('Partitions that were never verified')
+    })
+  )
+})
+
+const event = Type.Object({
+  kind: Type.Enum(['repair', 'members', 'backup', 'alarm']),
+  node: nullable(text('The node that did the work or raised the alarm')),
+  subject: Type.String(),
+  outcome: text(
+    'running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved'
+  ),
+  detail: Type.String(),
+  startedAt: dateTime,
+  finishedAt: nullable(dateTime)
+})
+
+export const overviewSchema = Type.Object(
+  {
+    health,
+    replicas,
+    findings: Type.Array(finding, { description: 'The most severe first' }),
+    repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
+    change: topologySchema.properties.change,
+    waits: Type.Array(wait),
+    entropy: Type.Array(entropy, { description: 'The pairs of regions that have a backlog' }),
+    nodes: Type.Array(node),
+    history: Type.Array(event, { description: 'The newest first' })
+  },
+  { description: 'The whole cluster, as its members describe it. Every node gives the same' }
+)
+
+export const copyStates = [
+  'verified',
+  'unverified',
+  'copied',
+  'filling',
+  'repairing',
+  'differs',
+  'down'
+] as const
+
+export const mapSchema = Type.Object({
+  partitions: Type.Integer(),
+  nodes: Type.Array(
+    Type.Object({
+      id: Type.String(),
+      partitions: Type.Array(Type.Integer(), { description: 'The next lists have one entry each' }),
+      states: Type.Array(Type.Enum(copyStates)),
+      verifiedAt: Type.Array(count('Unix time at which it last equalled another replica; 0: never'))
+    })
+  )
+})
+
+export const loadSchema = Type.Object({
+  stepSeconds: Type.Integer(),
+  missing: ids('The members that have not answered'),
+  samples: Type.Array(
+    Type.Object({
+      at: count('Unix time of the start of the step'),
+      reads: Type.Number({ description: 'Per second, like writes, errors and rowsRepaired' }),
+      writes: Type.Number(),
+      errors: Type.Number(),
+      rowsRepaired: Type.Number(),
+      hints: Type.Number(),
+      p50Ms: figure('null without requests'),
+      p99Ms: figure('null without requests')
+    })
+  )
+})
+
+export type Overview = Static<typeof overviewSchema>
+export type Finding = Static<typeof finding>
+export type PartitionMap = Static<typeof mapSchema>
+export type CopyState = (typeof copyStates)[number]
+export type ClusterLoad = Static<typeof loadSchema>

@@ -1,0 +1,54 @@
+import type { Step } from '../../ring/layout.ts'
+
+const namesMax = 6
+
+/** Formats "n1", "n1 and n2" or "n1, n2 and n3". A long list ends with the number of the others. */
+export function names(ids: readonly string[]): string {
+  const shown =
+    ids.length > namesMax
+      ? [...ids.slice(0, namesMax - 1), `${ids.length - namesMax + 1} more`]
+      : ids
+  return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
+}
+
+/** The names with the verb that fits their number. */
+export function namesThat(ids: readonly string[], one: string, several: string): string {
+  return `${names(ids)} ${ids.length === 1 ? one : several}`
+}
+
+/** Formats "1 key" or "2,000 keys". */
+export function amount(number: number, word: string): string {
+  const digits = String(Math.round(number)).replace(/\B(?=(\d{3})+$)/g, ',')
+  return `${digits} ${word}${number === 1 ? '' : 's'}`
+}
+
+/** Formats a duration with one unit. */
+export function roughDuration(seconds: number): string {
+  if (seconds < 120) return `${Math.round(seconds)} s`
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
+  return seconds < 172_800
+    ? `${Math.round(seconds / 3600)} h`
+    : `${Math.round(seconds / 86_400)} days`
+}
+
+export function repairName(kind: string): string {
+  return kind === 'dry run' ? kind : `${kind} repair`
+}
+
+/** Formats "join n4, leave n2". */
+export function describeSteps(steps: readonly Step[]): string {
+  return steps.map(describeStep).join(', ')
+}
+
+function describeStep(step: Step): string {
+  switch (step.action) {
+    case 'cancel':
+      return 'cancel'
+    case 'replicas':
+      return `replicas ${step.replicas}`
+    case 'replace':
+      return `replace ${step.node} by ${step.by}`
+    default:
+      return `${step.action} ${step.node}`
+  }
+}

@@ -1,0 +1,176 @@
+import { constants } from 'node:crypto'
+import { once } from 'node:events'
+import { connect as connectTcp, isIP, type Socket } from 'node:net'
+import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
+import type { Log } from '../../core/ports.ts'
+import type { TlsListener } from '../config/tls-settings.ts'
+import type { CredentialFiles } from './credential-files.ts'
+import { type Credentials, reasonOf } from './credentials.ts'
+import { HandshakePacer } from './handshake-pacer.ts'
+
+export interface TlsEndpointOptions {
+  readonly listener: TlsListener
+  readonly files: CredentialFiles
+  readonly allowPlain: boolean
+  /** With `asked`, the caller decides what a client without a certificate may do. */
+  readonly clientCertificate: 'none' | 'asked' | 'required'
+  readonly log: Log
+}
+
+/** A dialed node was reached, but one of the two is misconfigured. */
+export class TlsRefusal extends Error {}
+
+const handshakeTimeoutMs = 10_000
+const pacedMsMax = 3000
+const quietMs = 60_000
+/** The first byte of a TLS connection. Neither HTTP/1 nor HTTP/2 starts with it. */
+const handshakeRecord = 0x16
+/** The errors of a TLS client that is answered in another protocol. */
+const notTls = new Set(['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'])
+
+/** Turns TCP sockets into TLS sockets with the credentials in force. A reload leaves open connections alone. */
+export class TlsEndpoint {
+  readonly options: TlsEndpointOptions
+  /** Incoming connections since the start. */
+  readonly counts = { tls: 0, plain: 0, refused: 0 }
+  /** Incoming connections without TLS that are open now. */
+  openPlain = 0
+  readonly #pacer = new HandshakePacer()
+  /** By remote address and port, the only documented link from a TLS socket to its TCP socket. */
+  readonly #handshaking = new Map<string, (secure: TLSSocket) => void>()
+  #server: { readonly credentials: Credentials; readonly tls: Server } | null = null
+  #quietUntilMs = 0
+
+  constructor(options: TlsEndpointOptions) {
+    this.options = options
+  }
+
+  /** Calls `serve` once the connection is ready. A refused plain one gets `plainReply`, any other nothing. */
+  accept(socket: Socket, serve: (ready: Socket) => void, plainReply = ''): void {
+    const timer = setTimeout(() => socket.destroy(), handshakeTimeoutMs).unref()
+    socket.on('error', () => {}).once('close', () => clearTimeout(timer))
+    const ready = (outcome: 'tls' | 'plain', readySocket: Socket) => {
+      clearTimeout(timer)
+      this.counts[outcome]++
+      serve(readySocket)
+    }
+    socket.once('readable', () => {
+      const first: Buffer | null = socket.read(1)
+      if (first === null) return void socket.destroy()
+      socket.unshift(first)
+      if (first[0] === handshakeRecord) this.#pace(socket, (secure) => ready('tls', secure))
+      else if (this.options.allowPlain) {
+        this.openPlain++
+        socket.once('close', () => this.openPlain--)
+        ready('plain', socket)
+      } else {
+        this.#refused(socket.remoteAddress, 'the connection does not use TLS')
+        socket.resume().end(plainReply)
+      }
+    })
+  }
+
+  /**
+   * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, a peer that does not
+   * speak TLS is dialed again without. A refused certificate never leads to that.
+   *
+   * Errors: TlsRefusal, or the error of the socket.
+   */
+  async dial(socket: Socket, host: string, onSocket: (opened: Socket) => void): Promise<Socket> {
+    const address = { host: socket.remoteAddress ?? host, port: socket.remotePort ?? 0 }
+    const secureContext = this.options.files.current.context
+    const servername = isIP(host) === 0 ? host : ''
+    const checked = { secureContext, host, servername, rejectUnauthorized: true }
+    const secure = connect({ ...checked, socket, ALPNProtocols: ['h2'] })
+    onSocket(secure)
+    try {
+      return await reached(secure, 'secureConnect')
+    } catch (thrown) {
+      if (secure.authorizationError) {
+        const advice = 'check its certificate, and the CA file of this node'
+        throw new TlsRefusal(`the peer's certificate is refused (${reasonOf(thrown)}): ${advice}`)
+      }
+      if (!notTls.has(codeOf(thrown))) throw thrown
+    }
+    if (!this.options.allowPlain) {
+      const advice = 'give it a certificate, or set tls.allowPlain here until it has one'
+      throw new TlsRefusal(`the peer does not speak TLS: ${advice}`)
+    }
+    const plain = connectTcp({ ...address, noDelay: true })
+    onSocket(plain)
+    return reached(plain, 'connect')
+  }
+
+  /** Only peers are paced: many clients may share the address of a proxy. */
+  #pace(socket: Socket, onSecure: (secure: TLSSocket) => void): void {
+    const { remoteAddress = '' } = socket
+    const isPaced = this.options.listener === 'peer'
+    const waitMs = isPaced ? this.#pacer.reserve(remoteAddress, performance.now(), pacedMsMax) : 0
+    if (waitMs === 0) return this.#shakeHands(socket, onSecure)
+    if (waitMs !== null) return void setTimeout(() => this.#shakeHands(socket, onSecure), waitMs)
+    this.#refused(remoteAddress, 'too many handshakes from this address')
+    socket.destroy()
+  }
+
+  #shakeHands(socket: Socket, onSecure: (secure: TLSSocket) => void): void {
+    if (socket.destroyed) return
+    const key = keyOf(socket)
+    this.#handshaking.set(key, onSecure)
+    socket.once('close', () => {
+      if (this.#handshaking.get(key) === onSecure) this.#handshaking.delete(key)
+    })
+    this.#currentServer().emit('connection', socket)
+  }
+
+  /** New credentials get a new server, whose ticket keys do not resume the sessions of the old one. */
+  #currentServer(): Server {
+    const { files, clientCertificate, listener } = this.options
+    if (this.#server?.credentials === files.current) return this.#server.tls
+    const tls = createServer({
+      ...files.current.options,
+      secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
+      requestCert: clientCertificate !== 'none',
+      rejectUnauthorized: clientCertificate === 'required',
+      ALPNProtocols: [listener === 'peer' ? 'h2' : 'http/1.1']
+    })
+    tls.on('secureConnection', (secure) => {
+      const onSecure = this.#handshaking.get(keyOf(secure))
+      if (onSecure === undefined) secure.destroy()
+      else onSecure(secure)
+    })
+    tls.on('tlsClientError', (error, secure) => {
+      // A node that no longer needs a link hangs up, even in the handshake.
+      const hasHungUp = codeOf(error) === 'ECONNRESET' && !secure.authorizationError
+      const reason = String(secure.authorizationError ?? reasonOf(error))
+      if (!hasHungUp) this.#refused(secure.remoteAddress, reason)
+      secure.destroy()
+    })
+    this.#server = { credentials: files.current, tls }
+    return tls
+  }
+
+  #refused(remote: string | undefined, reason: string): void {
+    const { listener, log } = this.options
+    const total = ++this.counts.refused
+    const nowMs = performance.now()
+    if (nowMs < this.#quietUntilMs) return
+    this.#quietUntilMs = nowMs + quietMs
+    log.warn({ listener, remote, reason, total }, 'TLS connection refused')
+  }
+}
+
+function codeOf(thrown: unknown): string {
+  return String(Reflect.get(Object(thrown), 'code'))
+}
+
+function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`
+}
+
+/** Waits for an event of a socket. Rejects on an error, and if the socket is destroyed without one. */
+async function reached(socket: Socket, event: string): Promise<Socket> {
+  const closed = new AbortController()
+  socket.on('error', () => {}).once('close', () => closed.abort())
+  await once(socket, event, { signal: closed.signal })
+  return socket
+}

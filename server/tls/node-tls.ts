@@ -1,0 +1,79 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { Log } from '../../core/ports.ts'
+import { ConfigError } from '../config/config-error.ts'
+import type { Config } from '../config/schema.ts'
+import { type TlsFiles, type TlsListener, tlsSettingsOf } from '../config/tls-settings.ts'
+import { CredentialFiles } from './credential-files.ts'
+import { TlsFileError } from './credentials.ts'
+import { TlsEndpoint } from './endpoint.ts'
+
+/** The endpoints of a node. Null for a listener without TLS. */
+export type NodeTls = Readonly<Record<TlsListener, TlsEndpoint | null>>
+
+export const noTls: NodeTls = { http: null, peer: null }
+
+/** Reading the files works where events do not: on network mounts, and when Kubernetes swaps a link above them. */
+const pollMs = 5000
+
+/**
+ * Loads the TLS files and keeps watching them. `hosts` are the advertised hosts.
+ *
+ * Errors: ConfigError if the files cannot be used.
+ */
+export async function openTls(
+  config: Config,
+  hosts: Readonly<Record<TlsListener, string>>,
+  log: Log
+): Promise<NodeTls> {
+  const open = async (listener: TlsListener): Promise<TlsEndpoint | null> => {
+    const paths = filesOf(config, listener)
+    if (paths === null) return null
+    const isMutual = isDeepStrictEqual(paths, filesOf(config, 'peer'))
+    const options = { listener, files: paths, isMutual, host: hosts[listener], log }
+    const files = await CredentialFiles.open(options).catch((thrown: unknown) => {
+      if (!(thrown instanceof TlsFileError)) throw thrown
+      const setting = config[listener].tls.cert === null ? 'tls' : `${listener}.tls`
+      throw new ConfigError([{ setting, source: 'its files', message: thrown.message }])
+    })
+    setInterval(() => void files.reload(false), pollMs).unref()
+    const { allowPlain } = tlsSettingsOf(config, listener)
+    if (allowPlain) log.warn({ listener }, 'connections without TLS are still allowed')
+    const ofClients = config.http.tls.clientAuth ? 'asked' : 'none'
+    const clientCertificate = listener === 'peer' ? 'required' : ofClients
+    return new TlsEndpoint({ listener, files, allowPlain, clientCertificate, log })
+  }
+  return { http: await open('http'), peer: await open('peer') }
+}
+
+/** Reads the files now, and logs the outcome even if nothing has changed. */
+export function reloadTls({ http, peer }: NodeTls): void {
+  for (const endpoint of [http, peer]) void endpoint?.options.files.reload(true)
+}
+
+export function endpointsOf({ http, peer }: NodeTls): readonly TlsEndpoint[] {
+  return [http, peer].filter((endpoint) => endpoint !== null)
+}
+
+export function hasFailedReload(tls: NodeTls): boolean {
+  return endpointsOf(tls).some(({ options }) => options.files.failure !== null)
+}
+
+/** The part of `/admin/status` that describes TLS. */
+export function describeTls(tls: NodeTls) {
+  return endpointsOf(tls).map(({ options: { listener, files, allowPlain } }) => {
+    const { leaf, expiresMs, caExpiresMs } = files.current
+    return {
+      listener,
+      serial: leaf.serialNumber,
+      expires: new Date(expiresMs).toISOString(),
+      caExpires: caExpiresMs === null ? null : new Date(caExpiresMs).toISOString(),
+      allowPlain,
+      reloadFailure: files.failure
+    }
+  })
+}
+
+function filesOf(config: Config, listener: TlsListener): TlsFiles | null {
+  const { cert, key, ca } = tlsSettingsOf(config, listener)
+  return cert === null || key === null ? null : { cert, key, ca }
+}

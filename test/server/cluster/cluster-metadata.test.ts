@@ -1,0 +1,269 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import fc from 'fast-check'
+import { DecodeError } from '../../../core/errors.ts'
+import {
+  bucketRecordsMax,
+  bucketsMax,
+  membersMax,
+  metadataBucketsMax,
+  metadataMembersMax
+} from '../../../core/limits.ts'
+import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
+import {
+  type BucketProperties,
+  type BucketRecord,
+  type ClusterMetadata,
+  emptyMetadata,
+  type Member,
+  mergeMetadata,
+  metadataDigest,
+  validateMetadata
+} from '../../../server/cluster/cluster-metadata.ts'
+import { documents, memberOf } from '../../ring/arbitraries.ts'
+
+const empty = emptyMetadata
+const defaults: BucketProperties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null }
+
+function documentWith(...members: readonly Member[]): ClusterMetadata {
+  return { ...empty, members: new Map(members.map((member) => [member.id, member])) }
+}
+
+function documentWithBucket(name: string, record: Partial<BucketRecord>): ClusterMetadata {
+  const whole = { version: 1, writer: 'a', properties: null, ...record }
+  return { ...empty, buckets: BucketTable.of([[name, whole]]) }
+}
+
+function membersNamed(prefix: string, count: number): Map<string, Member> {
+  const members = Array.from({ length: count }, (_, index) => memberOf(`${prefix}${index}`))
+  return new Map(members.map((member) => [member.id, member]))
+}
+
+function bucketsNamed(prefix: string, count: number): BucketTable {
+  const record = { version: 1, writer: 'a', properties: null }
+  return BucketTable.of(Array.from({ length: count }, (_, index) => [`${prefix}${index}`, record]))
+}
+
+function mergedMember(a: Member, b: Member): Member | undefined {
+  return mergeMetadata(documentWith(a), documentWith(b)).members.get(a.id)
+}
+
+describe('merging cluster metadata', () => {
+  it('does not depend on order', () => {
+    fc.assert(
+      fc.property(documents, documents, (a, b) => {
+        assert.deepEqual(mergeMetadata(a, b), mergeMetadata(b, a))
+      })
+    )
+  })
+
+  it('does not depend on grouping', () => {
+    fc.assert(
+      fc.property(documents, documents, documents, (a, b, c) => {
+        const left = mergeMetadata(mergeMetadata(a, b), c)
+        assert.deepEqual(left, mergeMetadata(a, mergeMetadata(b, c)))
+      })
+    )
+  })
+
+  it('returns the first argument itself if the second adds nothing', () => {
+    fc.assert(
+      fc.property(documents, documents, (a, b) => {
+        const merged = mergeMetadata(a, b)
+        assert.equal(mergeMetadata(merged, b), merged)
+        assert.equal(mergeMetadata(merged, a), merged)
+      })
+    )
+  })
+
+  it('keeps valid metadata valid', () => {
+    fc.assert(fc.property(documents, documents, (a, b) => validateMetadata(mergeMetadata(a, b))))
+  })
+
+  it('keeps the record with the greater version', () => {
+    const old = memberOf('a', { version: 1, state: 'leaving' })
+    const young = memberOf('a', { version: 2, state: 'normal' })
+    assert.deepEqual(mergedMember(old, young), young)
+  })
+
+  it('keeps the later state if the versions are equal', () => {
+    const joining = memberOf('a', { state: 'joining' })
+    const leaving = memberOf('a', { state: 'leaving' })
+    assert.deepEqual(mergedMember(leaving, joining), leaving)
+  })
+
+  it('picks the same record on both sides if version and state are equal', () => {
+    const here = memberOf('a', { http: 'here' })
+    const there = memberOf('a', { http: 'there' })
+    assert.deepEqual(mergedMember(here, there), mergedMember(there, here))
+  })
+
+  it('never brings a removed member back, whatever versions say', () => {
+    fc.assert(
+      fc.property(documents, fc.array(documents, { maxLength: 4 }), (first, others) => {
+        const merged = others.reduce(mergeMetadata, first)
+        for (const { id, state } of first.members.values()) {
+          if (state === 'removed') assert.equal(merged.members.get(id)?.state, 'removed')
+        }
+      })
+    )
+  })
+
+  it('keeps a reset of bucket properties against an older configuration', () => {
+    const configured = documentWithBucket('x', { version: 1, properties: defaults })
+    const reset = documentWithBucket('x', { version: 2, properties: null })
+    assert.equal(mergeMetadata(reset, configured).buckets.get('x')?.properties, null)
+  })
+
+  it('is sealed once either side is', () => {
+    assert.equal(mergeMetadata(empty, { ...empty, sealed: true }).sealed, true)
+    assert.equal(mergeMetadata({ ...empty, sealed: true }, empty).sealed, true)
+    assert.equal(mergeMetadata(empty, empty).sealed, false)
+  })
+})
+
+describe('the digest of cluster metadata', () => {
+  it('is equal only for equal metadata', () => {
+    fc.assert(
+      fc.property(documents, documents, (a, b) => {
+        const equal = isDeepEqual(a, b)
+        assert.equal(metadataDigest(a) === metadataDigest(b), equal)
+      })
+    )
+  })
+
+  it('does not depend on the order of records', () => {
+    fc.assert(
+      fc.property(documents, (metadata) => {
+        const turned = {
+          ...metadata,
+          members: new Map([...metadata.members].reverse()),
+          buckets: BucketTable.of([...metadata.buckets].reverse())
+        }
+        assert.equal(metadataDigest(turned), metadataDigest(metadata))
+      })
+    )
+  })
+
+  it('is 32 hexadecimal digits', () => {
+    assert.match(metadataDigest(empty), /^[0-9a-f]{32}$/)
+  })
+
+  it('changes with every single field', () => {
+    const before = metadataDigest(documentWith(memberOf('a', { state: 'removed' })))
+    const changes: readonly Partial<Member>[] = [
+      { version: 2 },
+      { state: 'leaving' },
+      { http: 'other' },
+      { peer: 'other' },
+      { zone: 'other' },
+      { region: 'other' },
+      { weight: 2 }
+    ]
+    for (const change of changes) {
+      const changed = memberOf('a', { state: 'removed', ...change })
+      assert.notEqual(metadataDigest(documentWith(changed)), before, JSON.stringify(change))
+    }
+  })
+})
+
+function isDeepEqual(a: unknown, b: unknown): boolean {
+  try {
+    assert.deepEqual(a, b)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** Metadata with a member whose fields may have any type. */
+function hostileMember(fields: Record<string, unknown>): ClusterMetadata {
+  const member: Member = Object.assign(memberOf('a'), fields)
+  return { ...empty, members: new Map([[member.id, member]]) }
+}
+
+function hostileBucket(fields: Record<string, unknown>): ClusterMetadata {
+  const properties: BucketProperties = Object.assign({ ...defaults }, fields)
+  return documentWithBucket('x', { properties })
+}
+
+describe('validating cluster metadata', () => {
+  it('accepts valid metadata', () => {
+    fc.assert(fc.property(documents, (metadata) => validateMetadata(metadata)))
+  })
+
+  const cases: readonly [string, ClusterMetadata, RegExp][] = [
+    ['an empty id', documentWith(memberOf('')), /member id ""/],
+    ['an id with a slash', documentWith(memberOf('a/b')), /member id "a\/b"/],
+    ['an id that is too long', documentWith(memberOf('a'.repeat(65))), /1 to 64/],
+    ['an id that is no text', hostileMember({ id: 7 }), /member id 7/],
+    ['an unknown state', hostileMember({ state: 'dead' }), /member a: there is no state "dead"/],
+    ['a fractional version', hostileMember({ version: 1.5 }), /version, 1.5/],
+    ['a negative version', hostileMember({ version: -1 }), /version, -1/],
+    ['a version beyond exact numbers', hostileMember({ version: 2 ** 53 }), /its version/],
+    ['a weight of zero', hostileMember({ weight: 0 }), /weight, 0/],
+    ['a weight that is not a number', hostileMember({ weight: Number.NaN }), /weight, NaN/],
+    ['an enormous weight', hostileMember({ weight: 1e9 }), /weight/],
+    ['a lone surrogate', hostileMember({ zone: '\ud800' }), /its zone/],
+    ['a line break', hostileMember({ http: 'a\nb' }), /its http/],
+    ['an endless address', hostileMember({ peer: 'x'.repeat(300) }), /its peer/],
+    ['a missing region', hostileMember({ region: undefined }), /its region/],
+    [
+      'a member under the id of another',
+      { ...empty, members: new Map([['b', memberOf('a')]]) },
+      /member a is filed under another id/
+    ],
+    ['a nameless bucket', documentWithBucket('', {}), /bucket name/],
+    ['a bucket name without end', documentWithBucket('x'.repeat(20_000), {}), /bucket name/],
+    ['a bucket writer that is no id', documentWithBucket('x', { writer: '?' }), /its writer/],
+    ['a bucket version', documentWithBucket('x', { version: -1 }), /its version, -1/],
+    ['an unknown conflict mode', hostileBucket({ conflict: 'first' }), /no mode "first"/],
+    ['a time to live of zero', hostileBucket({ ttlSeconds: 0 }), /time to live, 0/],
+    ['a quorum of zero', hostileBucket({ r: 0 }), /its r, 0/],
+    ['an unknown quorum', hostileBucket({ w: 'most' }), /its w, "most"/],
+    ['a seal that is no boolean', Object.assign({ ...empty }, { sealed: 1 }), /seal/]
+  ]
+  for (const [what, metadata, message] of cases) {
+    it(`refuses ${what} and says so`, () => {
+      assert.throws(
+        () => validateMetadata(metadata),
+        (error) => error instanceof DecodeError && message.test(error.message)
+      )
+    })
+  }
+
+  it('refuses more members or buckets than the decoding limit', () => {
+    const members = membersNamed('n', metadataMembersMax + 1)
+    assert.throws(() => validateMetadata({ ...empty, members }), /16385 members, more than 16384/)
+    const buckets = bucketsNamed('b', metadataBucketsMax + 1)
+    assert.throws(() => validateMetadata({ ...empty, buckets }), /262145 buckets, more than 262144/)
+  })
+
+  it('accepts the merge of nodes that each reached the local limit', () => {
+    const all = ['a', 'b', 'c', 'd'].map((name) => ({
+      ...empty,
+      members: membersNamed(name, membersMax),
+      buckets: bucketsNamed(name, bucketRecordsMax),
+      sealed: true
+    }))
+    const { members, buckets } = all.reduce(mergeMetadata, empty)
+    assert.deepEqual([members.size, buckets.size], [4 * membersMax, 16 * bucketsMax])
+    validateMetadata({ ...empty, members, buckets, sealed: true })
+  })
+
+  it('at the decoding limit, a merge drops new records but updates existing ones', () => {
+    const known = { ...empty, buckets: bucketsNamed('a', metadataBucketsMax) }
+    const news = BucketTable.of([
+      ...bucketsNamed('b', 2),
+      ['a0', { version: 2, writer: 'a', properties: null }]
+    ])
+    const merged = mergeMetadata(known, { ...empty, buckets: news })
+    validateMetadata(merged)
+    assert.equal(merged.buckets.get('a0')?.version, 2)
+    const members = mergeMetadata(
+      { ...empty, members: membersNamed('a', metadataMembersMax) },
+      { ...empty, members: membersNamed('b', 1) }
+    )
+    validateMetadata(members)
+  })
+})

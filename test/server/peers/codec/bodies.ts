@@ -1,0 +1,339 @@
+import type { MessageInitShape } from '@bufbuild/protobuf'
+import fc from 'fast-check'
+import { type ErrorCode, errorCodes } from '../../../../core/errors.ts'
+import type { FrameSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { Frame, Request, Response } from '../../../../server/peers/codec/frames.ts'
+import { bucketTables, documents } from '../../../ring/arbitraries.ts'
+
+const bytes = fc.oneof(
+  fc.constant(new Uint8Array()),
+  fc.uint8Array({ maxLength: 40 }),
+  fc.integer({ min: 120, max: 20_000 }).map((length) => new Uint8Array(length).fill(length))
+)
+const text = fc.oneof(
+  fc.constant(''),
+  fc.string({ unit: 'binary' }),
+  fc.string({ unit: 'grapheme', minLength: 100, maxLength: 200 })
+)
+const uint64 = fc.oneof(
+  fc.constantFrom(0, 1, 127, 128, 2 ** 31, 2 ** 32, Number.MAX_SAFE_INTEGER),
+  fc.maxSafeNat()
+)
+const uint32 = fc.oneof(fc.constantFrom(0, 1, 127, 128, 2 ** 31, 2 ** 32 - 1), fc.nat())
+const bool = fc.boolean()
+
+// Deep equality compares prototypes.
+const plain = { noNullPrototype: true } as const
+const meta = fc.array(fc.tuple(text, text), { maxLength: 4 })
+const kind = <Kind extends string>(name: Kind) => fc.constant(name)
+
+const backupTimes = { latestMs: uint64, scheduledMs: uint64, hasSchedule: bool, isRunning: bool }
+const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
+
+/** The bodies of reads and writes. */
+export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
+  fc.record(
+    { kind: kind('read'), bucket: bytes, key: bytes, objectHash: bytes, fallback: bool },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('readReply'),
+      same: bool,
+      object: bytes,
+      useBulk: bool,
+      damaged: bool,
+      watermark: bytes
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('replicate'),
+      bucket: bytes,
+      key: bytes,
+      object: bytes,
+      synced: bool,
+      sender: text
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('relay'),
+      bucket: bytes,
+      key: bytes,
+      object: bytes,
+      synced: bool,
+      receivers: fc.array(fc.record({ node: text, hintFor: text }, plain), { maxLength: 4 }),
+      timeoutMs: uint32,
+      awaited: bool,
+      lingerMs: uint32
+    },
+    plain
+  ),
+  fc.record({ kind: kind('relayed'), stored: uint32 }, plain),
+  fc.record(
+    { kind: kind('storeHint'), bucket: bytes, key: bytes, object: bytes, target: text },
+    plain
+  ),
+  fc.record({ kind: kind('acknowledged'), quarantined: bytes }, plain),
+  fc.record(
+    {
+      kind: kind('coordinate'),
+      bucket: bytes,
+      key: bytes,
+      tombstone: bool,
+      value: bytes,
+      contentType: text,
+      meta,
+      ttlMs: uint64,
+      context: bytes,
+      contextTimeMs: uint64,
+      coversAllHeld: bool,
+      writeQuorum: text,
+      timeoutMs: uint32,
+      returnObject: bool,
+      strict: bool,
+      asFallback: bool,
+      localRegion: text,
+      notAfterMs: uint64,
+      headsOnly: bool,
+      expiresAtMs: uint64,
+      siblings: fc.array(
+        fc.record({ value: bytes, contentType: text, meta, expiresAtMs: uint64 }, plain),
+        { maxLength: 2 }
+      )
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('coordinated'),
+      context: bytes,
+      contextTimeMs: uint64,
+      contentHash: bytes,
+      answered: uint32,
+      asked: uint32,
+      object: bytes,
+      hinted: uint32,
+      headsOnly: bool,
+      expiresAtMs: uint64
+    },
+    plain
+  ),
+  fc.record({ kind: kind('failure'), code: failureCodes, message: text, details: text }, plain)
+)
+
+const heartbeat = {
+  metadataDigest: text,
+  bucketsDigest: bytes,
+  acceptsWrites: bool,
+  behind: bool,
+  hints: fc.array(fc.record({ target: text, count: uint32, places: bytes }, plain), {
+    maxLength: 5
+  }),
+  stopping: bool,
+  fullDisk: fc.option(
+    fc.record({ freeBytes: uint64, minFreeBytes: uint64, acceptsDeletes: bool }, plain)
+  )
+}
+
+const tokenName = fc.stringMatching(/^[a-z]{1,8}$/)
+const timeMs = fc.nat({ max: 2 ** 31 })
+export const tokenRecords = fc.record(
+  {
+    id: fc.stringMatching(/^[0-9a-f]{16}$/),
+    name: tokenName,
+    role: fc.constantFrom('read', 'write', 'admin'),
+    buckets: fc.array(fc.string({ minLength: 1 }), { minLength: 1, maxLength: 3 }),
+    hash: fc.uint8Array({ minLength: 32, maxLength: 32 }),
+    createdBy: tokenName,
+    createdAtMs: timeMs,
+    expiresAtMs: timeMs,
+    revokedAtMs: fc.oneof(fc.constant(0), timeMs)
+  },
+  plain
+)
+const tokens = fc.array(tokenRecords, { maxLength: 3 })
+
+/** The other bodies. */
+export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
+  fc.record({ kind: kind('ping'), ...heartbeat, alert: bool }, plain),
+  fc.record(
+    {
+      kind: kind('pong'),
+      ...heartbeat,
+      tokensDigest: bytes,
+      clockMs: fc.double({ min: 0, max: 1e15 })
+    },
+    plain
+  ),
+  fc.record({ kind: kind('inspect'), bucket: bytes, key: bytes }, plain),
+  fc.record({ kind: kind('inspected'), state: text, object: bytes }, plain),
+  fc.record(
+    {
+      kind: kind('listKeys'),
+      bucket: bytes,
+      prefix: bytes,
+      partition: uint32,
+      from: bytes,
+      limit: uint32,
+      nowMs: fc.double({ min: 0, max: 1e15 }),
+      hintsFor: text
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('keysListed'),
+      keys: fc.array(fc.record({ key: bytes, objectHash: bytes, live: bool, row: bytes }, plain), {
+        maxLength: 5
+      }),
+      next: bytes
+    },
+    plain
+  ),
+  fc.record({ kind: kind('gossip'), metadata: fc.option(documents), knownDigest: text }, plain),
+  fc.record(
+    { kind: kind('gossiped'), metadata: fc.option(documents), bucketsDigest: bytes },
+    plain
+  ),
+  fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
+  fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
+  fc.record(
+    {
+      kind: kind('report'),
+      live: bytes,
+      settledName: bytes,
+      settled: bytes,
+      watermarks: bytes,
+      wanted: bytes,
+      about: bytes,
+      archives: fc.array(bytes, { maxLength: 2 }),
+      wantedArchives: bytes
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('reported'),
+      live: bytes,
+      settledName: bytes,
+      settled: bytes,
+      watermarks: bytes,
+      content: bytes,
+      hinted: bytes,
+      archives: fc.array(bytes, { maxLength: 2 }),
+      wantedArchives: bytes
+    },
+    plain
+  ),
+  fc.record({ kind: kind('exchangeTokens'), tokens, digest: bytes, after: text }, plain),
+  fc.record({ kind: kind('tokensExchanged'), tokens, next: text }, plain),
+  fc.record({ kind: kind('survey') }, plain),
+  fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
+  fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
+  fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
+  fc.record({ kind: kind('leavesSummed'), sums: bytes }, plain),
+  fc.record({ kind: kind('readLeaves'), partition: uint32, leaves: fc.array(uint32) }, plain),
+  fc.record(
+    {
+      kind: kind('leavesRead'),
+      frame: bytes,
+      sums: bytes,
+      damaged: fc.array(uint32)
+    },
+    plain
+  ),
+  fc.record({ kind: kind('listHints'), partition: uint32, target: text, from: bytes }, plain),
+  fc.record(
+    { kind: kind('hintsListed'), keys: fc.array(bytes, { maxLength: 4 }), next: bytes },
+    plain
+  ),
+  fc.record({ kind: kind('tellBackupTimes'), ...backupTimes }, plain),
+  fc.record({ kind: kind('backupTimes'), ...backupTimes }, plain),
+  fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
+  fc.record({ kind: kind('fetchBuckets'), groupDigests: bytes, from: uint32 }, plain),
+  fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain),
+  fc.record(
+    {
+      kind: kind('surveyed'),
+      release: text,
+      state: text,
+      uptimeSeconds: uint32,
+      epoch: text,
+      up: fc.array(text, { maxLength: 5 }),
+      down: fc.array(text, { maxLength: 5 }),
+      hints: uint32,
+      quarantined: uint32,
+      repairPauseReason: text
+    },
+    plain
+  )
+)
+
+export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>
+  fc.record({ id: uint64, epoch: text, body: bodies }, plain)
+
+/** Converts a frame of `hotBodies` to the input of the generated code. */
+export function toGenerated({ id, epoch, body }: Frame): MessageInitShape<typeof FrameSchema> {
+  return { id: BigInt(id), epoch, body: bodyToGenerated(body) }
+}
+
+function bodyToGenerated(
+  body: Request | Response
+): NonNullable<MessageInitShape<typeof FrameSchema>['body']> {
+  switch (body.kind) {
+    case 'read':
+      return { case: 'read', value: body }
+    case 'readReply':
+      return { case: 'readReply', value: body }
+    case 'replicate':
+      return { case: 'replicate', value: body }
+    case 'relay':
+      return { case: 'relay', value: { ...body, receivers: [...body.receivers] } }
+    case 'relayed':
+      return { case: 'relayed', value: body }
+    case 'storeHint':
+      return { case: 'storeHint', value: body }
+    case 'acknowledged':
+      return { case: 'acknowledged', value: body }
+    case 'coordinate': {
+      const contentOf = (content: Pick<typeof body, 'meta' | 'expiresAtMs'>) => ({
+        meta: content.meta.map(([name, value]) => ({ name, value })),
+        expiresAtMs: BigInt(content.expiresAtMs)
+      })
+      const siblings = body.siblings.map((sibling) => ({ ...sibling, ...contentOf(sibling) }))
+      const times = {
+        ttlMs: BigInt(body.ttlMs),
+        contextTimeMs: BigInt(body.contextTimeMs),
+        notAfterMs: BigInt(body.notAfterMs)
+      }
+      return { case: 'coordinate', value: { ...body, ...times, ...contentOf(body), siblings } }
+    }
+    case 'coordinated':
+      return {
+        case: 'coordinated',
+        value: {
+          ...body,
+          contextTimeMs: BigInt(body.contextTimeMs),
+          expiresAtMs: BigInt(body.expiresAtMs)
+        }
+      }
+    case 'failure':
+      return { case: 'failure', value: body }
+    default:
+      throw new Error(`${body.kind} is no body of the hot path`)
+  }
+}
+
+/** Normalizes a value for comparison: bytes become hex, and the library's `$` fields are dropped. */
+export function comparable(value: unknown): unknown {
+  if (value instanceof Uint8Array) return `bytes ${Buffer.from(value).toString('hex')}`
+  if (Array.isArray(value)) return value.map(comparable)
+  if (value instanceof Map) return new Map([...value].map(([key, item]) => [key, comparable(item)]))
+  if (typeof value !== 'object' || value === null) return value
+  const entries = Object.entries(value).filter(([name]) => !name.startsWith('$'))
+  return Object.fromEntries(entries.map(([name, item]) => [name, comparable(item)]))
+}

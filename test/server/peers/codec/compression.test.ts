@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { test } from 'node:test'
+import { zstdCompressSync } from 'node:zlib'
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
+import { DecodeError } from '../../../../core/errors.ts'
+import { LinkMessageSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { compressMessage, inflatedBytesMax } from '../../../../server/peers/codec/compression.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../../../server/peers/codec/frame-codec.ts'
+
+function messageWith(object: Buffer): Buffer {
+  const body = { kind: 'inspected', state: '', object } as const
+  return encodeLinkMessage([encodeFrame({ id: 1, epoch: 'e', body })])
+}
+
+function wrap(compressed: Uint8Array): Uint8Array {
+  return toBinary(LinkMessageSchema, create(LinkMessageSchema, { compressed }))
+}
+
+test('a compressed message follows the schema and has the same frames', () => {
+  for (const size of [200, inflatedBytesMax - 100]) {
+    const plain = messageWith(Buffer.alloc(size, 'anneal'))
+    const compressed = compressMessage(plain)
+    assert.ok(compressed.length < plain.length / 2)
+    assert.ok(fromBinary(LinkMessageSchema, compressed).compressed.length > 0)
+    assert.deepEqual(decodeLinkMessage(compressed), decodeLinkMessage(plain))
+  }
+})
+
+test('a message stays as it is if it is random, or too large for the receiver to inflate', () => {
+  for (const object of [randomBytes(4096), Buffer.alloc(inflatedBytesMax)]) {
+    const plain = messageWith(object)
+    assert.equal(compressMessage(plain), plain)
+  }
+})
+
+test('a hostile message is refused', () => {
+  const valid = zstdCompressSync(messageWith(Buffer.alloc(1000)))
+  const hostile = {
+    bomb: wrap(zstdCompressSync(messageWith(Buffer.alloc(inflatedBytesMax)))),
+    repeated: Buffer.concat([wrap(valid), wrap(valid)]),
+    garbage: wrap(Buffer.from('not zstd at all'))
+  }
+  for (const [name, message] of Object.entries(hostile)) {
+    assert.throws(() => decodeLinkMessage(message), DecodeError, name)
+  }
+  assert.deepEqual(decodeLinkMessage(wrap(zstdCompressSync(wrap(valid)))), [], 'inflated twice')
+})

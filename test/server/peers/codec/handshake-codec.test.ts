@@ -1,0 +1,119 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import fc from 'fast-check'
+import { toHex } from '../../../../core/bytes.ts'
+import { DecodeError } from '../../../../core/errors.ts'
+import { encodeFrame, encodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
+import {
+  createGreeting,
+  decodeHandshake,
+  encodeGreeting,
+  encodeHandshake,
+  type Greeting,
+  type HandshakeStep
+} from '../../../../server/peers/codec/handshake-codec.ts'
+import { lawRuns } from '../../../core/law-runs.ts'
+import { mutate, mutations } from '../../../storage/mutated-bytes.ts'
+import { comparable } from './bodies.ts'
+
+const plain = { noNullPrototype: true } as const
+const text = fc.string({ unit: 'binary' })
+const bytes = fc.uint8Array({ maxLength: 40 })
+
+const greetings: fc.Arbitrary<Greeting> = fc
+  .record({
+    protocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
+    latestProtocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
+    clusterName: text,
+    partitions: fc.nat({ max: 65536 }),
+    replicas: text,
+    nodeId: text,
+    release: text,
+    nonce: bytes,
+    process: bytes
+  })
+  .map(createGreeting)
+
+const clocks = fc.double({ min: 0, max: 1e15 })
+
+const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
+  fc.record({ step: fc.constant('hello' as const), greeting: greetings }, plain),
+  fc.record({ step: fc.constant('welcome' as const), greeting: greetings, proof: bytes }, plain),
+  fc.record({ step: fc.constant('proof' as const), proof: bytes }, plain),
+  fc.record({ step: fc.constant('accepted' as const), clockMs: clocks }, plain),
+  fc.record({ step: fc.constant('refused' as const), code: text, detail: text }, plain)
+)
+
+describe('a handshake', () => {
+  test('step survives a round trip', () => {
+    fc.assert(
+      fc.property(steps, (step) => {
+        const decoded = decodeHandshake(encodeHandshake(step))
+        assert.deepEqual(comparable(decoded), comparable(step))
+      }),
+      lawRuns(500)
+    )
+  })
+
+  test('with a clock out of range is refused', () => {
+    for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
+      const accepted = encodeHandshake({ step: 'accepted', clockMs })
+      assert.throws(() => decodeHandshake(accepted), DecodeError, String(clockMs))
+    }
+  })
+
+  test('does not retain the input buffer', () => {
+    const ids = { nonce: Buffer.alloc(16, 1), process: Buffer.alloc(16, 2) }
+    const greeting = createGreeting({ clusterName: 'c', nodeId: 'n1', release: '1', ...ids })
+    const message = encodeHandshake({ step: 'hello', greeting })
+    const chunk = Buffer.concat([message, Buffer.alloc(65_536)])
+    const decoded = decodeHandshake(chunk.subarray(0, message.length))
+    assert.ok(decoded.step === 'hello')
+    assert.equal(decoded.greeting.nonce.buffer.byteLength, message.length)
+  })
+
+  test('has a size limit', () => {
+    const frames = Buffer.alloc(4 * 1024 * 1024, Buffer.of(0x0a, 0))
+    assert.throws(() => decodeHandshake(frames), /is too large/)
+  })
+
+  test('encodes different greetings differently, as the proofs require', () => {
+    fc.assert(
+      fc.property(greetings, greetings, (a, b) => {
+        const same = JSON.stringify(comparable(a)) === JSON.stringify(comparable(b))
+        assert.equal(toHex(encodeGreeting(a)) === toHex(encodeGreeting(b)), same)
+        const [again] = [decodeHandshake(encodeHandshake({ step: 'hello', greeting: a }))]
+        assert.ok(again.step === 'hello')
+        assert.equal(toHex(encodeGreeting(again.greeting)), toHex(encodeGreeting(a)))
+      }),
+      lawRuns(300)
+    )
+  })
+
+  test('of mutated or random bytes throws only DecodeError', () => {
+    const refuses = (message: Uint8Array): void => {
+      try {
+        decodeHandshake(message)
+      } catch (thrown) {
+        assert.ok(thrown instanceof DecodeError, `${toHex(message)}: ${thrown}`)
+      }
+    }
+    fc.assert(
+      fc.property(steps, mutations, fc.uint8Array({ maxLength: 60 }), (step, spoil, random) => {
+        refuses(mutate(encodeHandshake(step), spoil))
+        refuses(random)
+      }),
+      lawRuns(3000)
+    )
+  })
+
+  test('is not confused with a batch of frames', () => {
+    const frame = encodeFrame({
+      id: 1,
+      epoch: 'e',
+      body: { kind: 'acknowledged', quarantined: new Uint8Array() }
+    })
+    assert.throws(() => decodeHandshake(encodeLinkMessage([frame])), DecodeError)
+    assert.throws(() => decodeHandshake(Buffer.alloc(0)), DecodeError)
+  })
+})

@@ -1,0 +1,57 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { describeCluster } from '../../../server/status/describe-cluster.ts'
+import { type FakeNode, fakeView } from './fake-view.ts'
+
+const overviewOf = (...nodes: FakeNode[]) => describeCluster(fakeView(nodes)).overview
+const behind = (backlog: number, divergingPerSecond: number, convergingPerSecond: number) => ({
+  entropy: [{ region: '', backlog, divergingPerSecond, convergingPerSecond }]
+})
+const halfDone = {
+  keys: { counts: [5, 5, 5, 0] },
+  repairs: [
+    {
+      ...{ id: 'r1', kind: 'incremental', peers: ['n1'], startedMs: 1, progress: 0.7, reason: '' },
+      ...{
+        partitionsDone: 3,
+        partitionsTotal: 4,
+        etaSeconds: 1,
+        differences: 9,
+        rows: 9,
+        bytes: 1
+      },
+      sessions: [{ peer: 'n1', differing: [3], copied: [1, 2], receiver: 'n3' }]
+    }
+  ]
+}
+
+test('the sentence about the differences advances with the map', () => {
+  const { replicas } = overviewOf({}, {}, { answer: halfDone })
+  assert.match(replicas.summary, /in 3 of 4 partitions \(2 are copied and being confirmed\)$/)
+})
+
+test('the rows that a repair finds are not shown as new divergence', () => {
+  const { entropy } = overviewOf({}, {}, { answer: halfDone, figures: behind(937, 29.7, 1.4) })
+  assert.equal(entropy[0]?.summary, '937 rows behind; a repair is running')
+  const summaryOf = (figures: ReturnType<typeof behind>) =>
+    overviewOf({ figures }, {}).entropy[0]?.summary
+  assert.equal(summaryOf(behind(1, 32.1, 32)), '1 row behind; not shrinking')
+  assert.equal(summaryOf(behind(800, 52, 32)), '800 rows behind; growing by 20 a second')
+  assert.equal(summaryOf(behind(800, 0, 40)), '800 rows behind; equal in 20 s')
+})
+
+test('a dry run is no reason why a difference stays', () => {
+  const found = (reason: string) => {
+    const peer = { peer: 'n1', partitions: [0], equalMs: [0], differsMs: [Date.now()], reason }
+    return overviewOf({}, { answer: { ledger: { peers: [peer] } } }).findings[0]?.text ?? ''
+  }
+  assert.match(found('a dry run ships nothing'), /no repair is working on$/)
+  assert.match(found('a row was refused'), /no repair is working on \(a row was refused\)$/)
+})
+
+test('the sender of a repair is not blamed for a partition whose receipt is not counted yet', () => {
+  const sessions = [{ peer: 'n3', differing: [0, 3], copied: [], receiver: '' }]
+  const repairs = halfDone.repairs.map((repair) => ({ ...repair, sessions }))
+  const { health } = overviewOf({}, { answer: { repairs } }, { answer: { keys: halfDone.keys } })
+  assert.match(health.summary, /, and n3 is catching up$/)
+})

@@ -1,0 +1,88 @@
+import type { Member } from '../../../ring/member.ts'
+import { buildRing } from '../../../ring/ring.ts'
+import type {
+  Answer,
+  ClusterView,
+  MemberView,
+  NodeFacts,
+  NodeFigures
+} from '../../../server/status/cluster-view.ts'
+
+const gibi = 1024 ** 3
+
+/** How a member differs from a sound one. */
+export interface FakeNode {
+  readonly isDown?: boolean
+  readonly member?: Partial<MemberView>
+  readonly facts?: Partial<NodeFacts>
+  readonly figures?: Partial<NodeFigures>
+  readonly answer?: Partial<Answer>
+  /** The age of all its verifications; null: never. */
+  readonly verifiedSeconds?: number | null
+}
+
+/** The view of n1 on the members n1, n2, …, each of which replicates all four partitions. */
+export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> = {}): ClusterView {
+  const nowMs = Date.now()
+  const records = nodes.map(({ member }, i): Member & Partial<MemberView> => {
+    const place = {
+      http: `127.0.0.1:880${i + 1}`,
+      peer: `p${i}:1`,
+      zone: '',
+      region: '',
+      weight: 1
+    }
+    return { id: `n${i + 1}`, version: 1, state: 'normal', ...place, ...member }
+  })
+  const n = records.filter(({ state }) => state === 'normal').length
+  const ring = buildRing(records, { partitions: 4, replication: { n: Math.max(1, n) } })
+  const down = records.filter((_, i) => nodes[i]?.isDown).map(({ id }) => id)
+  const answerOf = (
+    id: string,
+    { facts, figures, answer, verifiedSeconds = 42 }: FakeNode
+  ): Answer => ({
+    facts: {
+      ...{ release: '1.0.0', state: 'ready', unreadiness: '', startedMs: nowMs - 61_000, down },
+      ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false },
+      ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
+      ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
+      ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false, needsTokens: false },
+      ...facts
+    },
+    ledger: {
+      peers: ring.memberIds
+        .filter((peer) => peer !== id && ring.memberIds.includes(id))
+        .map((peer) => ({
+          ...{ peer, partitions: [0, 1, 2, 3], differsMs: [0, 0, 0, 0], reason: '' },
+          equalMs: Array(4).fill(verifiedSeconds === null ? 0 : nowMs - verifiedSeconds * 1000)
+        }))
+    },
+    keys: { counts: [5, 5, 5, 5] },
+    figures: {
+      ...{ nowMs, dataBytes: 2048, diskFreeBytes: 50 * gibi, diskBytes: 100 * gibi, hints: [] },
+      entropy: [],
+      ...{ memoryBytes: gibi, openFiles: 90, openFilesMax: 65_536, cpu: 0, requestsPerSecond: 0 },
+      ...figures
+    },
+    repairs: [],
+    clock: { offsetMs: 0, errorMs: 1 },
+    ...answer
+  })
+  const members = records.map((record, i) => {
+    const node = nodes[i] ?? {}
+    const answer = node.isDown ? null : answerOf(record.id, node)
+    return {
+      waiting: false,
+      isReachable: !node.isDown,
+      acceptsWrites: !node.isDown,
+      answer,
+      ...record
+    }
+  })
+  return {
+    ...{ selfId: 'n1', nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
+    ...{ shortage: null, change: null, pastChanges: [], history: [] },
+    quorumOf: (_, partition) => [{ replicas: ring.replicas(partition), needed: (n >> 1) + 1 }],
+    ...more
+  }
+}

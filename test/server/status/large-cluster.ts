@@ -1,0 +1,92 @@
+import { buildRing } from '../../../ring/ring.ts'
+import {
+  decodeLinkMessage,
+  encodeFrame,
+  encodeLinkMessage
+} from '../../../server/peers/codec/frame-codec.ts'
+import type { OverviewRequest, Request, Response } from '../../../server/peers/codec/frames.ts'
+import {
+  systemClock as clock,
+  systemRandom,
+  systemTimers
+} from '../../../server/process/system-ports.ts'
+import type { ClusterView, NodeStatus } from '../../../server/status/cluster-view.ts'
+import { History } from '../../../server/status/history/history.ts'
+import { OverviewService } from '../../../server/status/overview-service.ts'
+import { fakeView } from './fake-view.ts'
+
+const partitions = 256
+const log = { debug() {}, info() {}, warn() {}, error() {} }
+
+/** The overview services of many nodes, which exchange real frames. The rest of each node is made up. */
+export function largeCluster(size: number, down: readonly string[] = []) {
+  const small = fakeView(Array.from({ length: size }, () => ({})))
+  const ring = buildRing(small.members, { partitions, replication: { n: 3 } })
+  const running = ring.memberIds.filter((id) => !down.includes(id))
+  const traffic = { requests: 0, bytes: 0 }
+  const overWire = <Body extends Request | Response>(body: Body) => {
+    const message = encodeLinkMessage([encodeFrame({ id: 1, epoch: ring.epoch, body })])
+    traffic.bytes += message.length
+    return decodeLinkMessage(message)[0]?.body as Body
+  }
+  const ask = async (peer: string, request: Request) => {
+    if (down.includes(peer)) return null
+    traffic.requests++
+    const response = await services.get(peer)?.answer(overWire(request as OverviewRequest))
+    return response === undefined ? null : overWire(response)
+  }
+  const view =
+    (selfId: string): OverviewServiceView =>
+    (answers) => ({
+      ...{ ...small, selfId, ring, nowMs: clock.now() },
+      members: small.members.map((member) => ({
+        ...member,
+        isReachable: !down.includes(member.id),
+        answer: answers.get(member.id) ?? null
+      })),
+      quorumOf: (_, partition) => [{ replicas: ring.replicas(partition), needed: 2 }]
+    })
+  const services: Map<string, OverviewService> = new Map(
+    small.members.map(({ id: selfId, answer }) => {
+      const status = statusOf(selfId, { ...small, ring }, answer as NodeStatus, down)
+      const peers = () => running.filter((id) => id !== selfId)
+      const ports = { selfId, clock, ask, peers, log, random: systemRandom, timers: systemTimers }
+      const service = new OverviewService({
+        ...ports,
+        history: new History({ ...ports, storage: { read: () => null, write: async () => {} } }),
+        others: () => ring.memberIds.filter((id) => id !== selfId),
+        isOlder: () => false,
+        measure: async () => {},
+        status: () => ({
+          ...status,
+          figures: status.figures && { ...status.figures, nowMs: clock.now() }
+        }),
+        meters: () => ({ nowMs: clock.now(), cpuMs: 0, rowsRepaired: 0, hints: 0 }),
+        vitals: () => null,
+        change: async () => null,
+        view: view(selfId)
+      })
+      return [selfId, service]
+    })
+  )
+  return { services, traffic }
+}
+
+type OverviewServiceView = ConstructorParameters<typeof OverviewService>[0]['view']
+
+function statusOf(
+  id: string,
+  { ring, nowMs }: ClusterView,
+  model: NodeStatus,
+  down: readonly string[]
+) {
+  const all = [...Array(partitions).keys()]
+  const peers = ring.memberIds.flatMap((peer) => {
+    const shared = all.filter((p) => peer !== id && ring.holds(p, id) && ring.holds(p, peer))
+    const times = { equalMs: shared.map((p) => nowMs - p * 1000), differsMs: shared.map(() => 0) }
+    return shared.length === 0 ? [] : { peer, partitions: shared, ...times, reason: '' }
+  })
+  const counts = all.map((partition) => (ring.holds(partition, id) ? 40_000 : 0))
+  const facts = { ...model.facts, epoch: ring.epoch, down }
+  return { ...model, facts, ledger: { peers }, keys: { counts } }
+}

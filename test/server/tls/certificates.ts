@@ -1,0 +1,85 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import {
+  createAuthority,
+  issue,
+  type KeyPair,
+  type Subject
+} from '../../../server/tls/authority/authority.ts'
+import { CredentialFiles } from '../../../server/tls/credential-files.ts'
+import type { PemTexts } from '../../../server/tls/credentials.ts'
+import { TlsEndpoint } from '../../../server/tls/endpoint.ts'
+
+export const dayMs = 86_400_000
+
+export function days(from: number, until: number) {
+  return { fromMs: Date.now() + from * dayMs, untilMs: Date.now() + until * dayMs }
+}
+
+export function newAuthority(): KeyPair {
+  return createAuthority(days(-10, 1000))
+}
+
+/** The files of a node on loopback. */
+export function nodeTexts(authority: KeyPair, subject: Partial<Subject> = {}) {
+  const pair = issue(authority, {
+    name: 'node',
+    hosts: ['127.0.0.1'],
+    ...days(-1, 100),
+    ...subject
+  })
+  return { ...pair, ca: authority.cert }
+}
+
+export function pathsIn(directory: string, name: string) {
+  const path = (ending: string) => join(directory, `${name}.${ending}`)
+  return { cert: path('crt'), key: path('key'), ca: path('ca') }
+}
+
+/** Overwrites the files in place and one after the other, as a careless script would. */
+export async function writeTexts(paths: ReturnType<typeof pathsIn>, texts: Partial<PemTexts>) {
+  for (const name of ['cert', 'key', 'ca'] as const) {
+    const text = texts[name]
+    if (typeof text === 'string') await writeFile(paths[name], text)
+  }
+}
+
+/** An endpoint that can dial itself. */
+export async function peerEndpoint(authority = newAuthority()): Promise<TlsEndpoint> {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
+  const paths = pathsIn(directory, 'peer')
+  await writeTexts(paths, nodeTexts(authority, { hosts: ['127.0.0.1', '::1', 'localhost'] }))
+  const shared = {
+    listener: 'peer',
+    log: { debug() {}, info() {}, warn() {}, error() {} }
+  } as const
+  const options = { ...shared, files: paths, isMutual: true, host: 'localhost' }
+  const files = await CredentialFiles.open(options)
+  await rm(directory, { recursive: true })
+  return new TlsEndpoint({ ...shared, files, allowPlain: false, clientCertificate: 'required' })
+}
+
+/** Files that must not replace `good`, each with the reason that the operator is given. */
+export function brokenTexts(authority: KeyPair, good: PemTexts) {
+  const next = nodeTexts(authority)
+  const other = newAuthority()
+  const half = (text: string) => text.slice(0, text.length / 2)
+  const cases: (readonly [Partial<PemTexts>, RegExp])[] = [
+    [nodeTexts(authority, days(-2, -1)), /\.crt expired at /],
+    [{ cert: half(next.cert) }, /\.crt has an incomplete PEM block/],
+    [{ cert: next.cert }, /\.key is not the key of the certificate/],
+    [{ ...nodeTexts(other), ca: good.ca }, /\.ca does not vouch for the certificate/],
+    [{ ca: good.ca + half(other.cert) }, /\.ca has an incomplete PEM block/],
+    [{ ca: other.cert }, /\.ca does not vouch for the certificate/],
+    [nodeTexts(authority, days(1, 2)), /is not valid before /],
+    [nodeTexts(authority, { hosts: ['elsewhere'] }), /does not name 127\.0\.0\.1/],
+    [nodeTexts(authority, { hosts: [] }), /as a server \(INVALID_PURPOSE\)/],
+    [nodeTexts(createAuthority(days(-2, -1))), /CERT_HAS_EXPIRED/],
+    [{ key: half(good.key) }, /\.key has no complete, unencrypted private key/],
+    [{ cert: good.cert.replace(/\nMII./, '\nAAAA') }, /\.crt has a damaged certificate/],
+    [{ cert: good.key }, /\.crt has no certificate/],
+    [{ ca: '' }, /\.ca has no certificate/]
+  ]
+  return cases.map(([texts, reason]) => ({ texts: { ...good, ...texts }, reason }))
+}

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, test } from 'node:test'
+import { CredentialFiles } from '../../../server/tls/credential-files.ts'
+import { HandshakePacer } from '../../../server/tls/handshake-pacer.ts'
+import { brokenTexts, newAuthority, nodeTexts, pathsIn, writeTexts } from './certificates.ts'
+
+const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
+after(() => rm(directory, { recursive: true, force: true }))
+const authority = newAuthority()
+const good = nodeTexts(authority)
+
+async function open(name: string, isMutual: boolean) {
+  const paths = pathsIn(directory, name)
+  await writeTexts(paths, good)
+  const errors: object[] = []
+  const log = { debug() {}, info() {}, warn() {}, error: (fields: object) => errors.push(fields) }
+  const options = { listener: name, files: paths, isMutual, host: '127.0.0.1', log }
+  return { paths, errors, files: await CredentialFiles.open(options) }
+}
+
+test('broken files leave the earlier ones in force, and are reported once', async () => {
+  const { paths, errors, files } = await open('peer', true)
+  for (const { texts, reason } of brokenTexts(authority, good)) {
+    await writeTexts(paths, texts)
+    await files.reload(false)
+    await files.reload(false)
+    assert.match(files.failure ?? '', reason)
+    assert.deepEqual(files.current.texts, good)
+    assert.equal(errors.splice(0).length, 1)
+    await writeTexts(paths, good)
+    await files.reload(false)
+    assert.equal(files.failure, null)
+  }
+  await rm(paths.key)
+  await files.reload(false)
+  assert.match(files.failure ?? '', /peer\.key cannot be read: there is no such file/)
+})
+
+test('files for clients alone may trust another CA than their own, but not lose it unnoticed', async () => {
+  const { paths, files } = await open('http', false)
+  const other = newAuthority()
+  await writeTexts(paths, { ...nodeTexts(other), ca: good.ca })
+  await files.reload(false)
+  assert.match(files.failure ?? '', /does not vouch .* restart the node/)
+  await writeTexts(paths, { ...good, ca: other.cert })
+  await files.reload(false)
+  assert.equal(files.current.texts.ca, other.cert)
+})
+
+test('a flood of handshakes from one address does not delay another', () => {
+  const pacer = new HandshakePacer()
+  const waits = Array.from({ length: 1000 }, () => pacer.reserve('flood', 0, 3000))
+  assert.equal(waits.filter((waitMs) => waitMs === 0).length, 50)
+  assert.equal(waits.filter((waitMs) => waitMs !== null).length, 110)
+  assert.equal(pacer.reserve('peer', 0, 3000), 0)
+  assert.equal(pacer.reserve('flood', 4000, 3000), 0)
+})
