@@ -1,0 +1,96 @@
+import assert from 'node:assert/strict'
+import { readdirSync, readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { test } from 'node:test'
+
+const root = join(import.meta.dirname, '../..')
+
+/** The folders from the top down. A file imports only from its own folder and from those below it. */
+const order = [
+  'bin',
+  'cli',
+  'dashboard',
+  'server',
+  'server/http',
+  'server/node',
+  'server/status',
+  'server/membership',
+  'server/requests',
+  'server/replica',
+  'server/peers',
+  'server/cluster',
+  'server/process',
+  'server/tls',
+  'server/config',
+  'backup',
+  'repair',
+  'storage',
+  'ring',
+  'proto',
+  'core'
+]
+
+/** The upward imports that remain, as "importing file -> imported file". This list may only shrink. */
+const exceptions = new Set<string>([
+  'backup/create/clean-up.ts -> server/cluster/cluster-identity.ts',
+  'backup/create/cluster-source.ts -> server/peers/codec/frames.ts',
+  'backup/format/manifest.ts -> server/cluster/buckets/bucket-record.ts',
+  'backup/leaf-source.ts -> server/peers/codec/frames.ts',
+  'backup/read/restore-backup.ts -> server/cluster/buckets/bucket-record.ts',
+  'backup/schedule.ts -> server/peers/codec/frames.ts',
+  'ring/membership/transitions.ts -> server/cluster/cluster-metadata.ts',
+  'ring/topology.ts -> server/cluster/buckets/bucket-record.ts',
+  'ring/topology.ts -> server/cluster/cluster-metadata.ts',
+  'server/config/setting-kinds.ts -> server/cluster/buckets/bucket-record.ts',
+  'server/membership/change-driver.ts -> server/status/wording.ts',
+  'server/process/full-disk.ts -> server/peers/codec/frames.ts'
+])
+
+/** These folders get time, randomness and I/O through `core/ports.ts`, so that the simulator can run them. */
+const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
+const purePackages = /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|typebox|node:zlib)(\/|$)/
+
+const folderOf = (path: string) => order.findLast((folder) => path.startsWith(`${folder}/`))
+
+function importsIn(folders: readonly string[]): { file: string; specifier: string }[] {
+  return folders
+    .flatMap((folder) =>
+      readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((file) =>
+        join(folder, file)
+      )
+    )
+    .filter((file) => /\.[jt]s$/.test(file) && !/\/(dist|node_modules)\//.test(file))
+    .flatMap((file) =>
+      [...readFileSync(join(root, file), 'utf8').matchAll(importPattern)].map(
+        ([, specifier = '']) => ({ file, specifier })
+      )
+    )
+}
+
+const importPattern = /(?:^(?:import|export|}) [^'\n]*\bfrom |^import |\bimport\()'([^'\n]+)'/gm
+const imports = importsIn(order.filter((folder) => !folder.includes('/')))
+
+test('imports run downwards', () => {
+  const upwards = imports
+    .filter(({ specifier }) => specifier.startsWith('.'))
+    .map(({ file, specifier }) => ({ file, target: join(dirname(file), specifier) }))
+    .filter(({ file, target }) => {
+      if (target.startsWith('client/')) return !/^(cli|dashboard)\//.test(file)
+      return order.indexOf(folderOf(target) ?? '') < order.indexOf(folderOf(file) ?? '')
+    })
+    .map(({ file, target }) => `${file} -> ${target}`)
+  assert.deepEqual(new Set(upwards), exceptions)
+})
+
+test('the protocol code imports no package that performs I/O', () => {
+  const impure = imports.filter(
+    ({ file, specifier }) =>
+      pureFolders.test(file) && !specifier.startsWith('.') && !purePackages.test(specifier)
+  )
+  assert.deepEqual(impure, [{ file: 'core/latency-histogram.ts', specifier: 'node:perf_hooks' }])
+})
+
+test('the client imports only its own files', () => {
+  const foreign = importsIn(['client']).filter(({ specifier }) => !specifier.startsWith('./'))
+  assert.deepEqual(foreign, [])
+})
