@@ -112,7 +112,7 @@ export class AnnealClient extends DataClient {
     return this.caller.json(call('GET', '/admin/topology'), 'layout', 'members', 'change')
   }
 
-  /** Stages steps of a change of the members, and returns all staged steps. Nothing moves before the commit. */
+  /** Stages steps of a membership change, and returns all staged steps. Nothing moves before the commit. */
   async stageChange(request: ChangeRequest): Promise<readonly ChangeStep[]> {
     const path = '/admin/topology/stage'
     return this.caller.field(call('POST', path, request), 'staged')

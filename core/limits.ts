@@ -54,7 +54,7 @@ export const membersMax = 1024
 /** Replicas of a key, in total or in one region. */
 export const replicasMax = 16
 
-/** Changes of the members that have not ended. */
+/** Membership changes that have not ended. */
 export const layoutsMax = 128
 
 /** Buckets with their own properties. */

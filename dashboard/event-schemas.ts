@@ -1,6 +1,6 @@
 import { type Static, Type } from 'typebox'
 import { count, problems, type Responses, text } from '../core/schema-parts.ts'
-import { type planSchema, topologySchema } from '../server/membership/schemas.ts'
+import { membershipSchema, type planSchema } from '../server/membership/schemas.ts'
 import { mapSchema, overviewSchema } from '../server/status/schemas.ts'
 
 const { nodes, history, ...summary } = overviewSchema.properties
@@ -10,7 +10,7 @@ export const eventSchemas = {
   nodes,
   history,
   map: mapSchema,
-  topology: Type.Omit(topologySchema, ['change', 'history']),
+  topology: Type.Omit(membershipSchema, ['change', 'history']),
   state: Type.Object({
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),

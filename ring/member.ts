@@ -8,7 +8,7 @@ const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as cons
 /** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
 export type MemberState = (typeof memberStates)[number]
 
-/** The record of one node. Until the first change of the members, the `normal` ones are the ring. */
+/** The record of one node. Until the first membership change, the `normal` ones are the ring. */
 export interface Member extends Claimant {
   readonly version: number
   readonly state: MemberState

@@ -32,7 +32,7 @@ const pollMs = 250
 const convergenceMs = 30_000
 
 /**
- * Measures changes of the members. Under reads and writes, three nodes become five, then four, and a dead one is
+ * Measures membership changes. Under reads and writes, three nodes become five, then four, and a dead one is
  * replaced. Last, one more node joins without load. Rejects if a node fails or a copy is missing or left behind.
  */
 export function runMembersBenchmark(

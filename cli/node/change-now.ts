@@ -7,7 +7,7 @@ import { painter } from '../common/terminal.ts'
 import { hasCode, refusal } from './commit.ts'
 import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
-import { isTransient, readTopology, watchTopology } from './watch.ts'
+import { isTransient, readMembership, watchMembership } from './watch.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
 
 type Now = Invocation<{ readonly force?: boolean }>
@@ -30,7 +30,7 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
   }
   let topology = first
   for (let attempt = 0; ; attempt++) {
-    topology = await watchTopology(
+    topology = await watchMembership(
       invocation,
       topology,
       (now) => !isCommitted(request, now) || isFinished(request, now)
@@ -45,7 +45,7 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
     }
     const hasCommitted = await tryCommit(invocation, request, topology)
     if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))
-    topology = await readTopology(invocation)
+    topology = await readMembership(invocation)
   }
   await invocation.print(topology, () => outcome(request, first, topology))
 }
@@ -59,7 +59,7 @@ async function tryCommit(invocation: Now, request: ChangeRequest, before: Topolo
     if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
     if (!hasCode(thrown, 'impossible_change')) throw thrown
     // The step is no mistake if a rival has committed it meanwhile.
-    if ((await readTopology(invocation)).layout === before.layout) throw thrown
+    if ((await readMembership(invocation)).layout === before.layout) throw thrown
     return false
   }
 }

@@ -3,7 +3,7 @@ import type { PastChange, TopologyMember, TopologyStatus } from '../../client/in
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { count, printable, showDuration, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
-import { watchTopology } from './watch.ts'
+import { watchMembership } from './watch.ts'
 import { nodeCommand, showProgress, showSteps, showWaits } from './wording.ts'
 
 export function registerNodeStatus(node: Command, terminal: Terminal): void {
@@ -15,16 +15,16 @@ export function registerNodeStatus(node: Command, terminal: Terminal): void {
   }).option('--watch', 'wait until the running change has ended')
   clusterAction<{ watch?: boolean }>(command, terminal, async (invocation) => {
     const { client, options, print } = invocation
-    const topology = await watchTopology(
+    const topology = await watchMembership(
       invocation,
       await client.topology(),
       ({ change }) => change === null || !options.watch
     )
-    await print(topology, (paint) => formatTopology(topology, options, paint))
+    await print(topology, (paint) => formatMembership(topology, options, paint))
   })
 }
 
-function formatTopology(topology: TopologyStatus, options: Invocation['options'], paint: Paint) {
+function formatMembership(topology: TopologyStatus, options: Invocation['options'], paint: Paint) {
   const { layout, state, replicas, members, change, history } = topology
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = count(members.filter(({ waiting }) => !waiting).length, 'member')

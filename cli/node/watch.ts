@@ -22,7 +22,7 @@ export function isTransient(thrown: unknown): thrown is AnnealClientError {
 }
 
 /** Polls the topology and shows the progress of its change until `isOver`. Returns the last status. */
-export async function watchTopology(
+export async function watchMembership(
   invocation: Invocation,
   first: TopologyStatus,
   isOver: (topology: TopologyStatus) => boolean
@@ -34,7 +34,7 @@ export async function watchTopology(
       const { change } = topology
       if (change !== null) show([showProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
-      topology = await readTopology(invocation, (line) => show([line], 'outage'))
+      topology = await readMembership(invocation, (line) => show([line], 'outage'))
     }
     return topology
   } finally {
@@ -43,7 +43,7 @@ export async function watchTopology(
 }
 
 /** Reads the topology, and retries while the node does not answer. */
-export async function readTopology(
+export async function readMembership(
   { client }: Invocation,
   onOutage: (line: string) => void = () => {}
 ): Promise<TopologyStatus> {

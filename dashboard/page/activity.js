@@ -9,12 +9,9 @@ import { count, duration, list, plural, sentence, size } from './format.js'
 import { describeSteps } from './plan.js'
 
 const phases = {
-  filling: ['Fill', 'The new replicas copy their rows. The old replicas serve all requests.'],
-  joint: ['Switch over', 'Requests need a quorum of both the old and the new replicas.'],
-  handover: [
-    'Hand over',
-    'The new replicas serve. The former ones hand over and delete their rows.'
-  ]
+  filling: ['Filling', 'The new replicas copy their rows. The old replicas serve all requests.'],
+  joint: ['Joint', 'Requests need a quorum of both the old and the new replicas.'],
+  handover: ['Handover', 'The new replicas serve. The former ones hand over and delete their rows.']
 }
 
 /** A node can cancel only its own repairs. */

@@ -17,7 +17,7 @@ const times = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyl
 /** @param {Snapshot} snapshot */
 export function showHistory({ history }) {
   const changes = history.filter(({ kind }) => kind === 'members')
-  show('history', tableOf(history, 'No repair, change of the members, backup or alarm yet.'))
+  show('history', tableOf(history, 'No repair, membership change, backup or alarm yet.'))
   show('changes', tableOf(changes, 'The members have not changed yet.'))
 }
 

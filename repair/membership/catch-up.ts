@@ -37,7 +37,7 @@ const fillsPerSession = 16
 const retry = { minMs: 100, maxMs: 3000 }
 
 /**
- * Runs the sessions that a change of the members needs from this node. A new replica is filled from the nearest
+ * Runs the sessions that a membership change needs from this node. A new replica is filled from the nearest
  * filled one. While several layouts are in force, a replica of the newest also catches up with a majority of each older one.
  * Otherwise it would miss a write that the old replicas confirmed after it was filled.
  */

@@ -203,7 +203,7 @@ export class PeerWork {
     return this.session?.progress ?? noProgress
   }
 
-  /** Drops the partitions that the two nodes no longer share after a change of the members. */
+  /** Drops the partitions that the two nodes no longer share after a membership change. */
   keepOnly(shared: readonly number[]): void {
     for (const partition of this.remaining.difference(new Set(shared)))
       this.remaining.delete(partition)

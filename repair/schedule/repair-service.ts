@@ -41,7 +41,7 @@ const pausedSessionMsMax = 10_000
 /** The responder does not count rows per partition. */
 const equal: PartitionOutcome = { verdict: 'equal', reason: '', ...nothingShipped }
 
-/** Drives a node's anti-entropy: starts the sessions that changes of the members, repair runs and the scheduler ask for. */
+/** Drives a node's anti-entropy: starts the sessions that membership changes, repair runs and the scheduler ask for. */
 export class RepairService {
   readonly ledger: Ledger
   readonly outgoing: OutgoingSessions

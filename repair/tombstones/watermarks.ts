@@ -25,7 +25,7 @@ export interface WatermarksOptions {
   /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
   readonly isRingProvisional?: () => boolean
   /**
-   * Whether a change of the members is under way. Proofs then conclude nothing, because a reported write may lie only
+   * Whether a membership change is under way. Proofs then conclude nothing, because a reported write may lie only
    * in the rows of a former replica.
    */
   readonly isChanging?: () => boolean
@@ -131,7 +131,7 @@ export class Watermarks {
     )
   }
 
-  /** The part of the floor that dates from before the last change of the members. */
+  /** The part of the floor that dates from before the last membership change. */
   keptFloor(partition: number): WatermarkVector {
     return this.#vectors.get('floor', partition)
   }

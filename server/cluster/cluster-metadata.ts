@@ -30,7 +30,7 @@ export interface ClusterMetadata extends ClusterIdentity {
   readonly buckets: BucketTable
   /** The founders' number of replicas. Null until there is data, and from earlier releases. */
   readonly replication: Replication | null
-  /** Sorted by `compareLayouts`. Empty until the first change of the members. */
+  /** Sorted by `compareLayouts`. Empty until the first membership change. */
   readonly layouts: readonly Layout[]
   readonly staged: Staged
 }

@@ -38,7 +38,7 @@ import { registerOpenApi } from './routes/openapi.ts'
 import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
 import { registerTokenRoutes } from './routes/tokens.ts'
-import { registerTopologyRoutes } from './routes/topology.ts'
+import { registerMembershipRoutes } from './routes/topology.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
 
 export interface HttpServer {
@@ -172,7 +172,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)
   registerTokenRoutes(app, node)
-  registerTopologyRoutes(app, node)
+  registerMembershipRoutes(app, node)
   registerQuarantineRoutes(app, node)
   registerRepairRoutes(app, node)
   registerBackupRoutes(app, node)

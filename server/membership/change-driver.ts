@@ -8,8 +8,8 @@ import {
   type Answers,
   askProgress,
   hasHandedOver,
+  type MembershipParts,
   reachableNodes,
-  type TopologyParts,
   totalMoved
 } from './progress.ts'
 
@@ -30,7 +30,7 @@ const autoJoinSettleMs = 5000
  * safely at any time. Only the reachable member with the lowest id does, to save messages.
  */
 export class ChangeDriver {
-  readonly #parts: TopologyParts
+  readonly #parts: MembershipParts
   /** When each node was first found silent, by the monotonic clock. */
   readonly #silentSinceMs = new Map<string, number>()
   /** The latest answer of each node about the newest layout, so that the totals do not fall while one is down. */
@@ -38,7 +38,7 @@ export class ChangeDriver {
   #joiners = { ids: '', sinceMs: 0, hasWarned: false }
   #logged: string
 
-  constructor(parts: TopologyParts) {
+  constructor(parts: MembershipParts) {
     this.#parts = parts
     this.#logged = this.#describeNewest()
     parts.cluster.onChange(() => this.#logState())
@@ -148,7 +148,7 @@ export class ChangeDriver {
     if (newest === undefined || this.#logged === this.#describeNewest()) return
     this.#logged = this.#describeNewest()
     const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
-    log.info(fields, `the change of the members is ${stateWords[newest.state]}`)
+    log.info(fields, `the membership change is ${stateWords[newest.state]}`)
   }
 }
 

@@ -5,7 +5,7 @@ import type { Proposal } from '../../ring/membership/transitions.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { hasMajority, targetOf } from '../../ring/topology.ts'
-import type { Answers, TopologyParts } from './progress.ts'
+import type { Answers, MembershipParts } from './progress.ts'
 
 interface Receiver {
   readonly id: string
@@ -19,7 +19,7 @@ const diskHeadroom = 1.25
 
 /** Lists the reasons for which a commit needs force. */
 export function dangersOf(
-  parts: TopologyParts,
+  parts: MembershipParts,
   proposal: Proposal,
   nodes: readonly Receiver[],
   answers: Answers
@@ -57,7 +57,7 @@ function lostMajorities(ring: Ring, proposal: Proposal, answers: Answers): strin
   ].filter((danger) => typeof danger === 'string')
 }
 
-function nodeDangers({ cluster }: TopologyParts, proposal: Proposal, answers: Answers): string[] {
+function nodeDangers({ cluster }: MembershipParts, proposal: Proposal, answers: Answers): string[] {
   const current = targetOf(cluster.ring)
   const { dead = [] } = cluster.metadata.layouts.at(-1) ?? {}
   const startsToLeave = (id: string) => includesMember(current, id) || dead.includes(id)
@@ -116,7 +116,7 @@ function spreadDangers(before: Placement, after: Placement): string[] {
 }
 
 /** Checks the quorums that are given as numbers against a new number of replicas. */
-function quorumDangers({ cluster, config }: TopologyParts, { replication }: Proposal): string[] {
+function quorumDangers({ cluster, config }: MembershipParts, { replication }: Proposal): string[] {
   const [before, after] = [
     replicaCount(targetOf(cluster.ring).replication),
     replicaCount(replication)

@@ -4,7 +4,7 @@ import { sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './dangers.ts'
-import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { type Answers, type MembershipParts, rowsIn } from './progress.ts'
 import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
@@ -17,7 +17,7 @@ export interface Shift {
 }
 
 /** Works out what a proposal would move. `planSchema` describes the fields. */
-export function describePlan(parts: TopologyParts, proposal: Proposal, answers: Answers) {
+export function describePlan(parts: MembershipParts, proposal: Proposal, answers: Answers) {
   const { cluster, config } = parts
   const { ring } = cluster
   const shifts = shiftsOf(ring, proposal, answers)

@@ -13,8 +13,8 @@ import type { Progress } from '../peers/codec/frames.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
 
-/** The parts of a node that changes of the members depend on. */
-export interface TopologyParts {
+/** The parts of a node that membership changes depend on. */
+export interface MembershipParts {
   readonly selfId: string
   readonly config: Config
   readonly clock: Clock
@@ -40,7 +40,7 @@ const sampledPartitions = 8
 const sampledRows = 32
 
 /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
-export async function ownProgress(parts: TopologyParts, wantsSizes: boolean): Promise<Progress> {
+export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
   const { cluster, catchUp, handover, trees, disk, config } = parts
   const { phase, partitions } = cluster.ring
   const { rows: rowsMoved, bytes: bytesMoved } = catchUp.moved
@@ -61,13 +61,16 @@ export async function ownProgress(parts: TopologyParts, wantsSizes: boolean): Pr
 }
 
 /** Whether this node holds nothing that the replicas lack. A member's hints are covered by the reports instead. */
-export function hasHandedOver(parts: TopologyParts): boolean {
+export function hasHandedOver(parts: MembershipParts): boolean {
   const { selfId, cluster, handover, hints, remoteHints } = parts
   const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
   return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
 }
 
-async function sampleRowBytes({ store }: TopologyParts, rows: readonly number[]): Promise<number> {
+async function sampleRowBytes(
+  { store }: MembershipParts,
+  rows: readonly number[]
+): Promise<number> {
   const sampled = [...rows.keys()].filter((i) => rows[i] !== 0).slice(0, sampledPartitions)
   let [count, bytes] = [0, 0]
   for (const partition of sampled) {
@@ -84,7 +87,7 @@ async function sampleRowBytes({ store }: TopologyParts, rows: readonly number[])
 
 /** Asks the nodes for their progress. A node of another ring epoch gives no answer. */
 export async function askProgress(
-  parts: TopologyParts,
+  parts: MembershipParts,
   ids: readonly string[],
   wantsSizes = false
 ): Promise<Answers> {
@@ -103,7 +106,7 @@ export async function askProgress(
 }
 
 /** This node and all peers that are up, whether or not they are members. */
-export function reachableNodes({ selfId, cluster, peers }: TopologyParts): string[] {
+export function reachableNodes({ selfId, cluster, peers }: MembershipParts): string[] {
   return cluster.members
     .filter(({ id, state }) => state !== 'removed' && (id === selfId || peers.isUp(id)))
     .map(({ id }) => id)

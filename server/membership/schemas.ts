@@ -94,7 +94,7 @@ const pastChange = Type.Object({
   outcome: Type.Enum(['running', 'completed', 'cancelled', 'superseded'])
 })
 
-export const topologySchema = Type.Object({
+export const membershipSchema = Type.Object({
   layout: count('The number of the newest layout; 0 until the first change'),
   state: Type.Enum(['settled', 'filling', 'joint']),
   replicas: count('Copies of each key in the newest layout, over all regions'),

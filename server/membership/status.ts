@@ -4,7 +4,7 @@ import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/topology.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Survey } from './change-driver.ts'
-import { type Answers, rowsIn, type TopologyParts } from './progress.ts'
+import { type Answers, type MembershipParts, rowsIn } from './progress.ts'
 import { progressOf, secondsLeft } from './time-left.ts'
 
 const work = {
@@ -13,8 +13,8 @@ const work = {
   handover: 'hands over its rows'
 }
 
-/** Describes the members and their changes. `topologySchema` describes the fields. */
-export function describeTopology(parts: TopologyParts, survey: Survey | null) {
+/** Describes the members and their changes. `membershipSchema` describes the fields. */
+export function describeMembership(parts: MembershipParts, survey: Survey | null) {
   const { selfId, cluster, peers } = parts
   const { ring, metadata } = cluster
   const target = targetOf(ring)
@@ -45,7 +45,7 @@ export function describeTopology(parts: TopologyParts, survey: Survey | null) {
   }
 }
 
-function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
+function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) {
   const { ring, metadata } = parts.cluster
   const { phase } = ring
   if (phase === 'settled') return null
@@ -78,7 +78,7 @@ function describeChange(parts: TopologyParts, layout: Layout, survey: Survey) {
 }
 
 function reasonFor(
-  { peers }: TopologyParts,
+  { peers }: MembershipParts,
   node: string,
   answers: Answers,
   doing: string

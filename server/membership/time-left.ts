@@ -1,7 +1,7 @@
 import type { Layout } from '../../ring/layout.ts'
 import type { Ring } from '../../ring/ring.ts'
 
-/** The progress of a change of the members. */
+/** The progress of a membership change. */
 export interface Standing {
   readonly phase: Exclude<Ring['phase'], 'settled'>
   /** The partitions that move, and the partitions that have not finished this phase. */

@@ -9,9 +9,9 @@ import { removedNotice } from '../cluster/own-record.ts'
 import { layoutsVersion } from '../peers/protocol-versions.ts'
 import { ChangeDriver } from './change-driver.ts'
 import { describePlan } from './plan.ts'
-import { askProgress, ownProgress, reachableNodes, type TopologyParts } from './progress.ts'
+import { askProgress, type MembershipParts, ownProgress, reachableNodes } from './progress.ts'
 import type { stageSchema } from './schemas.ts'
-import { describeTopology } from './status.ts'
+import { describeMembership } from './status.ts'
 
 export type StageRequest = Static<typeof stageSchema>
 
@@ -19,14 +19,14 @@ const gossipTimeoutMs = 2000
 const attemptsMax = 3
 
 /**
- * Lets an operator stage, plan, commit and cancel changes of the members. Every method but `status` first merges the
+ * Lets an operator stage, plan, commit and cancel membership changes. Every method but `status` first merges the
  * metadata of the reachable nodes, and rejects with `not_ready` while this node does not know the cluster.
  */
-export class TopologyAdmin {
+export class MembershipAdmin {
   readonly driver: ChangeDriver
-  readonly #parts: TopologyParts
+  readonly #parts: MembershipParts
 
-  constructor(parts: TopologyParts) {
+  constructor(parts: MembershipParts) {
     this.#parts = parts
     this.driver = new ChangeDriver(parts)
   }
@@ -38,7 +38,7 @@ export class TopologyAdmin {
 
   /** The members and the staged steps. Unlike `status`, it asks no peer. */
   describe() {
-    const { change: _, history: __, ...described } = describeTopology(this.#parts, null)
+    const { change: _, history: __, ...described } = describeMembership(this.#parts, null)
     return described
   }
 
@@ -48,7 +48,7 @@ export class TopologyAdmin {
       const { ring } = cluster
       const survey = ring.phase === 'settled' ? null : await this.driver.survey()
       if (cluster.ring === ring || attempt === attemptsMax)
-        return describeTopology(this.#parts, survey)
+        return describeMembership(this.#parts, survey)
     }
   }
 

@@ -10,7 +10,7 @@ import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
-import { topologyMetrics } from './metrics/topology-metrics.ts'
+import { membershipMetrics } from './metrics/topology-metrics.ts'
 import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openBackup } from './open-backup.ts'
@@ -37,7 +37,7 @@ const metricTables = [
   governorMetrics,
   tombstoneMetrics,
   watermarkMetrics,
-  topologyMetrics
+  membershipMetrics
 ]
 
 /**

@@ -17,7 +17,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
-import { TopologyAdmin } from '../membership/topology-admin.ts'
+import { MembershipAdmin } from '../membership/topology-admin.ts'
 import { layoutsVersion, protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -58,7 +58,7 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
   })
 }
 
-/** Assembles the background work: anti-entropy, report gossip, changes of the members, the scrub, tombstone collection. */
+/** Assembles the background work: anti-entropy, report gossip, membership changes, the scrub, tombstone collection. */
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
@@ -67,7 +67,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const handover = openHandover(core, parts)
   const { store: hints, remoteHints } = handoff
   const { catchUp } = service
-  const topology = new TopologyAdmin({ ...core, hints, remoteHints, handover, catchUp })
+  const topology = new MembershipAdmin({ ...core, hints, remoteHints, handover, catchUp })
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     ...core,
@@ -129,7 +129,7 @@ function openReports(core: NodeCore, { replica, handoff }: RepairParts) {
 
 /**
  * Counts leftover rows like hints of unknown counters. Otherwise a watermark could pass such a row before it is handed
- * over, and the replicas would quarantine it. During a change of the members, watermarks rest anyway.
+ * over, and the replicas would quarantine it. During a membership change, watermarks rest anyway.
  */
 function withLeftovers(core: NodeCore, ids: ReadonlySet<Incarnation>, hinted: HintedDots | null) {
   if (hinted === null || core.cluster.ring.phase !== 'settled') return hinted

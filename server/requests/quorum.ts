@@ -47,7 +47,7 @@ export function resolveQuorum(
   return quorumOf(context, spec, partition, replicas, localRegion)
 }
 
-/** Like `resolveQuorum`, but a number above N gives a quorum that cannot be met. A change of the members can lower N. */
+/** Like `resolveQuorum`, but a number above N gives a quorum that cannot be met. A membership change can lower N. */
 export function quorumOf(
   context: CoordinatorContext,
   spec: QuorumSpec,

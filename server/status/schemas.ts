@@ -1,6 +1,6 @@
 import { type Static, Type } from 'typebox'
 import { count, dateTime, nullable, text } from '../../core/schema-parts.ts'
-import { topologySchema } from '../membership/schemas.ts'
+import { membershipSchema } from '../membership/schemas.ts'
 
 const ids = (description: string) => Type.Array(Type.String(), { description })
 const share = (description: string) => Type.Number({ description: `${description}, from 0 to 1` })
@@ -131,7 +131,7 @@ export const overviewSchema = Type.Object(
     replicas,
     findings: Type.Array(finding, { description: 'The most severe first' }),
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
-    change: topologySchema.properties.change,
+    change: membershipSchema.properties.change,
     waits: Type.Array(wait),
     entropy: Type.Array(entropy, { description: 'The pairs of regions that have a backlog' }),
     nodes: Type.Array(node),

@@ -13,7 +13,7 @@ import type { KeyHistory, WriteId } from './checks/key-history.ts'
 import { LayoutHistory } from './checks/layout-history.ts'
 import { emptyQuarantine, quarantineKey } from './checks/quarantine-check.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './checks/stale-peer.ts'
-import { probeRemovedNode, topologyErrors } from './checks/topology-check.ts'
+import { membershipErrors, probeRemovedNode } from './checks/topology-check.ts'
 import { falseWatermarks, lostWithHint } from './checks/watermark-check.ts'
 import { DirectoryCopies } from './faults/directory-copies.ts'
 import { FaultInjector } from './faults/fault-injector.ts'
@@ -290,7 +290,7 @@ class Life {
   async #checkTopology(): Promise<void> {
     const { dead } = this.#members
     const wrong = dead === null ? [] : await probeRemovedNode(this.#cluster, dead)
-    for (const detail of [...wrong, ...(await topologyErrors(this.#cluster))])
+    for (const detail of [...wrong, ...(await membershipErrors(this.#cluster))])
       this.#violate('topology', detail)
   }
 

@@ -5,7 +5,7 @@ import type { LifeTask } from './runner/messages.ts'
 export interface FailedSeed {
   readonly seed: number
   readonly override: Partial<LifeParameters>
-  /** The life was found after changes of the members had been added, so `older` does not apply. */
+  /** The life was found after membership changes had been added, so `older` does not apply. */
   readonly hasChanges?: true
   /** The bug that it found. */
   readonly found: string

@@ -89,7 +89,7 @@ spec:
               value: anneal
             - name: ANNEAL_CLUSTER_SECRET_FILE
               value: /run/secrets/anneal/cluster-secret
-            # Applies only until the first change of the members.
+            # Applies only until the first membership change.
             - name: ANNEAL_CLUSTER__EXPECTED_NODES
               value: '5'
             # A pod that is added by scaling joins by itself.

@@ -197,15 +197,15 @@ groups:
       - alert: AnnealChangeStuck
         # A change runs, but no node moves a row or finishes a partition.
         expr: >-
-          max by (job, phase) (anneal_topology_phase{phase!="settled"}) == 1
-          unless on (job) sum by (job) (increase(anneal_topology_rows_moved_total[5m])
-          + increase(anneal_topology_rows_handed_over_total[5m])
-          + changes(anneal_topology_partitions_waiting[5m])) > 0
+          max by (job, phase) (anneal_membership_phase{phase!="settled"}) == 1
+          unless on (job) sum by (job) (increase(anneal_membership_rows_moved_total[5m])
+          + increase(anneal_membership_rows_handed_over_total[5m])
+          + changes(anneal_membership_partitions_waiting[5m])) > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: 'a change of the members is stuck in the phase {{ $labels.phase }}'
+          summary: 'a membership change is stuck in the phase {{ $labels.phase }}'
           description: 'No row has moved and no partition has finished for 10 minutes or more. "anneal node status" names the node that the change waits for.'
           runbook: docs/how-to/alerts.md#annealchangestuck
 

@@ -318,23 +318,23 @@ tests:
   # Node a then hands over rows for 30 minutes, and the change ends.
   - interval: 1m
     input_series:
-      - series: 'anneal_topology_phase{job="anneal", instance="a", phase="filling"}'
+      - series: 'anneal_membership_phase{job="anneal", instance="a", phase="filling"}'
         values: '1x90 0x70'
-      - series: 'anneal_topology_phase{job="anneal", instance="a", phase="handover"}'
+      - series: 'anneal_membership_phase{job="anneal", instance="a", phase="handover"}'
         values: '0x90 1x30 0x39'
-      - series: 'anneal_topology_phase{job="anneal", instance="a", phase="settled"}'
+      - series: 'anneal_membership_phase{job="anneal", instance="a", phase="settled"}'
         values: '0x121 1x39'
-      - series: 'anneal_topology_rows_moved_total{job="anneal", instance="a"}'
+      - series: 'anneal_membership_rows_moved_total{job="anneal", instance="a"}'
         values: '0x160'
-      - series: 'anneal_topology_rows_handed_over_total{job="anneal", instance="a"}'
+      - series: 'anneal_membership_rows_handed_over_total{job="anneal", instance="a"}'
         values: '0x90 0+100x30 3000x39'
-      - series: 'anneal_topology_partitions_waiting{job="anneal", instance="a"}'
+      - series: 'anneal_membership_partitions_waiting{job="anneal", instance="a"}'
         values: '0x160'
-      - series: 'anneal_topology_rows_moved_total{job="anneal", instance="b"}'
+      - series: 'anneal_membership_rows_moved_total{job="anneal", instance="b"}'
         values: '0+100x30 3000x130'
-      - series: 'anneal_topology_rows_handed_over_total{job="anneal", instance="b"}'
+      - series: 'anneal_membership_rows_handed_over_total{job="anneal", instance="b"}'
         values: '0x160'
-      - series: 'anneal_topology_partitions_waiting{job="anneal", instance="b"}'
+      - series: 'anneal_membership_partitions_waiting{job="anneal", instance="b"}'
         values: '30x60 29-1x29 0x70'
     alert_rule_test:
       - { eval_time: 30m, alertname: AnnealChangeStuck, exp_alerts: [] }
@@ -344,7 +344,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: anneal, phase: filling }
             exp_annotations:
-              summary: 'a change of the members is stuck in the phase filling'
+              summary: 'a membership change is stuck in the phase filling'
               description: 'No row has moved and no partition has finished for 10 minutes or more. "anneal node status" names the node that the change waits for.'
               runbook: docs/how-to/alerts.md#annealchangestuck
       - { eval_time: 85m, alertname: AnnealChangeStuck, exp_alerts: [] }

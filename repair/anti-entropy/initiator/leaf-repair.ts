@@ -112,7 +112,7 @@ export class LeafRepair {
       if (youngMs === 0) continue
       // A version above the report table may differ, because the proof does not cover it.
       const isReported = dots.some((dot) => replica.isReported(table, progress.partition, dot))
-      // A change of the members waits for this session, and needs no write that is younger than it.
+      // A membership change waits for this session, and needs no write that is younger than it.
       if (spec.catchesUp && progress.hasHadWholePass && !isReported) continue
       this.#young.add(leaf)
       this.#youngMs = Math.max(this.#youngMs, youngMs)

@@ -67,7 +67,7 @@ export async function sendWithRetries(
     })
     if (outcome.kind === 'antiEntropyReply') return outcome
     if (outcome.kind === 'failure' && outcome.code !== 'overloaded') {
-      // Every change of the members causes epoch mismatches. The peer then counts as busy, not as failing.
+      // Every membership change causes epoch mismatches. The peer then counts as busy, not as failing.
       const code = outcome.code === 'epoch' ? 'overloaded' : outcome.code
       throw new AnnealError(code, `${peer}: ${outcome.message}`)
     }

@@ -2,10 +2,10 @@ import { json, operation } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
   commitSchema,
+  membershipSchema,
   planSchema,
   stagedSchema,
-  stageSchema,
-  topologySchema
+  stageSchema
 } from '../../membership/schemas.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
@@ -16,10 +16,10 @@ const staged = { 200: json('All staged steps', stagedSchema) }
 const announced = { 202: json('The layout is announced', announcedSchema) }
 
 const show = operation('admin', 'Show the members, the running change and the history', {
-  200: json('The topology', topologySchema)
+  200: json('The topology', membershipSchema)
 })
 const stage = {
-  ...operation('admin', 'Stage steps of a change of the members', staged, ...bodyErrors),
+  ...operation('admin', 'Stage steps of a membership change', staged, ...bodyErrors),
   body: stageSchema
 }
 const discard = operation('admin', 'Forget the staged steps', staged, ...errors)
@@ -37,8 +37,8 @@ const cancel = operation(
   ...errors
 )
 
-/** `/admin/topology`: changes of the members. */
-export function registerTopologyRoutes(app: App, { topology }: Node): void {
+/** `/admin/topology`: membership changes. */
+export function registerMembershipRoutes(app: App, { topology }: Node): void {
   app.get('/admin/topology', { schema: show }, () => topology.status())
 
   app.post('/admin/topology/stage', { schema: stage }, async (request) => {

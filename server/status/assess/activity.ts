@@ -7,7 +7,7 @@ import { hintsByTarget } from './replicas.ts'
 
 const timeOf = (ms: number) => new Date(ms).toISOString()
 
-/** The sessions of a change of the members are part of that change, and are not listed. */
+/** The sessions of a membership change are part of that change, and are not listed. */
 export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
   return answered.flatMap(({ id: node, answer }) =>
     answer.repairs
@@ -43,7 +43,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
     const nodes = names(group.map(({ node }) => node).sort())
     const waitsFor = `${nodes}, ${group.length > 1 ? 'each of ' : ''}which ${reason}`
-    waits.push({ what: 'the change of the members', waitsFor })
+    waits.push({ what: 'the membership change', waitsFor })
   }
   const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
   const awaited = [...new Set([...down, ...unreported])].sort()
@@ -54,7 +54,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   return waits
 }
 
-/** The changes of the members come from the cluster metadata, and the rest from the shared history. */
+/** The membership changes come from the cluster metadata, and the rest from the shared history. */
 export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['history'] {
   const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
     kind: 'members' as const,

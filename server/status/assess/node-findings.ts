@@ -112,7 +112,7 @@ function membership({ members, change }: ClusterView, { isUp }: Liveness): Findi
   }
   const awaited = change?.waitingFor.map(({ node }) => node).filter((id) => !isUp(id)) ?? []
   if (awaited.length > 0) {
-    const text = `the change of the members waits for ${names(awaited)}`
+    const text = `the membership change waits for ${names(awaited)}`
     const advice =
       'start the node; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
     found.push(finding('warning', 'members', text, advice))

@@ -34,7 +34,7 @@ export class OwnRepairs {
     this.#clock = clock
   }
 
-  /** Includes the new replicas of a change of the members, with which no background session runs yet. */
+  /** Includes the new replicas of a membership change, with which no background session runs yet. */
   ledger(ring: Ring): PeerLedger[] {
     const held = [...Array(ring.partitions).keys()].filter((id) => ring.holds(id, this.#selfId))
     const entries = held.flatMap((partition) =>

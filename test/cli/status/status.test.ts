@@ -89,7 +89,7 @@ test('status shows a repair of another node, a change, and what waits', async (t
     /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 1,000 diff/
   )
   assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % in all, 1m 30s left, /)
-  assert.match(stdout, /waiting: the change of the members, for n3, which is busy/)
+  assert.match(stdout, /waiting: the membership change, for n3, which is busy/)
 })
 
 test('status shows a waiting node and mixed versions, and neither is a fault', async (t) => {

@@ -69,7 +69,7 @@ test('a long session keeps its table on both sides while it prepares proofs', ()
   }
 })
 
-describe('after a change of the members', () => {
+describe('after a membership change', () => {
   /** n1 has proven both of its pairs. Only n2 may have heard of the third, and so have a watermark. */
   function afterChange() {
     const n1 = node('n1')

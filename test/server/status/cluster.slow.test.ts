@@ -181,7 +181,7 @@ test('the history survives restarts and lost disks, and ends what a crash has in
   assert.deepEqual((await lines()).slice(-2), expected)
 })
 
-test('a change of the members shows in the map and in the history', async () => {
+test('a membership change shows in the map and in the history', async () => {
   const cluster = await OperatedCluster.start({ keys: 20 })
   await cluster.startNodes('n4')
   assert.equal((await agreedOverview(cluster)).findings[0]?.text, 'n4 is waiting to join')

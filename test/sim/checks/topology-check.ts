@@ -25,7 +25,7 @@ export async function describeChange(cluster: SimCluster): Promise<string> {
 }
 
 /** Checks a healed cluster: all nodes report the same layout and history, and only replicas hold rows. */
-export async function topologyErrors(cluster: SimCluster): Promise<string[]> {
+export async function membershipErrors(cluster: SimCluster): Promise<string[]> {
   const nodes = cluster.present.flatMap(({ node }) => node ?? [])
   const [first] = nodes
   if (first === undefined) return ['no node is running']

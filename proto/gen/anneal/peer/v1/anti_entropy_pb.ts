@@ -896,7 +896,7 @@ export const FactKind = {
   PROOFS: 3,
 
   /**
-   * Offered only after a change of the members. Encoded like a watermark.
+   * Offered only after a membership change. Encoded like a watermark.
    *
    * @generated from enum value: FACT_KIND_FLOOR = 4;
    */

@@ -149,7 +149,7 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
   behind: number[];
 
   /**
-   * The partitions that a change of the members has yet to fill here.
+   * The partitions that a membership change has yet to fill here.
    *
    * @generated from field: repeated uint32 unfilled = 11;
    */
