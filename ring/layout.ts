@@ -11,7 +11,7 @@ export interface Placement {
 }
 
 /**
- * The facts about a layout, in the order in which they become true. See docs/internals/topology.md.
+ * The facts about a layout, in the order in which they become true. See docs/internals/membership.md.
  *
  * - `announced`: its new replicas are being filled. They get writes, but do not count.
  * - `inForce`: a request needs its quorum in this layout and in the older ones.

@@ -34,11 +34,11 @@ import { registerHealthRoutes } from './routes/health.ts'
 import { registerHintAndTreeRoutes } from './routes/hints-and-trees.ts'
 import { registerKeyRoutes } from './routes/keys.ts'
 import { registerListRoutes } from './routes/list-keys.ts'
+import { registerMembershipRoutes } from './routes/membership.ts'
 import { registerOpenApi } from './routes/openapi.ts'
 import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
 import { registerTokenRoutes } from './routes/tokens.ts'
-import { registerMembershipRoutes } from './routes/topology.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
 
 export interface HttpServer {

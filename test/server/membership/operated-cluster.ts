@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { StageRequest } from '../../../server/membership/topology-admin.ts'
+import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { StageRequest } from '../../../server/membership/topology-admin.ts'
+import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 const inZones = (...zones: readonly string[]) =>

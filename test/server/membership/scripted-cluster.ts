@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
-import type { StageRequest } from '../../../server/membership/topology-admin.ts'
+import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
