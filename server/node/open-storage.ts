@@ -31,7 +31,6 @@ interface Observers {
 }
 
 const pendingBytesMax = 32 * 1024 * 1024
-const cacheBytesPerFilterByte = 16
 
 /** Opens the store and its hash trees. Throws `ConfigError` for another node's directory. */
 export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
@@ -44,7 +43,6 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const store = await Store.open({
     ...ports,
     database: withRowCache(database, config.storage.rowCacheBytes),
-    keyFilterBytes: Math.floor(config.storage.rowCacheBytes / cacheBytesPerFilterByte),
     timers: afterSending(ports.timers),
     durability: config.durability,
     pendingBytesMax,

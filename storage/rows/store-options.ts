@@ -15,8 +15,6 @@ export interface StoreOptions {
   /** `fsync`: a write is durable once it is on disk. `os`: once the operating system has it. */
   readonly durability: 'fsync' | 'os'
   readonly pendingBytesMax: number
-  /** The size of the key filter, which only a new store has. By default there is none. */
-  readonly keyFilterBytes?: number
   /** Computes an object's key, to detect a damaged token. */
   readonly keyOf?: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
   readonly events: StoreEvents

@@ -7,7 +7,6 @@ import { DamageList, throwIfTransient } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import { GroupCommit } from './group-commit.ts'
-import { withKeyFilter } from './key-filter.ts'
 import {
   fenceRowKeys,
   metaRowKey,
@@ -68,8 +67,7 @@ export class Store {
   #sweeping: Promise<void> = written
 
   private constructor(options: StoreOptions, last: Identity | null, isNew: boolean) {
-    const { timers, events, keyFilterBytes = 0 } = options
-    const database = withKeyFilter(options.database, isNew ? keyFilterBytes : 0)
+    const { database, timers, events } = options
     this.#options = options
     this.isNew = isNew
     this.#database = database
