@@ -2,9 +2,8 @@ import type { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
-import { withRowCache } from '../../storage/leveldb/cached-database.ts'
+import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
-import type { Database } from '../../storage/rows/database.ts'
 import { objectsRange, partitionsIn, valuesOfRange } from '../../storage/rows/keys.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
@@ -38,11 +37,17 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { marks } = observers
   const { partitions } = config.cluster
   const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
-  const { disk, database, attach } = watchDisk(ports)
+  const reclaim = new SpaceReclaim(ports.database, ports.clock)
+  let opened: Store | null = null
+  const disk = watchDisk(ports, reclaim, () => opened?.pendingBytes ?? 0)
   const { events, ...health } = watchStore(ports, observers, disk)
   const store = await Store.open({
     ...ports,
-    database: withRowCache(database, config.storage.rowCacheBytes),
+    database: stackDatabase(ports.database, {
+      rowCacheBytes: config.storage.rowCacheBytes,
+      reclaim,
+      room: () => disk?.room ?? null
+    }),
     timers: afterSending(ports.timers),
     durability: config.durability,
     pendingBytesMax,
@@ -50,7 +55,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     keyOf,
     events
   })
-  attach(store)
+  opened = store
   await checkIdentity(store, config).catch(async (thrown: unknown) => {
     await store.close()
     throw thrown
@@ -77,32 +82,19 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   }
 }
 
-/** Returns the disk watch, and a database whose batches wait while the disk is completely full. */
-function watchDisk({ database, readDisk, clock, timers, log, config }: StoragePorts) {
-  let store: Store | null = null
-  const reclaim = new SpaceReclaim(database, clock)
-  const disk =
-    readDisk &&
-    new DiskWatch({
-      read: readDisk,
-      timers,
-      log,
-      minFreeBytes: config.limits.minFreeDiskBytes,
-      nodeId: config.node.id,
-      pendingBytes: () => store?.pendingBytes ?? 0,
-      reclaim: (freeBytes) => reclaim.compactSome(freeBytes)
-    })
-  const batch: Database['batch'] = (operations, options) => {
-    reclaim.note(operations)
-    const room = disk?.room ?? null
-    return room === null
-      ? database.batch(operations, options)
-      : room.then(() => database.batch(operations, options))
-  }
-  const attach = (opened: Store) => {
-    store = opened
-  }
-  return { disk, database: { ...database, batch }, attach }
+/** Watches the free space of the data directory. Returns null if there is no disk to watch. */
+function watchDisk(ports: StoragePorts, reclaim: SpaceReclaim, pendingBytes: () => number) {
+  const { readDisk, timers, log, config } = ports
+  if (readDisk === null) return null
+  return new DiskWatch({
+    read: readDisk,
+    timers,
+    log,
+    minFreeBytes: config.limits.minFreeDiskBytes,
+    nodeId: config.node.id,
+    pendingBytes,
+    reclaim: (freeBytes) => reclaim.compactSome(freeBytes)
+  })
 }
 
 /** Turns the store's events into metrics and priority marks, and tracks whether it can write. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
-import { withRowCache } from '../../../storage/leveldb/cached-database.ts'
+import { withRowCache } from '../../../storage/leveldb/database-stack.ts'
 import { RowCache } from '../../../storage/leveldb/row-cache.ts'
 import type { DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, metaRowKey } from '../../../storage/rows/keys.ts'
