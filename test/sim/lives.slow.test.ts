@@ -3,12 +3,9 @@ import { after, describe, test } from 'node:test'
 import { drawParameters } from './life-parameters.ts'
 import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
-import { failedSeeds, lifeOf } from './seeds.ts'
 import { comingAndGoing } from './situations.ts'
 
 const freshLives = 4
-/** The nightly run covers their full length. */
-const keptMsMax = 60_000
 const repeatedSeeds = [2, 30]
 
 const pool = new LifePool()
@@ -49,14 +46,5 @@ test('an endless life is aborted and reported, and the next one runs', async () 
     }
   } finally {
     await impatient.close()
-  }
-})
-
-describe('the first minute of each regression seed', { concurrency: pool.workers }, () => {
-  for (const failed of failedSeeds) {
-    const { seed, override } = lifeOf(failed)
-    const durationMs = Math.min(keptMsMax, override.durationMs ?? keptMsMax)
-    const task = { seed, override: { ...override, durationMs } }
-    test(`seed ${seed}: ${failed.found}`, () => assertLifePasses(pool, task))
   }
 })

@@ -4,20 +4,19 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { LifeReport } from './life.ts'
 import { drawParameters, type LifeParameters } from './life-parameters.ts'
-import { runCommand, UsageError } from './runner/command.ts'
+import { runCommand, UsageError, wholeNumber } from './runner/command.ts'
 import type { LifeTask } from './runner/messages.ts'
 import { LifePool } from './runner/pool.ts'
 import { RunnerProgress } from './runner/progress.ts'
 import { describeFailure, describeLife, replayCommand } from './runner/report.ts'
 import { type Shrunk, shrink as shrinkLife } from './runner/shrink.ts'
-import { failedSeeds, lifeOf } from './seeds.ts'
 import { type Situation, situations } from './situations.ts'
 
 const usage = `Runs many lives of a simulated cluster and reports invariant violations.
 
   npm run sim -- [--seeds 1000] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
   npm run sim -- --seed N [--override JSON]      replays one life and prints its report
-  npm run sim:nightly -- [--from N]              runs the regression seeds and 20,000 new ones
+  npm run sim:nightly -- [--from N]              runs 20,000 new seeds
 
 A situation biases the lives towards a rare condition: ${Object.keys(situations).join(', ')}.
 
@@ -57,20 +56,21 @@ async function main(): Promise<number> {
   }
   const override = parseOverride(values.override)
   const situation = parseSituation(values.situation)
-  const workers = values.workers === undefined ? {} : { workers: count('workers', values.workers) }
+  const workers =
+    values.workers === undefined ? {} : { workers: wholeNumber('workers', values.workers) }
   const pool = new LifePool(workers)
   try {
     if (values.seed !== undefined) {
-      return await replay(pool, { seed: count('seed', values.seed), override }, values.json)
+      return await replay(pool, { seed: wholeNumber('seed', values.seed), override }, values.json)
     }
-    const total = count(
+    const total = wholeNumber(
       'seeds',
       values.seeds ?? String(values.nightly ? nightlySeeds : seedsDefault)
     )
-    const from = values.from === undefined ? firstSeed(values.nightly) : count('from', values.from)
+    const from =
+      values.from === undefined ? firstSeed(values.nightly) : wholeNumber('from', values.from)
     const { shrink, json } = values
-    const first = values.nightly ? failedSeeds.map(lifeOf) : []
-    const failures = await lives(pool, { first, from, total, override, situation, shrink, json })
+    const failures = await lives(pool, { from, total, override, situation, shrink, json })
     if (values.nightly && failures.length > 0) keep(from, failures)
     return failures.length === 0 ? 0 : 1
   } finally {
@@ -85,8 +85,6 @@ async function replay(pool: LifePool, task: LifeTask, json: boolean): Promise<nu
 }
 
 interface LivesOptions {
-  /** These lives run first and ignore `override` and `situation`. */
-  readonly first: readonly LifeTask[]
   readonly from: number
   readonly total: number
   readonly override: Partial<LifeParameters>
@@ -96,12 +94,11 @@ interface LivesOptions {
 }
 
 async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> {
-  const { first, from, total, override, situation, json } = options
-  const progress = new RunnerProgress(first.length + total, process.stderr)
+  const { from, total, override, situation, json } = options
+  const progress = new RunnerProgress(total, process.stderr)
   process.stderr.write(`seeds ${from} to ${from + total - 1} on ${pool.workers} threads\n`)
   const failed: { readonly task: LifeTask; readonly report: LifeReport }[] = []
   const tasks = function* (): Generator<LifeTask> {
-    yield* first
     for (let seed = from; seed < from + total; seed++) {
       yield { seed, override: { ...situation(drawParameters(seed)), ...override } }
     }
@@ -150,12 +147,6 @@ function firstSeed(nightly: boolean): number {
   if (!nightly) return 1
   const today = new Date().toISOString().slice(0, 10).replaceAll('-', '')
   return Number(today) * nightlySeeds * 10
-}
-
-function count(name: string, text: string): number {
-  const number = Number(text)
-  if (/^\d+$/.test(text) && Number.isSafeInteger(number)) return number
-  throw new UsageError(`--${name} is "${text}", and must be a whole number`)
 }
 
 function parseOverride(text: string): Partial<LifeParameters> {

@@ -17,11 +17,11 @@ export interface Mutant {
   readonly name: string
   /** The rule that the mutant breaks. */
   readonly rule: string
+  /** The invariants that state the rule. No other violation kills the mutant. */
+  readonly caughtBy: readonly string[]
   readonly edits: readonly Edit[]
   /** Biases lives towards exercising the rule. */
   readonly situation?: Situation
-  /** The test file that kills the mutant if lives rarely or never do. Relative to the project root. */
-  readonly test?: string
 }
 
 const root = join(import.meta.dirname, '../../..')

@@ -15,6 +15,7 @@ describe('mutants', () => {
     const mutant = (find: string) => ({
       name: 'none',
       rule: 'None.',
+      caughtBy: [],
       edits: [{ file: 'storage/versions/dot-generator.ts', find, replace: '' }]
     })
     assert.throws(() => mutatedFiles(mutant('no such text')), /found 0 times/)

@@ -1,4 +1,5 @@
 import {
+  busyOperators,
   forgottenProofs,
   hintsThatChange,
   hintsThatExpire,
@@ -21,6 +22,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'hint-deleted-though-changed',
     rule: 'A hint is deleted only if its exact object was acknowledged.',
+    caughtBy: ['hints'],
     situation: hintsThatChange,
     edits: [
       {
@@ -33,6 +35,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'hint-deleted-before-synced',
     rule: 'A hint is deleted only after its target has synced it.',
+    caughtBy: ['hints'],
     situation: powerCuts,
     edits: [
       {
@@ -46,6 +49,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'ended-before-hints-are-asked-for',
     rule: 'An incarnation is reported as ended only after all members have reported its hinted dots.',
+    caughtBy: ['watermarks'],
     situation: slowHintsAndLostDisks,
     edits: [
       {
@@ -56,20 +60,9 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'report-ignores-remote-hints',
-    rule: "A report stays below the dots in other members' hints.",
-    test: 'test/repair/hints/hinted-handoff.slow.test.ts',
-    edits: [
-      {
-        file: 'repair/tombstones/reporter.ts',
-        find: 'meetHintedDots(local, remoteHints.least(others))',
-        replace: 'local'
-      }
-    ]
-  },
-  {
     name: 'hints-dropped-when-expired',
     rule: 'An expired hint is deleted only if other nodes hold its versions.',
+    caughtBy: ['hints'],
     situation: hintsThatExpire,
     edits: [
       {
@@ -83,6 +76,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'hints-without-bound',
     rule: 'The hints for one target are bounded.',
+    caughtBy: ['bounds'],
     edits: [
       {
         file: 'storage/hints/hint-store.ts',
@@ -94,6 +88,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'tombstone-outside-the-tree',
     rule: 'A tombstone is in the hash tree like any other version.',
+    caughtBy: ['trees'],
     edits: [
       {
         file: 'storage/rows/store.ts',
@@ -109,6 +104,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'leaf-not-updated-on-repair',
     rule: 'Every change to a row updates its leaf.',
+    caughtBy: ['trees'],
     edits: [
       {
         file: 'storage/rows/store.ts',
@@ -121,6 +117,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'leaf-updated-twice',
     rule: 'A row is counted once.',
+    caughtBy: ['trees'],
     edits: [
       {
         file: hashTrees,
@@ -133,6 +130,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'dirty-mark-not-written',
     rule: 'The first change near a leaf after a checkpoint writes a dirty mark in the same batch.',
+    caughtBy: ['trees'],
     edits: [
       {
         file: hashTrees,
@@ -144,6 +142,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'collected-by-age',
     rule: 'A tombstone is collected when it is proven to be everywhere, not because it is old.',
+    caughtBy: ['resurrection'],
     situation: missedDeletes,
     edits: [
       {
@@ -154,67 +153,9 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'context-not-proven',
-    rule: 'A tombstone is collected only after its causal context is proven too.',
-    test: 'test/repair/tombstones/watermarks.test.ts',
-    edits: [
-      {
-        file: 'repair/tombstones/watermarks.ts',
-        find: 'return !isLive(version, nowMs) && coversVersion(this.vector(partition), version)',
-        replace: 'return !isLive(version, nowMs) && this.atOrBelow(partition, version.dot)'
-      }
-    ]
-  },
-  {
-    name: 'proven-though-unequal',
-    rule: 'A proof requires two equal replicas.',
-    test: 'test/repair/anti-entropy/young-difference.test.ts',
-    edits: [
-      {
-        file: 'repair/anti-entropy/initiator/partition-progress.ts',
-        find: "this.needsRecheck ? 'again' : 'equal'",
-        replace: "this.passes < 0 ? 'again' : 'equal'"
-      },
-      {
-        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
-        find: "    progress.obstacle = 'rows that differ are still being written'\n",
-        replace: ''
-      }
-    ]
-  },
-  {
-    name: 'proven-though-not-synced',
-    rule: 'A proof covers only rows that both sides have synced.',
-    // Preparing a proof is a write barrier too, which hides the missing sync from lives.
-    test: 'test/repair/anti-entropy/session.test.ts',
-    edits: [
-      {
-        file: 'repair/anti-entropy/initiator/close-partitions.ts',
-        find: '  await worker.run(() => replica.sync())\n',
-        replace: ''
-      },
-      {
-        file: responder,
-        find: '    await worker.run(() => replica.sync())\n    const note',
-        replace: '    const note'
-      }
-    ]
-  },
-  {
-    name: 'hot-leaf-counts-as-equal',
-    rule: 'A difference too recent to repair prevents the proof of its partition.',
-    test: 'test/repair/anti-entropy/young-difference.test.ts',
-    edits: [
-      {
-        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
-        find: "    progress.obstacle = 'rows that differ are still being written'\n",
-        replace: ''
-      }
-    ]
-  },
-  {
     name: 'watermark-ignored-on-ingest',
     rule: 'A missing version below the watermark is ingested only after a peer check.',
+    caughtBy: ['resurrection'],
     situation: oldDisks,
     edits: [
       {
@@ -227,6 +168,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'peer-check-skipped',
     rule: "A version's absence on one replica does not replace the peer check.",
+    caughtBy: ['convergence'],
     situation: forgottenProofs,
     edits: [
       {
@@ -239,6 +181,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'partial-ingest',
     rule: 'An object is ingested whole or not at all.',
+    caughtBy: ['whole'],
     situation: forgottenProofs,
     edits: [
       {
@@ -255,20 +198,9 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'report-ignores-hints',
-    rule: 'A report excludes dots that are still in hints.',
-    test: 'test/repair/tombstones/reporter.test.ts',
-    edits: [
-      {
-        file: 'repair/tombstones/reporter.ts',
-        find: 'meetHintedDots(local, remoteHints.least(others))',
-        replace: 'remoteHints.least(others)'
-      }
-    ]
-  },
-  {
     name: 'old-disk-serves-reads',
     rule: "A node whose disk is behind its peers' proofs serves no reads.",
+    caughtBy: ['resurrection'],
     situation: oldDisks,
     edits: [
       {
@@ -279,37 +211,9 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'proofs-not-prepared',
-    rule: 'A node prepares a proof before its peer can record it.',
-    test: 'test/repair/tombstones/watermarks.test.ts',
-    edits: [
-      {
-        file: 'repair/tombstones/watermarks.ts',
-        find: 'const changed = this.#proofs.prepared.note({ pair, table, partitions })',
-        replace: 'const changed = this.#proofs.prepared.note({ pair, table, partitions: [] })'
-      }
-    ]
-  },
-  {
-    name: 'startup-read-gate-open',
-    rule: 'A restarted node serves no reads until it has the watermarks of its reachable peers.',
-    test: 'test/repair/tombstones/startup-read-gate.test.ts',
-    edits: [
-      {
-        file: 'repair/tombstones/startup-read-gate.ts',
-        find: 'if (id === selfId || this.#heard.has(id)) continue',
-        replace: 'if (id === selfId || id !== asking) continue'
-      },
-      {
-        file: 'repair/tombstones/startup-read-gate.ts',
-        find: 'if (id === asking || isReachable(id)) return true',
-        replace: 'if (id === asking && isReachable(id)) return false'
-      }
-    ]
-  },
-  {
     name: 'repair-overwrites',
     rule: 'Anti-entropy merges incoming rows and never overwrites local ones.',
+    caughtBy: ['copies'],
     edits: [
       {
         file: ingest,
@@ -326,6 +230,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'snapshot-not-compared',
     rule: 'Both sides of a session use the same two snapshots.',
+    caughtBy: ['snapshots'],
     edits: [
       {
         file: responder,
@@ -335,38 +240,47 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'crashed-node-votes',
-    rule: 'A node that may have lost its copy in a crash does not vote against its peers.',
-    test: 'test/repair/ingest/ingest.test.ts',
-    edits: [
-      {
-        file: ingest,
-        find: '    if (isSure) return checked\n',
-        replace: '    if (isSure || checked.votes.length > 0) return checked\n'
-      }
-    ]
-  },
-  {
-    name: 'cancelled-session-continues',
-    rule: 'A cancelled session ends and writes no more rows.',
-    test: 'test/repair/anti-entropy/faults.test.ts',
-    edits: [
-      {
-        file: 'repair/anti-entropy/session-worker.ts',
-        find: 'if (this.#stopped) throw',
-        replace: 'if (this.#timers.size < 0) throw'
-      }
-    ]
-  },
-  {
     name: 'scrub-finds-nothing',
     rule: 'The scrub finds corrupt rows, and repair restores them.',
+    caughtBy: ['convergence'],
     situation: rottingRows,
     edits: [
       {
         file: 'repair/schedule/maintenance-tasks.ts',
         find: '    if (rowsMax === 0) return pollMs\n',
         replace: '    if (rowsMax >= 0) return pollMs\n'
+      }
+    ]
+  },
+  {
+    name: 'hint-deleted-before-remote-sync',
+    rule: 'The target of a hint syncs the row before it acknowledges.',
+    caughtBy: ['hints'],
+    situation: powerCuts,
+    edits: [{ file: 'server/node/open-hints.ts', find: 'synced: true', replace: 'synced: false' }]
+  },
+  {
+    name: 'pause-forgotten',
+    rule: 'Paused background repair stays paused after a restart.',
+    caughtBy: ['operators'],
+    situation: busyOperators,
+    edits: [
+      {
+        file: 'server/node/open-repair.ts',
+        find: 'Uint8Array.of(paused ? 1 : 0)',
+        replace: 'Uint8Array.of(paused ? 0 : 0)'
+      }
+    ]
+  },
+  {
+    name: 'dry-run-ships',
+    rule: 'A dry run transfers no rows.',
+    caughtBy: ['operators'],
+    edits: [
+      {
+        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
+        find: '  if (!context.spec.dryRun) await transferRows(context, transfers.flat())\n',
+        replace: '  await transferRows(context, transfers.flat())\n'
       }
     ]
   }

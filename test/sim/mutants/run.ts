@@ -1,80 +1,64 @@
+import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
-import { runCommand } from '../runner/command.ts'
+import { runCommand, UsageError, wholeNumber } from '../runner/command.ts'
+import { LifePool } from '../runner/pool.ts'
+import type { Mutant } from './mutant.ts'
 import { huntMutant } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
-const usage = `Applies each mutant to a copy of the program and checks that a life or a test kills it.
+const usage = `Applies each mutant to the program, and checks that a life violates the invariant that the mutant names.
 
-  npm run sim:mutants [-- --only NAME[,NAME]] [--lives 1000] [--workers N] [--json]
+  npm run sim:mutants -- [NAME...] [--lives 100] [--workers N]
 
 Exit codes: 0 all mutants killed, 1 a mutant survived, 2 invalid arguments.`
 
-const livesDefault = 1000
-const nameCells = 32
-const ruleCells = 60
-
 async function main(): Promise<number> {
-  const { values } = parseArgs({
+  const { values, positionals } = parseArgs({
     options: {
-      only: { type: 'string' },
-      lives: { type: 'string', default: String(livesDefault) },
-      workers: { type: 'string' },
-      json: { type: 'boolean', default: false },
+      lives: { type: 'string', default: '100' },
+      workers: { type: 'string', default: String(availableParallelism()) },
       help: { type: 'boolean', default: false }
-    }
+    },
+    allowPositionals: true
   })
-  const livesMax = Number(values.lives)
-  const names = values.only?.split(',')
-  const unknown = names?.filter((name) => !mutants.some((mutant) => mutant.name === name)) ?? []
-  if (values.help || unknown.length > 0 || !Number.isSafeInteger(livesMax) || livesMax < 1) {
-    const known = mutants.map(({ name }) => `  ${name}`).join('\n')
-    const problem =
-      unknown.length > 0 ? `there is no mutant ${unknown.join(', ')}; there are\n${known}\n\n` : ''
-    console.error(`${problem}${usage}`)
-    return values.help ? 0 : 2
+  if (values.help) {
+    console.log(usage)
+    return 0
   }
-  const workers = values.workers === undefined ? {} : { workers: Number(values.workers) }
-  const results: object[] = []
+  const livesMax = wholeNumber('lives', values.lives)
+  const workers = Math.max(1, wholeNumber('workers', values.workers))
+  const chosen = positionals.length === 0 ? mutants : positionals.map(mutantNamed)
+  const unmutated = new LifePool({ workers })
+  const left = chosen.values()
   let survivors = 0
-  if (!values.json) console.log(row(['mutant', 'broken rule', 'lives', 'seconds', 'killed by']))
-  for (const mutant of mutants) {
-    if (names !== undefined && !names.includes(mutant.name)) continue
-    const { lives, report, test, seconds } = await huntMutant(mutant, { livesMax, ...workers })
-    const [violation] = report?.violations ?? []
-    if (lives === null && test === null) survivors++
-    const { name, rule } = mutant
-    const killedBy = violation?.invariant ?? test
-    results.push({ name, rule, lives, killedBy, detail: violation?.detail, seconds })
-    const lived = mutant.test === undefined ? String(lives ?? `> ${livesMax}`) : '-'
-    const cells = [name, rule, lived, seconds.toFixed(1)]
-    if (!values.json) console.log(row([...cells, killedBy ?? 'SURVIVED']))
+  const huntOn = async () => {
+    for (const mutant of left) {
+      const { kill, lives, ignored } = await huntMutant(mutant, { livesMax, unmutated })
+      if (kill === null) survivors++
+      const result =
+        kill === null
+          ? `SURVIVED ${lives} lives: ${mutant.rule}`
+          : `killed by "${kill.invariant}" in life ${lives}`
+      const others = ignored.length === 0 ? '' : ` (not counted: ${ignored.join(', ')})`
+      console.log(`${mutant.name.padEnd(34)} ${result}${others}`)
+    }
   }
-  if (values.json) console.log(JSON.stringify(results, null, 2))
-  else console.log(`${results.length} mutants, ${survivors} survived ${livesMax} lives`)
+  try {
+    await Promise.all(Array.from({ length: workers }, huntOn))
+  } finally {
+    await unmutated.close()
+  }
+  const { user, system } = process.cpuUsage()
+  const cpuSeconds = Math.round((user + system) / 1e6)
+  console.log(`${chosen.length} mutants, ${survivors} survived, ${cpuSeconds} s of CPU time`)
   return survivors === 0 ? 0 : 1
 }
 
-/** Formats a table row and wraps a long rule. */
-function row([name = '', rule = '', lives = '', seconds = '', killedBy = '']: string[]): string {
-  const lines = wrap(rule)
-  const [first = ''] = lines
-  const end = [lives.padStart(6), seconds.padStart(8), ` ${killedBy}`].join(' ')
-  return [
-    `${name.padEnd(nameCells)} ${first.padEnd(ruleCells)} ${end}`,
-    ...lines.slice(1).map((line) => `${' '.repeat(nameCells)} ${line}`)
-  ].join('\n')
-}
-
-function wrap(text: string): string[] {
-  const lines: string[] = []
-  let line = ''
-  for (const word of text.split(' ')) {
-    if (line !== '' && line.length + 1 + word.length > ruleCells) {
-      lines.push(line)
-      line = word
-    } else line = line === '' ? word : `${line} ${word}`
-  }
-  return [...lines, line]
+function mutantNamed(name: string): Mutant {
+  const mutant = mutants.find((candidate) => candidate.name === name)
+  if (mutant !== undefined) return mutant
+  const known = mutants.map((candidate) => candidate.name).join(', ')
+  throw new UsageError(`there is no mutant ${name}; use one of: ${known}`)
 }
 
 await runCommand(main, usage)

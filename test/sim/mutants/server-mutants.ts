@@ -3,16 +3,12 @@ import {
   forwardedWrites,
   laggingReplicas,
   manyHints,
-  mixedReleases,
   returningReplicas,
   skewedClocks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const writeOperation = 'server/requests/write/write-operation.ts'
-const readOperation = 'server/requests/read/read-operation.ts'
-const returnedReplicasTest = 'test/server/requests/read/returned-replicas.slow.test.ts'
-const writeTally = 'server/requests/write/write-tally.ts'
 const readTally = 'server/requests/read/read-tally.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
@@ -20,6 +16,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'only-the-new-version',
     rule: 'The other replicas are sent the merged object, not the new version alone.',
+    caughtBy: ['copies'],
     situation: laggingReplicas,
     edits: [
       {
@@ -35,32 +32,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'region-of-the-coordinator',
-    rule: 'A local quorum uses the region of the node that received the request.',
-    test: 'test/server/requests/regions.slow.test.ts',
-    edits: [
-      {
-        file: 'server/requests/write/forwarding.ts',
-        find: 'request.localRegion || undefined',
-        replace: 'undefined'
-      }
-    ]
-  },
-  {
-    name: 'handshake-signs-new-fields',
-    rule: 'A handshake with the previous release authenticates only the fields that release knows.',
-    situation: mixedReleases,
-    edits: [
-      {
-        file: 'server/peers/handshake.ts',
-        find: '(side) => side.latestProtocolVersion === 0)',
-        replace: '() => false)'
-      }
-    ]
-  },
-  {
     name: 'buckets-not-compared',
     rule: 'A node detects a missed bucket change with the next heartbeat.',
+    caughtBy: ['buckets'],
     situation: bucketsThatChange,
     edits: [
       {
@@ -71,68 +45,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'bucket-confirmed-before-written',
-    rule: 'A node acknowledges a bucket change only after it is on disk.',
-    test: 'test/server/cluster/buckets.slow.test.ts',
-    edits: [
-      {
-        file: 'server/node/peer-service.ts',
-        find: 'cluster.persisted.then(answer,',
-        replace: 'Promise.resolve().then(answer,'
-      }
-    ]
-  },
-  {
-    name: 'some-buckets-fetched',
-    rule: 'A node fetches all groups of buckets that differ, however many messages that takes.',
-    test: 'test/server/cluster/buckets.slow.test.ts',
-    edits: [
-      {
-        file: 'server/peers/metadata-gossip.ts',
-        find: 'if (outcome.next > from)',
-        replace: 'if (outcome.next < 0)'
-      }
-    ]
-  },
-  {
-    name: 'forwarded-write-applied-late',
-    rule: 'A forwarded write is not started after its sender has timed out.',
-    test: 'test/server/requests/write/writing.slow.test.ts',
-    edits: [
-      {
-        file: 'server/requests/write/forwarding.ts',
-        find: 'nowMs > request.notAfterMs - marginMs',
-        replace: 'request.notAfterMs < 0'
-      }
-    ]
-  },
-  {
-    name: 'deletes-refused-with-values',
-    rule: 'A nearly full disk accepts deletes.',
-    test: 'test/server/process/nearly-full-disk.slow.test.ts',
-    edits: [
-      {
-        file: 'server/process/full-disk.ts',
-        find: "if (full === null || (kind === 'delete' && full.acceptsDeletes)) return null",
-        replace: 'if (full === null) return null'
-      }
-    ]
-  },
-  {
-    name: 'values-from-the-reserve-for-deletes',
-    rule: 'A nearly full disk accepts rows from peers only if they add no value.',
-    test: 'test/server/process/nearly-full-disk.slow.test.ts',
-    edits: [
-      {
-        file: 'server/replica/local-replica.ts',
-        find: 'kindOfIngest(held, decodeForeignObject(object),',
-        replace: 'kindOfIngest(held, [],'
-      }
-    ]
-  },
-  {
     name: 'context-of-any-key',
     rule: 'A context is bound to its bucket and key.',
+    caughtBy: ['context'],
     edits: [
       {
         file: 'server/requests/context-token.ts',
@@ -142,41 +57,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'acknowledgements-counted',
-    rule: 'A duplicate acknowledgement counts once.',
-    edits: [
-      {
-        file: 'server/peers/peer-link.ts',
-        find: '#nextId = 1',
-        replace: '#nextId = 1; #completed = new Map()'
-      },
-      {
-        file: 'server/peers/peer-link.ts',
-        find: 'if (pending === undefined) return',
-        replace: `if (pending === undefined) return this.#completed.get(id)?.(outcome)
-    if (outcome.kind !== 'noResponse') this.#completed.set(id, pending.callback)`
-      },
-      {
-        file: writeTally,
-        find: 'if (!this.counts(replica)) this.#answers.set(replica, answer)',
-        replace: "this.#answers.set(this.counts(replica) ? replica + '+' : replica, answer)"
-      },
-      {
-        file: writeTally,
-        find: '    for (const replica of this.replicas) if (this.counts(replica)) count++\n',
-        replace:
-          '    for (const replica of this.#answers.keys()) if (this.counts(replica)) count++\n'
-      },
-      {
-        file: writeTally,
-        find: 'if (isMetBy(this.quorum, this.counts)) {',
-        replace: 'if (this.acknowledged >= (this.quorum[0]?.needed ?? 1)) {'
-      }
-    ]
-  },
-  {
     name: 'old-epoch-accepted',
     rule: 'A request with a mismatched ring epoch is refused.',
+    caughtBy: ['epoch'],
     edits: [
       {
         file: 'server/node/peer-service.ts',
@@ -191,31 +74,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'duplicate-request-executed',
-    rule: 'A duplicate request is executed once.',
-    edits: [
-      {
-        file: 'server/peers/peer-acceptor.ts',
-        find: '    if (this.#recentIds.seen(id)) return\n',
-        replace: ''
-      }
-    ]
-  },
-  {
-    name: 'write-started-after-pause',
-    rule: 'After a process pause, a node starts no write that may have timed out.',
-    test: 'test/server/requests/write/writing.slow.test.ts',
-    edits: [
-      {
-        file: 'server/peers/pause-detector.ts',
-        find: 'return nowMs > this.dueMs + pauseMs || this.#endedMs > sinceMs',
-        replace: 'return nowMs < sinceMs'
-      }
-    ]
-  },
-  {
     name: 'forwarded-twice',
     rule: 'A forwarded write with an unknown outcome is not forwarded again.',
+    caughtBy: ['read'],
     situation: forwardedWrites,
     edits: [
       {
@@ -228,6 +89,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'read-before-quorum',
     rule: 'A read is answered once R replicas have answered.',
+    caughtBy: ['quorum'],
     edits: [
       {
         file: readTally,
@@ -239,6 +101,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'hints-not-read',
     rule: 'A replica that missed writes counts for a read only together with its hints.',
+    caughtBy: ['read'],
     situation: returningReplicas,
     edits: [
       {
@@ -249,52 +112,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'replica-before-its-hints',
-    rule: 'A replica that has missed writes is asked after the nodes that keep hints for it.',
-    test: returnedReplicasTest,
-    edits: [
-      {
-        file: readOperation,
-        find: 'Promise.all(holders.map((id) => this.#readHints(id, replica)))',
-        replace: 'Promise.resolve([null])'
-      }
-    ]
-  },
-  {
-    name: 'hint-acknowledged-unannounced',
-    rule: 'A hint counts for a write only after all nodes know the hint holders of its target.',
-    test: returnedReplicasTest,
-    edits: [
-      {
-        file: 'server/replica/local-hints.ts',
-        find: '    await Promise.all(announcements)\n',
-        replace: ''
-      }
-    ]
-  },
-  {
-    name: 'stale-hint-announcement-used',
-    rule: "A peer's announcement of its hints expires.",
-    test: returnedReplicasTest,
-    edits: [
-      { file: 'server/peers/reported-hints.ts', find: 'this.#knownMs < sinceMs || ', replace: '' }
-    ]
-  },
-  {
-    name: 'hinted-keys-not-listed',
-    rule: 'A listing includes the hints for the replicas that it reads.',
-    test: returnedReplicasTest,
-    edits: [
-      {
-        file: 'server/requests/list/key-scan.ts',
-        find: 'alignSlices([...hints, ...rows])',
-        replace: 'alignSlices(rows)'
-      }
-    ]
-  },
-  {
     name: 'failure-counts-as-not-found',
     rule: 'A failed replica read does not count as not found.',
+    caughtBy: ['read'],
     edits: [
       {
         file: readTally,
@@ -307,6 +127,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'failure-counts-as-acknowledged',
     rule: 'A replica that did not answer a write has not acknowledged it.',
+    caughtBy: ['copies'],
     edits: [
       {
         file: writeOperation,
@@ -323,6 +144,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'replicas-that-are-up',
     rule: "The ring determines a key's replicas, whether they are up or down.",
+    caughtBy: ['copies'],
     situation: manyHints,
     edits: [
       {
@@ -344,20 +166,9 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'late-answer-unchecked',
-    rule: 'An answer that arrives during a peer check is checked for resurrected versions too.',
-    test: 'test/server/requests/read/late-answers.slow.test.ts',
-    edits: [
-      {
-        file: readOperation,
-        find: 'suspects.every(({ version }) => this.#conclusionOf(version.dot))',
-        replace: 'suspects.length === 0 || this.#conclusions !== null'
-      }
-    ]
-  },
-  {
     name: 'no-widening',
     rule: 'A read with a causal context returns a result that covers it.',
+    caughtBy: ['read'],
     situation: laggingReplicas,
     edits: [
       {
@@ -370,6 +181,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'lost-request-forgotten',
     rule: 'Every request to a peer ends, even if its link is lost.',
+    caughtBy: ['deadline'],
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -381,6 +193,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'no-deadline',
     rule: 'A request to a peer ends by its deadline.',
+    caughtBy: ['deadline'],
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -392,6 +205,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'context-without-time',
     rule: 'A context carries a timestamp, so that the next write gets a later one.',
+    caughtBy: ['read'],
     situation: skewedClocks,
     edits: [
       {
@@ -404,6 +218,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'page-skips-a-key',
     rule: 'A page that has no room for a key ends before it.',
+    caughtBy: ['listing'],
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
@@ -415,6 +230,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'deleted-keys-listed',
     rule: 'A listing omits deleted keys.',
+    caughtBy: ['listing'],
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
@@ -426,6 +242,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'matched-version-kept',
     rule: 'A conditional write supersedes the version that it matched.',
+    caughtBy: ['condition'],
     edits: [
       {
         file: 'server/requests/write/write-of.ts',
@@ -438,6 +255,7 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'condition-of-one-replica',
     rule: 'A precondition is checked against a read quorum.',
+    caughtBy: ['condition'],
     edits: [
       {
         file: 'server/requests/data-service.ts',

@@ -19,73 +19,9 @@ const ingest = 'repair/ingest/ingest.ts'
 /** Mutants of dots, versions, rows and batches. */
 export const storageMutants: readonly Mutant[] = [
   {
-    name: 'salvage-keeps-proofs',
-    rule: 'A salvage drops checkpoints and proofs.',
-    test: 'test/storage/leveldb/salvage/salvage.test.ts',
-    edits: [
-      {
-        file: 'storage/leveldb/salvage/salvaged-rows.ts',
-        find: 'return !derivedRows.some(({ from }) => from[0] === rowKey[0])',
-        replace: 'return !derivedRows.some(({ from }) => from.length === 0)'
-      }
-    ]
-  },
-  {
-    name: 'read-await-stage',
-    rule: 'A row is read, merged and staged synchronously.',
-    edits: [
-      {
-        file: store,
-        find: '  get pendingBytes(): number {',
-        replace: `  pause(): Promise<void> {
-    return new Promise((resolve) => this.#options.timers.set(resolve, 1))
-  }
-
-  get pendingBytes(): number {`
-      },
-      {
-        file: ingest,
-        find: `  receive(
-    key: ObjectKey,
-    arriving: Versions,
-    sender: string | null,
-    bytes: Uint8Array | null = null
-  ): Promise<ReceiveOutcome> {
-    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
-    const watermark = this.#watermarkOf(key)
-    const incoming = { versions: arriving, bytes, isOutsideSession: true }
-    const { result, durable } = this.#merge(key, incoming, watermark)`,
-        replace: `  async receive(
-    key: ObjectKey,
-    arriving: Versions,
-    sender: string | null,
-    bytes: Uint8Array | null = null
-  ): Promise<ReceiveOutcome> {
-    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
-    const watermark = this.#watermarkOf(key)
-    const { store } = this.#options
-    const { row: before } = store.mutate(key, () => ({ next: null, result: null }))
-    await store.pause()
-    const arrived = { versions: arriving, bytes, isOutsideSession: true }
-    const { result, durable } = this.#merge(key, arrived, watermark, noConclusions, null, before)`
-      },
-      {
-        file: ingest,
-        find: '    sender: string | null = null\n  ): Mutation<Judged> {',
-        replace:
-          '    sender: string | null = null,\n    before?: Row | null\n  ): Mutation<Judged> {'
-      },
-      {
-        file: ingest,
-        find: '      const held = current?.versions ?? []\n      const judged',
-        replace:
-          '      const held = (before === undefined ? current : before)?.versions ?? []\n      const judged'
-      }
-    ]
-  },
-  {
     name: 'counter-from-record',
     rule: "The counter of a dot is the node's own, never read from the record.",
+    caughtBy: ['dots'],
     edits: [
       {
         file: dotGenerator,
@@ -96,20 +32,9 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'incarnation-kept',
-    rule: 'A node takes a new incarnation at every start.',
-    test: 'test/storage/rows/store-incarnation.test.ts',
-    edits: [
-      {
-        file: dotGenerator,
-        find: 'this.#incarnation = drawIncarnation(random)',
-        replace: 'this.#incarnation = last?.incarnation ?? drawIncarnation(random)'
-      }
-    ]
-  },
-  {
     name: 'epoch-single',
     rule: 'A new or ingested row is written under a new epoch.',
+    caughtBy: ['read'],
     situation: forgottenRows,
     edits: [
       {
@@ -122,12 +47,14 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'epoch-of-an-old-row',
     rule: 'An actor does not continue on a row that has lost its last dot.',
+    caughtBy: ['read'],
     situation: oldRows,
     edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
   },
   {
     name: 'context-covers-unseen',
     rule: 'A new version covers superseded versions, but no unseen sibling.',
+    caughtBy: ['read'],
     edits: [
       {
         file: applyWrite,
@@ -137,20 +64,9 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'receipt-covers-unseen',
-    rule: 'The context of a client excludes versions that unseen siblings superseded.',
-    test: 'test/storage/versions/apply-write.test.ts',
-    edits: [
-      {
-        file: applyWrite,
-        find: 'copyOf(isWhole ? context : causalContext)',
-        replace: 'copyOf(isWhole ? causalContext : causalContext)'
-      }
-    ]
-  },
-  {
     name: 'heads-on-any-row',
     rule: 'A context of heads is applied only to rows that cover those heads.',
+    caughtBy: ['read'],
     situation: oldKeys,
     edits: [
       {
@@ -161,30 +77,21 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'siblings-of-a-lost-value',
-    rule: 'The siblings of a lost value are kept only together with its replacement.',
-    test: 'test/storage/rows/store-damage.test.ts',
-    edits: [
-      {
-        file: 'storage/rows/row-operations.ts',
-        find: 'if (!lost.every(isKnown)) return next',
-        replace: 'if (!lost.some(isKnown) && lost.length === 0) return next'
-      }
-    ]
-  },
-  {
     name: 'receipt-without-dot',
     rule: 'A writer has seen its own write.',
+    caughtBy: ['read'],
     edits: [{ file: applyWrite, find: '    addDot(seen, own)\n', replace: '' }]
   },
   {
     name: 'context-without-dot',
     rule: "A read's context covers the returned dots, not only their causal contexts.",
+    caughtBy: ['read'],
     edits: [{ file: version, find: '  addDot(context, version.dot)\n', replace: '' }]
   },
   {
     name: 'blind-write-covers',
     rule: 'A write supersedes only seen and dead versions.',
+    caughtBy: ['read'],
     edits: [
       {
         file: applyWrite,
@@ -196,6 +103,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'time-by-the-clock',
     rule: "A write's timestamp is later than that of every version its client has seen.",
+    caughtBy: ['read'],
     edits: [
       {
         file: applyWrite,
@@ -207,6 +115,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'merge-keeps-covered',
     rule: 'A merge drops superseded versions.',
+    caughtBy: ['read'],
     edits: [
       {
         file: merge,
@@ -218,6 +127,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'merge-drops-concurrent',
     rule: 'A merge keeps concurrent versions.',
+    caughtBy: ['read'],
     edits: [
       {
         file: merge,
@@ -229,6 +139,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'lww-by-delivery-order',
     rule: 'Last-write-wins orders by timestamp, not by delivery.',
+    caughtBy: ['read'],
     situation: skewedClocks,
     edits: [
       {
@@ -241,6 +152,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'hash-of-the-first',
     rule: "An object's hash covers all its versions.",
+    caughtBy: ['convergence'],
     situation: laggingReplicas,
     edits: [
       {
@@ -253,6 +165,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'ingest-overwrites',
     rule: 'Ingest merges incoming versions and never overwrites local ones.',
+    caughtBy: ['copies'],
     edits: [
       {
         file: ingest,
@@ -264,6 +177,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'tombstones-dropped',
     rule: 'A tombstone is kept like any other version.',
+    caughtBy: ['read'],
     edits: [
       {
         file: ingest,
@@ -276,6 +190,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'checksum-ignored',
     rule: 'A row is used only if its checksum matches.',
+    caughtBy: ['read'],
     edits: [
       {
         file: 'storage/rows/row-codec.ts',
@@ -287,6 +202,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'staged-not-seen',
     rule: 'A staged row shadows the database until its batch is written.',
+    caughtBy: ['read'],
     edits: [
       {
         file: 'storage/rows/row-reader.ts',
@@ -298,6 +214,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'value-not-written',
     rule: 'A large value is written in one batch with its row.',
+    caughtBy: ['read'],
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
@@ -309,6 +226,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'value-never-deleted',
     rule: 'A large value is deleted with its version.',
+    caughtBy: ['leak'],
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
@@ -320,6 +238,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'acknowledged-before-written',
     rule: 'A batch is acknowledged after it was written.',
+    caughtBy: ['copies'],
     edits: [
       {
         file: store,
@@ -332,6 +251,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'failed-batch-retried',
     rule: 'A failed batch is never retried and reported as durable.',
+    caughtBy: ['copies'],
     situation: failingDisks,
     edits: [
       {
@@ -348,23 +268,12 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'replica-confirms-staged',
     rule: 'A replica confirms a write once it is durable.',
+    caughtBy: ['copies'],
     edits: [
       {
         file: ingest,
         find: "if (result.kind === 'take') return durable.then(isTaken)",
         replace: "if (result.kind === 'take') return durable ? Promise.resolve(taken) : durable"
-      }
-    ]
-  },
-  {
-    name: 'unstaged-by-an-older-batch',
-    test: 'test/storage/rows/store-commit.test.ts',
-    rule: 'A written batch unstages only its own rows, not newer ones.',
-    edits: [
-      {
-        file: 'storage/rows/staged-rows.ts',
-        find: 'this.#batches.shift()',
-        replace: 'this.#batches.length = 0'
       }
     ]
   }

@@ -15,3 +15,10 @@ export async function runCommand(main: () => Promise<number>, usage: string): Pr
     process.exitCode = isUsage ? 2 : 1
   }
 }
+
+/** Parses the value of the option `--name`. */
+export function wholeNumber(name: string, text: string): number {
+  const number = Number(text)
+  if (/^\d+$/.test(text) && Number.isSafeInteger(number)) return number
+  throw new UsageError(`--${name} is "${text}", and must be a whole number`)
+}
