@@ -1,8 +1,9 @@
 import type { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
+import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
 import { Connection, defaultNode } from '../connection/connection.ts'
+import { CliExit, exitCodes } from './exit.ts'
 import { json, type Paint, painter, type Terminal } from './terminal.ts'
-import { checkTlsVariables } from './tls-variables.ts'
 
 interface Help {
   /** The line in the list of commands. As a sentence, it also starts the command's own help. */
@@ -82,4 +83,14 @@ export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'
   const isSecure = env['ANNEAL_CACERT'] || env['ANNEAL_CLIENT_CERT']
   const fallback = isSecure ? defaultNode.replace('http:', 'https:') : defaultNode
   return (node ?? (env['ANNEAL_NODE'] || fallback)).split(',').map((url) => url.trim())
+}
+
+/** Throws CliExit unless the files that ANNEAL_CACERT and the like name can be used. Every client then reads them. */
+function checkTlsVariables({ env }: Terminal): void {
+  try {
+    agentFor(tlsFromEnvironment(env))
+  } catch (thrown) {
+    if (thrown instanceof TypeError) throw new CliExit(exitCodes.usage, thrown.message)
+    throw thrown
+  }
 }

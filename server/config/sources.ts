@@ -1,8 +1,14 @@
 import { LineCounter, parseDocument } from 'yaml'
-import { isForeignVariable } from './foreign-variables.ts'
-import { Layer, show } from './layer.ts'
+import type { ConfigProblem } from './config-error.ts'
 import { nearestName } from './nearest-name.ts'
-import { groups, parseText, type Setting, settings, settingsByPath } from './settings.ts'
+import {
+  checkValue,
+  groups,
+  parseText,
+  type Setting,
+  settings,
+  settingsByPath
+} from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
 export type ReadFile = (path: string) => string
@@ -139,4 +145,75 @@ function tryRead(path: string, readFile: ReadFile, report: (why: string) => void
     report(`${path} cannot be read: ${readErrors.get(code) ?? code}`)
     return null
   }
+}
+
+/** Names that cannot be settings. */
+const foreignNames = [
+  // Kubernetes: ANNEAL_SERVICE_HOST, ANNEAL_PEER_SERVICE_PORT_GRPC
+  /_SERVICE_(HOST|PORT(_.+)?)$/,
+  // Kubernetes and container links: ANNEAL_PORT_8801_TCP, ANNEAL_PORT_8801_TCP_ADDR
+  /_PORT_\d+_(TCP|UDP|SCTP)(_[A-Z_]+)?$/,
+  // Container links: ANNEAL_ENV_PATH
+  /_ENV_./
+]
+
+/** Names that could be mistyped settings, so the value decides. */
+const foreignValues = [
+  // ANNEAL_PORT=tcp://10.96.0.12:8801
+  { name: /_PORT$/, value: /^(tcp|udp|sctp):\/\// },
+  // ANNEAL_NAME=/application/anneal
+  { name: /_NAME$/, value: /^\/.+\/./ }
+]
+
+/** Whether Kubernetes or a container link set the variable, for a service named `anneal*`. */
+export function isForeignVariable(variable: string, written: string): boolean {
+  return (
+    foreignNames.some((name) => name.test(variable)) ||
+    foreignValues.some(({ name, value }) => name.test(variable) && value.test(written))
+  )
+}
+
+/** The valid values, by path, and the problems of one source: the flags, the environment or the file. */
+class Layer {
+  readonly values = new Map<string, unknown>()
+  readonly problems: ConfigProblem[] = []
+  readonly #sources = new Map<string, string>()
+
+  set(setting: Setting, given: unknown, source: string): void {
+    const { path, secret, allowed } = setting
+    const earlier = this.#sources.get(path)
+    if (earlier !== undefined) {
+      return this.report(path, source, `is given twice, also by ${earlier}; remove one of them`)
+    }
+    this.#sources.set(path, source)
+    const checked = checkValue(setting, given)
+    const shown = secret ? 'the value (not shown)' : show(given)
+    if (checked.ok) this.values.set(path, checked.value)
+    else this.report(path, source, `${shown} is not allowed; it takes ${allowed}`)
+  }
+
+  /** Reports an unknown name and suggests a known one. Hides the value if it may be a misplaced secret. */
+  reportUnknown(name: string, value: unknown, source: string, known: ReadonlyMap<string, Setting>) {
+    const nearest = nearestName(name, [...known.keys()])
+    const meant = known.get(nearest ?? '')
+    const isSecret = meant?.secret || /secret|pass|token|key|auth|cert|tls/i.test(name)
+    const shown = isSecret || typeof value === 'object' ? '' : ` (given as ${show(value)})`
+    const advice = meant
+      ? `did you mean ${nearest}, which takes ${meant.allowed}?`
+      : 'docs/reference/configuration.md lists them all'
+    this.report(name, source, `there is no such setting${shown}; ${advice}`)
+  }
+
+  report(setting: string, source: string, message: string): void {
+    this.problems.push({ setting: truncate(setting), source, message })
+  }
+}
+
+/** Formats a value as one short line without control characters. */
+function show(value: unknown): string {
+  return truncate(JSON.stringify(value) ?? String(value))
+}
+
+function truncate(text: string): string {
+  return text.length <= 80 ? text : `${text.slice(0, 80)}…`
 }

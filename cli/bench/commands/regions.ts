@@ -6,10 +6,10 @@ import { addCommand } from '../../common/command.ts'
 import { CliExit, exitCodes } from '../../common/exit.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
+import { row } from '../figures.ts'
 import { succeeds } from '../network/command.ts'
 import { mayCreateNamespaces, runInNamespaces, settleInNamespaces } from '../network/namespaces.ts'
 import { regionNames } from '../regions/regional-cluster.ts'
-import { formatRegionsReport } from '../regions/report.ts'
 import {
   type RegionsOptions,
   type RegionsReport,
@@ -114,4 +114,20 @@ function scenarioName(text: string) {
   throw new InvalidArgumentError(
     `It takes one or more of ${scenarioNames.join(', ')}, with commas.`
   )
+}
+
+function formatRegionsReport({ title, figures, usage }: RegionsReport): string {
+  const causes = Object.entries(usage.causes).sort(([, a], [, b]) => b.bytes - a.bytes)
+  const traffic = [
+    row('  between regions', ['count', 'bytes']),
+    row('    IP packets', [usage.packets, usage.bytes]),
+    ...causes.map(([cause, { requests, bytes }]) =>
+      row(`    requests: ${cause}`, [requests, bytes])
+    )
+  ]
+  return [
+    `${title}\n`,
+    ...Object.entries(figures).map(([label, value]) => row(`  ${label}`, [value], 2)),
+    ...(causes.length > 0 ? traffic : [])
+  ].join('')
 }
