@@ -82,7 +82,7 @@ async function revoke({ client, terminal, print }: Invocation, name: string): Pr
 function warnOf(unreached: readonly string[], what: string, terminal: Terminal): void {
   if (unreached.length === 0) return
   const nodes = printable(unreached.join(', '))
-  terminal.err(`anneal: ${what} reaches ${nodes} later: down, cut off or not upgraded\n`)
+  terminal.err(`anneal: ${what} reaches ${nodes} later: down or cut off\n`)
 }
 
 function formatTokens(tokens: readonly TokenInfo[]): string {

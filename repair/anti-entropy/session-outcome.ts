@@ -104,8 +104,3 @@ export const peerIsUnfilled = 'the peer is still being filled'
 
 /** The reason of a partition that differs only because nothing was to be shipped. */
 export const foundByDryRun = 'a dry run ships nothing'
-
-/** Returns the reason why no session runs with a node that speaks an older protocol version. */
-export function awaitsUpgrade(nodeId: string): string {
-  return `${nodeId} runs an older release; upgrade it to resume anti-entropy`
-}

@@ -16,8 +16,6 @@ export interface ReporterOptions {
   readonly remoteHints: RemoteHints
   /** `others` may hold hints. `removed` are the nodes that are dead or have left. */
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
-  /** Whether the peer is connected and its release supports archives. */
-  readonly isUpgraded: (peer: string) => boolean
 }
 
 const archiveEntriesMin = 16
@@ -54,7 +52,7 @@ export class Reporter {
         orphans.delete(id)
         // The incarnation may have been running when a member answered, and left a hint there since.
         remoteHints.forgetAnswers(id)
-      } else if (this.#isClusterUpgraded()) found.set(id, selfId)
+      } else found.set(id, selfId)
     }
     return found
   }
@@ -103,7 +101,7 @@ export class Reporter {
   archive(): boolean {
     const { selfId, members } = this.#options
     const { table, archives } = this.#reports
-    if (members().others.some((peer) => peer < selfId) || !this.#isClusterUpgraded()) return false
+    if (members().others.some((peer) => peer < selfId)) return false
     const settled = [...table].filter(
       ([id, report]) => isSettled(report) && id !== this.#placeholderOf(report.member)
     )
@@ -119,10 +117,6 @@ export class Reporter {
     }
     this.#reports.learn(created)
     return created.size > 0
-  }
-
-  #isClusterUpgraded(): boolean {
-    return this.#options.members().others.every(this.#options.isUpgraded)
   }
 
   /** The id of an entry that shows that the member reports, even if it never writes. */

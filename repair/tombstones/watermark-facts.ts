@@ -51,16 +51,14 @@ export class WatermarkFacts {
   /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
   readonly #offered = new Map<string, string>()
   readonly #told = new Map<string, string>()
-  readonly #takesStatements: (peer: string) => boolean
 
-  constructor(watermarks: Watermarks, takesStatements = (_peer: string) => true) {
+  constructor(watermarks: Watermarks) {
     this.#watermarks = watermarks
-    this.#takesStatements = takesStatements
   }
 
   /** Whether this node's statement about the regions has grown since the peer took it over. */
   hasNewsFor(peer: string, partition: number): boolean {
-    const statement = this.#statementFor(peer, partition)
+    const statement = this.#watermarks.statementFor(peer, partition)
     return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
   }
 
@@ -198,15 +196,11 @@ export class WatermarkFacts {
     return [...equal]
   }
 
-  #statementFor(peer: string, partition: number): RegionStatement | null {
-    return this.#takesStatements(peer) ? this.#watermarks.statementFor(peer, partition) : null
-  }
-
   /** One offer for each group of partitions with the same statement. */
   #regionOffers(partitions: readonly number[], peer: string): FactOffer[] {
     const offers = new Map<string, FactOffer & { partitions: number[] }>()
     for (const partition of partitions) {
-      const statement = this.#statementFor(peer, partition)
+      const statement = this.#watermarks.statementFor(peer, partition)
       if (statement === null) continue
       const fingerprint = fingerprintOf(statement)
       this.#offered.set(`${peer} ${partition}`, fingerprint)

@@ -47,7 +47,6 @@ export class ClusterState {
   readonly #options: ClusterStateOptions
   #metadata: ClusterMetadata
   #digest: string
-  #release01Digest: string | null = null
   #ring: Ring
   /** The records as `memberIn` describes them. */
   #members: ReadonlyMap<string, Member>
@@ -89,12 +88,6 @@ export class ClusterState {
   /** The digest of the metadata without the buckets. */
   get digest(): string {
     return this.#digest
-  }
-
-  /** The digest with all buckets and without ids. Its cost grows with the number of buckets. */
-  digestForRelease01(): string {
-    this.#release01Digest ??= metadataDigest({ ...this.#metadata, ids: [] })
-    return this.#release01Digest
   }
 
   get ring(): Ring {
@@ -299,7 +292,6 @@ export class ClusterState {
     }
     this.#metadata = metadata
     this.#lastMode = null
-    this.#release01Digest = null
     this.#digest = digest
     this.#persisted = this.#options.persist({ metadata: onlyBuckets ? null : metadata, buckets })
     // The store reports its own failure, which stops the node.

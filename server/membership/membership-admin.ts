@@ -6,7 +6,6 @@ import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
 import { targetOf } from '../../ring/topology.ts'
 import { removedNotice } from '../cluster/own-record.ts'
-import { layoutsVersion } from '../peers/protocol-versions.ts'
 import { ChangeDriver } from './change-driver.ts'
 import { describePlan } from './plan.ts'
 import { askProgress, type MembershipParts, ownProgress, reachableNodes } from './progress.ts'
@@ -173,9 +172,6 @@ export class MembershipAdmin {
   async #prepare(): Promise<void> {
     const { cluster, peers } = this.#parts
     await this.#gossip()
-    const older = cluster.others.find(
-      ({ id }) => peers.isUp(id) && peers.versionOf(id) < layoutsVersion
-    )
     const refuse = (problem: string) => {
       throw new AnnealError('not_ready', `cannot change the members: ${problem}`)
     }
@@ -183,7 +179,6 @@ export class MembershipAdmin {
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
       refuse('this node has not found its cluster yet; retry, or use another node')
     }
-    if (older !== undefined) refuse(`node ${older.id} runs an older release; upgrade it first`)
   }
 
   /** Resolves once the metadata is on this disk and with the reachable nodes. */

@@ -26,8 +26,6 @@ export interface NodePorts {
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
   readonly directoryMark: string
   readonly release: string
-  /** Lets the simulator play an earlier release. */
-  readonly latestProtocolVersion?: number
   /** Null if there is no disk to watch. */
   readonly readDisk: (() => Promise<DiskSpace>) | null
   /** Absent in the simulator. */

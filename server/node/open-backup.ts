@@ -8,7 +8,6 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
-import { versionOfRelease03 } from '../peers/protocol-versions.ts'
 import { behindError } from '../replica/local-replica.ts'
 import { changeBucket } from '../requests/change-bucket.ts'
 import type { Node } from './node.ts'
@@ -74,7 +73,6 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
       (await jobs.ended(jobs.create({ verify, ...(keep !== null && { keep }) }))).state === 'done',
     peers: () => cluster.others.map(({ id }) => id),
     async exchange(peer, times) {
-      if (peers.versionOf(peer) < versionOfRelease03) return null
       const body = { ...times, kind: 'tellBackupTimes' } as const
       const outcome = await peers.ask(peer, 'small', body, exchangeTimeoutMs)
       return outcome.kind === 'backupTimes' ? outcome : null
@@ -114,9 +112,6 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
 
 async function ask({ peers }: Parts, id: string, request: SourceRequest): Promise<SourceResponse> {
   if (!peers.isUp(id)) throw new AnnealError('not_ready', 'it is down')
-  if (peers.versionOf(id) < versionOfRelease03) {
-    throw new AnnealError('not_ready', 'it runs a release without backups; upgrade it')
-  }
   const outcome = await peers.ask(id, 'bulk', request, readTimeoutMs)
   const { kind } = outcome
   if (kind === 'leavesSummed' || kind === 'leavesRead' || kind === 'hintsListed') return outcome

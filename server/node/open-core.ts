@@ -77,12 +77,11 @@ function openPeers(
   directory: DataDirectory,
   process: Uint8Array
 ): Peers {
-  const { config, release, latestProtocolVersion = spokenVersions.latestProtocolVersion } = ports
+  const { config, release } = ports
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
   const { nodeId, peerAddress } = directory.placement
   const self = {
     ...spokenVersions,
-    latestProtocolVersion,
     clusterName,
     partitions,
     nodeId,

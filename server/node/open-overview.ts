@@ -1,6 +1,5 @@
 import { historyOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { versionOfRelease03 } from '../peers/protocol-versions.ts'
 import type { Ask } from '../status/collect/ask.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
@@ -65,12 +64,10 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
 }
 
 function linksOf({ cluster, peers }: Pick<NodeCore, 'cluster' | 'peers'>) {
-  const isOlder = (id: string) => peers.versionOf(id) < versionOfRelease03
   const others = () => cluster.others.map(({ id }) => id)
   const ask: Ask = async (id, request) => {
-    if (isOlder(id) && request.kind !== 'survey') return null
     const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
     return outcome.kind === 'noResponse' ? null : outcome
   }
-  return { ask, isOlder, others, peers: () => others().filter((id) => peers.isUp(id)) }
+  return { ask, others, peers: () => others().filter((id) => peers.isUp(id)) }
 }

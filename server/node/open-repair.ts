@@ -2,7 +2,6 @@ import { AnnealError } from '../../core/errors.ts'
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
-import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { Handover } from '../../repair/membership/handover.ts'
@@ -18,7 +17,6 @@ import type { Store } from '../../storage/rows/store.ts'
 import type { TreesSource } from '../../storage/trees/trees-report.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { MembershipAdmin } from '../membership/membership-admin.ts'
-import { layoutsVersion, protobufRepairVersion } from '../peers/protocol-versions.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { History } from '../status/history/history.ts'
@@ -207,8 +205,6 @@ async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly numbe
 }
 
 function incompatibility({ peers }: NodeCore, peer: string): string | null {
-  const version = peers.versionOf(peer)
-  if (version > 0 && version < protobufRepairVersion) return awaitsUpgrade(peer)
   if (!peers.hasOtherSecret(peer)) return null
   return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
 }
@@ -257,8 +253,6 @@ function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Hando
     isRingKnown: () =>
       cluster.metadata.sealed && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     async compare(peer, partition, digests) {
-      // A node of an earlier release cannot compare, so it gets all rows.
-      if (peers.isUp(peer) && peers.versionOf(peer) < layoutsVersion) return []
       const body = { kind: 'compareLeaves', partition, digests } as const
       const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)
       return outcome.kind === 'leavesCompared' ? outcome.equal : null

@@ -15,7 +15,6 @@ import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
-import { protobufRepairVersion, versionOfRelease03 } from '../peers/protocol-versions.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
 import type { NodeCore } from './open-core.ts'
 
@@ -57,7 +56,7 @@ export async function openReplica(core: NodeCore) {
   const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, roleIn: filled.roleIn }
   const checkRows = (key: ObjectKey) => core.keeper.check(key)
   const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
-  const facts = new WatermarkFacts(watermarks, (id) => peers.versionOf(id) >= versionOfRelease03)
+  const facts = new WatermarkFacts(watermarks)
   const local = new LocalReplica({ ...core, ingest })
   return { ...parts, filled, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
 }
@@ -139,7 +138,6 @@ export function createReportGossip(
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
     isUp: (peer) => peers.isUp(peer),
     regionOf: cluster.regionOf,
-    isUpgraded: (peer) => peers.versionOf(peer) >= protobufRepairVersion,
     async request(peer, body) {
       const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)
       return outcome.kind === 'reported' ? outcome : null

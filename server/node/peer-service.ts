@@ -1,6 +1,5 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
-import { awaitsUpgrade } from '../../repair/anti-entropy/session-outcome.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type {
@@ -9,8 +8,7 @@ import type {
   NodeCondition,
   OverviewRequest,
   Request,
-  Response,
-  Surveyed
+  Response
 } from '../peers/codec/frames.ts'
 import { digestsFor, isRemoved, metadataFor } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
@@ -23,12 +21,10 @@ import type { Node } from './node.ts'
 type Respond = (response: Response) => void
 type DataRequest = Exclude<
   Request,
-  | { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'exchangeTokens' | 'survey' | 'antiEntropy' }
+  | { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'exchangeTokens' | 'antiEntropy' }
   | { kind: 'tellBackupTimes' }
   | OverviewRequest
 >
-
-const uint32Max = 2 ** 32 - 1
 
 /** Answers the requests of peers by passing each to the responsible part of the node. */
 export class PeerService implements PeerHandler {
@@ -79,7 +75,7 @@ export class PeerService implements PeerHandler {
       this.#node.peers.receivePing(origin.nodeId, request)
       return respond({
         kind: 'pong',
-        ...digestsFor(origin.version, cluster),
+        ...digestsFor(cluster),
         tokensDigest: cluster.tokens.digest,
         clockMs: this.#node.clock.monotonic(),
         ...this.condition()
@@ -104,7 +100,6 @@ export class PeerService implements PeerHandler {
       return void this.#node.overview.answer(request).then(respond, fail)
     }
     if (request.kind === 'exchangeTokens') return this.#exchangeTokens(request, origin, respond)
-    if (request.kind === 'survey') return respond(surveyOf(this.#node))
     if (request.kind === 'tellBackupTimes')
       return respond(this.#node.backup.schedule.answer(request))
     // A peer with another ring may choose other replicas for a key: a write that {A, B}
@@ -151,13 +146,10 @@ export class PeerService implements PeerHandler {
       case 'peerCheck':
         return this.#replica.vote(request)
       case 'coordinate':
-        if (this.#node.isReady) return requests.writes.answerForwarded(request, origin.version)
+        if (this.#node.isReady) return requests.writes.answerForwarded(request)
         throw new AnnealError('not_ready', 'this node is starting or stopping')
       case 'report':
         return repair.reports.answer(request, origin.nodeId)
-      case 'legacyAntiEntropy':
-        // With this code, an older node shows the reason in its repair status and backs off without logging.
-        throw new AnnealError('overloaded', awaitsUpgrade(origin.nodeId))
       case 'inspect':
         return replica.local.inspect(keyOf(request.bucket, request.key))
       case 'listKeys':
@@ -186,7 +178,7 @@ export class PeerService implements PeerHandler {
     const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
     const answer = () => {
       const isKnown = request.knownDigest === cluster.digest
-      const metadata = isKnown ? null : metadataFor(origin.version, cluster, names)
+      const metadata = isKnown ? null : metadataFor(cluster, names)
       respond({ kind: 'gossiped', metadata, bucketsDigest: cluster.metadata.buckets.digest })
     }
     if (request.metadata === null || isRemoved(cluster, origin.nodeId)) return answer()
@@ -223,24 +215,5 @@ export class PeerService implements PeerHandler {
     }
     if (code === 'internal') log.error(fields, 'a peer request failed')
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
-  }
-}
-
-/** The node's view of itself and its peers, for a node of release 0.2. */
-export function surveyOf(node: Node): Surveyed {
-  const { cluster, peers } = node
-  const others = cluster.others.map(({ id }) => id).sort()
-  const hints = node.handoff.store.backlog().reduce((sum, { count }) => sum + count, 0)
-  return {
-    kind: 'surveyed',
-    release: node.release,
-    state: node.state,
-    uptimeSeconds: Math.min(uint32Max, Math.floor(node.uptimeMs / 1000)),
-    epoch: cluster.ring.epoch,
-    up: others.filter((id) => peers.isUp(id)),
-    down: others.filter((id) => !peers.isUp(id)),
-    hints: Math.min(uint32Max, hints),
-    quarantined: Math.min(uint32Max, node.replica.quarantine.count),
-    repairPauseReason: node.repair.service.pauseReason
   }
 }

@@ -9,7 +9,6 @@ import type { Greeting } from './codec/handshake-codec.ts'
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {
   readonly identity: ClusterIdentity
-  readonly hasLayouts: boolean
   readonly directory: Pick<DataDirectory, 'greeted' | 'outdatedReason' | 'isOriginalMember'>
   member(id: string): { readonly peer: string } | undefined
   seesAllMembers(): boolean
@@ -94,9 +93,8 @@ export function isNowForeign(own: ClusterIdentity, peer: Greeting | null): boole
   return peer !== null && areDifferentClusters(own, { ids: peer.clusterIds, sealed: true })
 }
 
-/** Release 0.1 does not say whether it has data, so it is assumed to. */
 export function identityOf(peer: Greeting): ClusterIdentity {
-  return { ids: peer.clusterIds, sealed: peer.sealed || peer.latestProtocolVersion === 0 }
+  return { ids: peer.clusterIds, sealed: peer.sealed }
 }
 
 function describe(

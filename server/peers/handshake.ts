@@ -5,7 +5,6 @@ import { type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import {
   createGreeting,
   decodeHandshake,
-  encodeFirstGreeting,
   encodeGreeting,
   encodeHandshake,
   type Greeting,
@@ -15,10 +14,10 @@ import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './fore
 import {
   agreedVersion,
   describeGap,
-  layoutsVersion,
+  describeVersions,
   type VersionRange
 } from './protocol-versions.ts'
-import { namesSecrets, secretDigests, sharedKeys } from './shared-secret.ts'
+import { secretDigests, sharedKeys } from './shared-secret.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16
@@ -43,11 +42,6 @@ export interface AcceptorHandshakeOptions extends HandshakeOptions {
   readonly clock: Clock
   /** Whether another process with this node id is up. */
   isTaken(nodeId: string, process: Uint8Array): boolean
-  /**
-   * Whether this node was last linked to a member whose release shows its secret only after it was answered. That peer gives its
-   * greeting to any stranger, so this node has nothing left to hide.
-   */
-  hasOlderPeer(): boolean
 }
 
 export interface AgreedPeer {
@@ -67,8 +61,6 @@ interface Refusal {
   readonly send: Uint8Array | null
   readonly code: RefusalCode
   readonly detail: string
-  /** The same message may be accepted once this node has dialed the sender. */
-  readonly isEarly?: boolean
 }
 
 const refusalCodes = [
@@ -149,10 +141,9 @@ export class AcceptorHandshake {
   }
 
   #onHello(peer: Greeting): HandshakeOutcome {
-    const { cluster, keys, isTaken, hasOlderPeer } = this.#options
+    const { cluster, keys, isTaken } = this.#options
     const self = this.greeting
-    const isKnown = namesSecrets(peer) ? sharedKeys(keys, peer, self) !== undefined : hasOlderPeer()
-    if (!isKnown) return refuseStranger(peer)
+    if (sharedKeys(keys, peer, self) === undefined) return refuseStranger(self, peer)
     if (equalBytes(peer.process, self.process)) return refuse('itself', 'a node has dialed itself')
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
@@ -184,10 +175,6 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
 function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer | HandshakeOutcome {
   const version = agreedVersion(self, peer)
   if (version === null) return refuse('protocol', describeGap(peer, self))
-  if (version < layoutsVersion && cluster.hasLayouts) {
-    const problem = `node ${peer.nodeId} of release ${peer.release} cannot take part in a cluster whose members have changed`
-    return refuse('protocol', `${problem}: upgrade it`)
-  }
   const fixed = 'is fixed when a cluster is created and must be the same everywhere'
   if (peer.clusterName !== self.clusterName) {
     const both = `node ${peer.nodeId} belongs to the cluster "${peer.clusterName}", node ${self.nodeId} to "${self.clusterName}"`
@@ -198,7 +185,7 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
     return refuse('partitions', `${both}: the number ${fixed}`)
   }
   // A cluster with data tells its nodes the number of replicas.
-  const isOverruled = version >= layoutsVersion && (self.sealed || peer.sealed)
+  const isOverruled = self.sealed || peer.sealed
   if (peer.replicas !== self.replicas && !isOverruled) {
     const both = `node ${peer.nodeId} has ${peer.replicas}, node ${self.nodeId} has ${self.replicas}`
     return refuse(
@@ -219,22 +206,22 @@ function prove(
   dialer: Greeting,
   acceptor: Greeting
 ): Uint8Array {
-  const isFirstRelease = [dialer, acceptor].some((side) => side.latestProtocolVersion === 0)
-  const encode = isFirstRelease ? encodeFirstGreeting : encodeGreeting
   const writer = new ByteWriter()
-  writer.string(role).lengthPrefixed(encode(dialer)).lengthPrefixed(encode(acceptor))
+  writer
+    .string(role)
+    .lengthPrefixed(encodeGreeting(dialer))
+    .lengthPrefixed(encodeGreeting(acceptor))
   return (sharedKeys(keys, dialer, acceptor) ?? keys).handshake(writer.finish())
 }
 
 /** Tells a dialer without the secret nothing about this node. */
-function refuseStranger(peer: Greeting): Refusal {
-  const advice = 'give both the same cluster.secret'
-  if (namesSecrets(peer)) {
-    const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
-    return refuse('secret', `${problem}: ${advice}`)
+function refuseStranger(self: Greeting, peer: Greeting): Refusal {
+  if (agreedVersion(self, peer) === null) {
+    const problem = `${describeVersions(peer)}, and the node that it dialed does not`
+    return refuse('protocol', `${problem}: run the same release on both`)
   }
-  const problem = `node ${peer.nodeId} runs an earlier release, and the node that it dialed could not check its secret`
-  return { ...refuse('secret', `${problem}: upgrade it, and ${advice}`), isEarly: true }
+  const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
+  return refuse('secret', `${problem}: give both the same cluster.secret`)
 }
 
 function wrongSecret(self: Greeting, peer: Greeting): HandshakeOutcome {

@@ -4,7 +4,6 @@ import type { NodeCondition } from './codec/frames.ts'
 import { digestsFor, gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { Outcome } from './peer-link.ts'
-import { versionOfRelease03 } from './protocol-versions.ts'
 import type { RemoteNode } from './remote-node.ts'
 
 interface HeartbeatsOptions {
@@ -85,7 +84,7 @@ export class Heartbeats {
 
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
     const { cluster, condition, silenceMs, clock } = this.#options
-    const digests = digestsFor(remote.small.version, cluster)
+    const digests = digestsFor(cluster)
     const askedMs = clock.monotonic()
     remote.pingedAtBeat = this.#beats
     remote.awaitsPongSinceMs ??= askedMs
@@ -113,16 +112,12 @@ export class Heartbeats {
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
       nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )
-    const digests = digestsFor(versionOfRelease03, cluster)
+    const digests = digestsFor(cluster)
     const view = JSON.stringify([responsive.sort(), digests, cluster.tokens.digest, condition()])
     const alert = view !== this.#view
     this.#view = view
     if (alert) this.wake('all')
-    // A node of an earlier release sends no alerts, so no other node may depend on its watch.
-    const alerting = responsive.filter(
-      (id) => (linked.get(id)?.small.version ?? 0) >= versionOfRelease03
-    )
-    const watched = watchedAtRest(cluster, alerting, beat % farBeats === 0)
+    const watched = watchedAtRest(cluster, responsive, beat % farBeats === 0)
     for (const [id, remote] of linked) {
       const nearUntil = cluster.isFar(id) ? 0 : this.#awakeUntil.near
       const rests =
@@ -130,7 +125,6 @@ export class Heartbeats {
         beat < remote.pingedAtBeat + restingBeats &&
         beat < (remote.askedAtBeat ?? beat) + responseBeats &&
         remote.awaitsPongSinceMs === null &&
-        remote.small.version >= versionOfRelease03 &&
         !watched.includes(id)
       // A peer that is not asked is not silent.
       if (rests) remote.detector.heard(nowMs)

@@ -1,27 +1,19 @@
-import { equalBytes, noBytes } from '../../core/bytes.ts'
+import { equalBytes } from '../../core/bytes.ts'
 import { type ClusterMetadata, metadataDigest } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Pong } from './codec/frames.ts'
-import { layoutsVersion, versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
 import type { RemoteNode } from './remote-node.ts'
 import { exchangeTokens } from './token-gossip.ts'
 
 const timeoutMs = 5000
 
-/** The digests in a heartbeat with a peer of this protocol version. */
-export function digestsFor(version: number, cluster: ClusterState) {
-  return version < versionOfRelease02
-    ? { metadataDigest: cluster.digestForRelease01(), bucketsDigest: noBytes }
-    : { metadataDigest: cluster.digest, bucketsDigest: cluster.metadata.buckets.digest }
+/** The digests in a heartbeat. */
+export function digestsFor(cluster: ClusterState) {
+  return { metadataDigest: cluster.digest, bucketsDigest: cluster.metadata.buckets.digest }
 }
 
-/** The metadata to send to a peer: with the named buckets, or with all for release 0.1. */
-export function metadataFor(
-  version: number,
-  { metadata }: ClusterState,
-  buckets: string[] = []
-): ClusterMetadata {
-  if (version < versionOfRelease02) return metadata
+/** The metadata to send to a peer, with the named buckets. */
+export function metadataFor({ metadata }: ClusterState, buckets: string[] = []): ClusterMetadata {
   return { ...metadata, buckets: metadata.buckets.pick(buckets) }
 }
 
@@ -48,10 +40,10 @@ function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void
     }
     cluster.announceSelf()
     const theirs = pulled.metadata === null ? knownDigest : metadataDigest(pulled.metadata)
-    if (small.version >= layoutsVersion && theirs === cluster.digest) {
+    if (theirs === cluster.digest) {
       return fetchRecords(cluster, remote, pulled.bucketsDigest, done)
     }
-    const metadata = metadataFor(small.version, cluster)
+    const metadata = metadataFor(cluster)
     small.request(
       { kind: 'gossip', metadata, knownDigest: cluster.digest },
       timeoutMs,
@@ -67,7 +59,7 @@ function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void
 /** Gossips if the digests in a heartbeat reply differ from ours. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pong: Pong): void {
   if (remote.nextGossip !== null) return
-  const ours = digestsFor(remote.small.version, cluster)
+  const ours = digestsFor(cluster)
   if (pong.metadataDigest !== ours.metadataDigest) gossip(cluster, remote)
   else {
     const fetch = (finish: () => void) => fetchRecords(cluster, remote, pong.bucketsDigest, finish)
@@ -96,7 +88,7 @@ function fetchRecords(
 /** Sends nothing if the latest heartbeat shows equal tokens. */
 function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: () => void): void {
   const { tokens } = cluster
-  if (small.version < versionOfRelease03 || isRemoved(cluster, small.peer?.nodeId)) return done()
+  if (isRemoved(cluster, small.peer?.nodeId)) return done()
   if (pong === null || !equalBytes(pong.tokensDigest, tokens.digest)) {
     return exchangeTokens(tokens, [], (body, reply) => small.request(body, timeoutMs, reply), done)
   }
@@ -105,7 +97,6 @@ function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: (
 }
 
 function fetchBuckets(cluster: ClusterState, remote: RemoteNode, from: number, done: () => void) {
-  if (remote.small.version < versionOfRelease02) return done()
   const { groupDigests } = cluster.metadata.buckets
   remote.small.request({ kind: 'fetchBuckets', groupDigests, from }, timeoutMs, (outcome) => {
     if (outcome.kind !== 'bucketsFetched') return done()

@@ -13,14 +13,10 @@ import {
   type RefusalCode
 } from './handshake.ts'
 import { isRequest } from './peer-link.ts'
-import { versionOfRelease03 } from './protocol-versions.ts'
-import { RecentIds } from './recent-ids.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
   readonly epoch: string
-  /** The agreed protocol version. */
-  readonly version: number
   readonly channel: ports.Channel
   /** Identifies the connection, so that a handler can detect a reconnect. */
   readonly connection: object
@@ -47,9 +43,6 @@ export interface PeerAcceptorOptions {
 }
 
 const unknownRequest = 'unknown request: this node runs another release'
-/** A peer of an earlier release proves its secret when this node dials it, which takes at most one backoff. */
-const earlyHelloMsMax = 3000
-const earlyHelloStepMs = 250
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ports.ConnectionEvents {
@@ -58,12 +51,10 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
   readonly #timer: ports.TimerHandle
-  readonly #recentIds = new RecentIds()
   #peer: AgreedPeer | null = null
   #inFlight = 0
   #closed = false
-  /** After a refusal, and while an early hello waits. */
-  #ignoresHandshake = false
+  #isRefused = false
 
   constructor(connection: ports.Connection, options: PeerAcceptorOptions) {
     this.#options = options
@@ -83,7 +74,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
 
   onMessage(message: Uint8Array): void {
     if (this.#peer !== null) this.#receiveFrames(this.#peer, message)
-    else if (!this.#ignoresHandshake) this.#shakeHands(message, 0)
+    else if (!this.#isRefused) this.#shakeHands(message)
   }
 
   onDrain(): void {
@@ -96,21 +87,17 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (this.#peer !== null) this.#options.onGone(this)
   }
 
-  #shakeHands(message: Uint8Array, waitedMs: number): void {
+  #shakeHands(message: Uint8Array): void {
     if (this.#closed) return
     const outcome = this.#handshake.receive(message)
-    this.#ignoresHandshake = outcome.kind === 'refused'
-    if (outcome.kind === 'refused' && outcome.isEarly && waitedMs < earlyHelloMsMax) {
-      const retry = () => this.#shakeHands(message, waitedMs + earlyHelloStepMs)
-      return void this.#options.timers.set(retry, earlyHelloStepMs)
-    }
+    this.#isRefused = outcome.kind === 'refused'
     if (outcome.send !== null) this.connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
       this.#peer = outcome
       this.#sender.route = this.#options.routeTo?.(outcome) ?? null
       this.connection.trust?.()
-      if (outcome.version >= versionOfRelease03) this.connection.allowRest?.()
+      this.connection.allowRest?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
@@ -123,7 +110,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     let frames: Frame[]
     try {
       frames = decodeLinkMessage(message, (id) => {
-        if (!this.#recentIds.seen(id)) this.#fail(id, 'internal', unknownRequest)
+        this.#fail(id, 'internal', unknownRequest)
       })
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
@@ -136,8 +123,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     })
   }
 
-  #handle({ peer, version }: AgreedPeer, id: number, epoch: string, request: Request): void {
-    if (this.#recentIds.seen(id)) return
+  #handle({ peer }: AgreedPeer, id: number, epoch: string, request: Request): void {
     // Twice the sender's limit, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
@@ -146,7 +132,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     this.#inFlight++
     const connection = this.connection
     const { channel } = connection
-    const origin = { nodeId: peer.nodeId, version, epoch, channel, connection }
+    const origin = { nodeId: peer.nodeId, epoch, channel, connection }
     // A relay finishes the objects of one message in several ticks. Their responses share a message again.
     const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
     this.#options.handle(request, origin, (response) => {

@@ -12,7 +12,6 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { versionOfRelease03 } from './protocol-versions.ts'
 import { type Cause, causeOf, type RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
@@ -93,11 +92,6 @@ export class PeerLink {
 
   get peer(): Greeting | null {
     return this.#state.kind === 'ready' ? this.#state.peer : null
-  }
-
-  /** The agreed protocol version; 0 unless the link is ready. */
-  get version(): number {
-    return this.#state.kind === 'ready' ? this.#state.version : 0
   }
 
   get inFlight(): number {
@@ -209,7 +203,7 @@ export class PeerLink {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
       sender.route = this.#options.routeTo?.(outcome) ?? null
       this.#enter({ ...outcome, connection, sender })
-      if (outcome.version >= versionOfRelease03) connection.allowRest?.()
+      connection.allowRest?.()
       this.#backoffMs = backoffMsMin
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
@@ -244,7 +238,7 @@ export class PeerLink {
     if (counts !== undefined) counts.responseBytes += bytes
   }
 
-  /** Ignores late and duplicate responses. */
+  /** Ignores late responses. */
   #complete(id: number, outcome: Outcome): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
@@ -296,14 +290,12 @@ const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
   'relay',
   'storeHint',
   'antiEntropy',
-  'legacyAntiEntropy',
   'coordinate',
   'inspect',
   'listKeys',
   'gossip',
   'peerCheck',
   'report',
-  'survey',
   'askStatus',
   'shareHistory',
   'askLoad',

@@ -15,11 +15,10 @@ import { Heartbeats } from './heartbeats.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
 import type { Outcome, SendOptions } from './peer-link.ts'
-import { versionOfRelease02, versionOfRelease03 } from './protocol-versions.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
 import type { RoundTrip } from './round-trip.ts'
-import { hasOtherSecret, namesSecrets } from './shared-secret.ts'
+import { hasOtherSecret } from './shared-secret.ts'
 import { Traffic } from './traffic.ts'
 
 interface PeersOptions {
@@ -64,8 +63,6 @@ export class Peers {
   readonly #linked: ReadonlyMap<string, RemoteNode>
   readonly #heartbeats: Heartbeats
   readonly #accepted = new Set<PeerAcceptor>()
-  /** The peers that spoke an older protocol version when last linked, even if they are down. */
-  readonly #olderVersions = new Map<string, number>()
   readonly #silenceMs: number
   /** Null once the start is over. */
   #awaitUntilMs: number | null
@@ -125,7 +122,7 @@ export class Peers {
   start(): void {
     this.#heartbeats.run(() => {
       this.#cluster.admitNextMember((id) => this.isUp(id))
-      this.#cluster.assignId((id) => this.#isUpgradedAndInSync(id))
+      this.#cluster.assignId((id) => this.#isInSync(id))
       this.#discovery.refresh()
       if (!this.#heartbeats.isAtRest) this.polls.release()
     })
@@ -247,23 +244,9 @@ export class Peers {
     return [...this.#linked.keys()].some((id) => this.isBehind(id))
   }
 
-  /** The protocol version agreed with the peer; 0 without a link. */
-  versionOf(id: string): number {
-    return this.#linked.get(id)?.small.version ?? 0
-  }
-
   /** Whether the peer is linked and at another step of a change of the secret. */
   hasOtherSecret(id: string): boolean {
     return hasOtherSecret(this.#options.keys, this.#linked.get(id)?.small.peer ?? null)
-  }
-
-  /** The latest protocol version of all members that this process has been linked to. */
-  get commonVersion(): number {
-    let common = this.#options.self.latestProtocolVersion
-    for (const [id, version] of this.#olderVersions) {
-      if (this.#cluster.member(id)?.state !== 'removed') common = Math.min(common, version)
-    }
-    return common
   }
 
   /** A lower bound on the peer's monotonic clock; 0 without a link. */
@@ -377,16 +360,14 @@ export class Peers {
     return this.#ifUp(id)?.hasGossiped === true && channels.has('small') && channels.has('bulk')
   }
 
-  #isUpgradedAndInSync(id: string): boolean {
-    const isInSync = this.#ifUp(id)?.pong?.metadataDigest === this.#cluster.digest
-    return isInSync && this.versionOf(id) >= versionOfRelease02
+  #isInSync(id: string): boolean {
+    return this.#ifUp(id)?.pong?.metadataDigest === this.#cluster.digest
   }
 
-  #routeTo({ peer: { nodeId }, version }: AgreedPeer): Route {
-    const mayCompress = this.#options.compression && version >= versionOfRelease03
+  #routeTo({ peer: { nodeId } }: AgreedPeer): Route {
     return {
       traffic: this.traffic.with(nodeId),
-      compresses: () => mayCompress && this.#cluster.isFar(nodeId)
+      compresses: () => this.#options.compression && this.#cluster.isFar(nodeId)
     }
   }
 
@@ -399,9 +380,6 @@ export class Peers {
         get identity() {
           return cluster.identity
         },
-        get hasLayouts() {
-          return cluster.hasLayouts
-        },
         directory,
         seeds: () => seeds.filter((seed) => !this.#discovery.isOwnAddress(seed)),
         knowsAddress: (address) =>
@@ -409,17 +387,11 @@ export class Peers {
         member: (id) => cluster.member(id),
         seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
       },
-      hasOlderPeer: () =>
-        this.commonVersion < versionOfRelease03 ||
-        this.#discovery.links.some(({ peer }) => peer !== null && !namesSecrets(peer)),
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
   }
 
   #onLinked(id: string, remote: RemoteNode): void {
-    const { version } = remote.small
-    if (version < this.#options.self.latestProtocolVersion) this.#olderVersions.set(id, version)
-    else this.#olderVersions.delete(id)
     this.#heartbeats.ping(remote)
     gossip(this.#cluster, remote, () => {
       remote.hasGossiped = true

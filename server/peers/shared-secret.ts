@@ -11,11 +11,6 @@ export function secretDigests(keys: ClusterKeys, nonce: Uint8Array): Uint8Array[
   return acceptedKeys(keys).map(({ greeting }) => greeting(nonce))
 }
 
-/** Whether the sender's release names its secrets. An earlier release has one secret. */
-export function namesSecrets(greeting: Greeting): boolean {
-  return greeting.secretDigests.length > 0
-}
-
 /** Returns the keys of the first secret that both greetings name, in the order of the dialer's. */
 export function sharedKeys(
   keys: ClusterKeys,
@@ -30,7 +25,7 @@ export function sharedKeys(
 
 /** Whether an authenticated peer has another `cluster.secret`, and so keys its hash trees differently. */
 export function hasOtherSecret(keys: ClusterKeys, peer: Greeting | null): boolean {
-  return peer !== null && namesSecrets(peer) && positionIn(peer, keys) !== 0
+  return peer !== null && positionIn(peer, keys) !== 0
 }
 
 function positionIn({ nonce, secretDigests }: Greeting, keys: SecretKeys): number {

@@ -6,7 +6,6 @@ import { majority } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { versionOfRelease03 } from '../peers/protocol-versions.ts'
 import { exchangeTokens } from '../peers/token-gossip.ts'
 
 interface Coordinator {
@@ -87,7 +86,6 @@ async function spread(node: Coordinator, records: readonly TokenRecord[], conseq
   const { tokens, others } = cluster
   const reach = (id: string) =>
     new Promise<boolean>((resolve) => {
-      if (peers.versionOf(id) < versionOfRelease03) return resolve(false)
       const timeoutMs = config.http.defaultTimeoutMs
       const send = peers.request.bind(peers, id, 'small')
       exchangeTokens(tokens, records, (body, done) => send(body, timeoutMs, done), resolve)
@@ -100,6 +98,6 @@ async function spread(node: Coordinator, records: readonly TokenRecord[], conseq
   const [asked, needed] = [memberIds.length, majority(memberIds.length)]
   const answered = memberIds.filter((id) => !unreached.includes(id)).length
   if (answered >= needed) return unreached
-  const problem = `${answered} of ${asked} nodes answered and ${needed} are needed (down or not upgraded: ${unreached.join(', ')}); ${consequence}`
+  const problem = `${answered} of ${asked} nodes answered and ${needed} are needed (unreachable: ${unreached.join(', ')}); ${consequence}`
   throw new AnnealError('quorum_unavailable', problem, { needed, answered, asked })
 }

@@ -7,7 +7,6 @@ import { acceptedKeys, type ClusterKeys, equalDigests } from '../../core/secrets
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CausalContext } from '../../storage/versions/causal-context.ts'
 import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
-import { versionOfRelease02 } from '../peers/protocol-versions.ts'
 
 /** The versions of a key that a client has seen. */
 export interface ClientContext extends CausalContext {
@@ -23,17 +22,11 @@ const shortMacBytes = 12
 /** A node may be unable to check one of two MACs, so a checksum shows whether that one was altered. */
 const checkBytes = 2
 const twoMacsBytes = 2 * shortMacBytes + checkBytes
-/** Large enough for the tokens of release 0.1. */
 export const tokenCharactersMax = 32 * 1024
 
 // Format, time, number of entries and MACs; then an actor and its counter for each entry.
 const tokenBytesMax = 1 + 8 + 1 + twoMacsBytes + contextEntriesMax * 21
 assert(Math.ceil((tokenBytesMax * 4) / 3) <= contextCharactersMax, 'a token has room for a context')
-
-/** Whether this peer protocol version understands contexts shortened to their heads. */
-export function knowsHeads(version: number): boolean {
-  return version >= versionOfRelease02
-}
 
 /**
  * Encodes a Causal-Context token: base64url of format | time | vector | MAC. The MAC also covers bucket and key,

@@ -1,7 +1,6 @@
 import { contextEntriesMax } from '../../core/limits.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { knowsHeads } from './context-token.ts'
 import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
@@ -27,7 +26,7 @@ export function openRequests(parts: RequestParts) {
     replicasOf: (key) => cluster.ring.replicas(context.partitionOf(key)),
     regionOf: cluster.regionOf,
     isUp: (node) => node === selfId || peers.isUp(node),
-    contextEntries: () => (knowsHeads(peers.commonVersion) ? entriesMax : Number.POSITIVE_INFINITY)
+    contextEntries: () => entriesMax
   }
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)

@@ -20,7 +20,6 @@ export interface OverviewSources {
   /** All other nodes, and the nodes that are up. */
   readonly others: () => readonly string[]
   readonly peers: () => readonly string[]
-  readonly isOlder: (peer: string) => boolean
   /** Updates the figures that need I/O. */
   readonly measure: () => Promise<void>
   readonly status: (load: LoadRecorder['current']) => NodeStatus

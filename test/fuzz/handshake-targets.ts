@@ -57,7 +57,7 @@ const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)
 
 const clock = { now: () => 0, monotonic: () => 0 }
-const withoutPeers = { clock, isTaken: () => false, hasOlderPeer: () => true }
+const withoutPeers = { clock, isTaken: () => false }
 
 /** The accepting node of all targets. */
 export const acceptorOptions: AcceptorHandshakeOptions = {

@@ -9,7 +9,6 @@ import {
 import type { Frame, Request, Response } from '../../server/peers/codec/frames.ts'
 import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
 import { isRequest, type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
-import { recentIdsMax } from '../../server/peers/recent-ids.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
@@ -125,11 +124,10 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
     for (const message of hello) acceptor.onMessage(message)
     mustHold(ready, 'a peer with the secret gets through')
     connection.taken()
-    const seen: SeenIds = { answered: new Set(), highest: 0 }
     for (const message of unpackMessages(input)) {
       acceptor.onMessage(message)
       ticks.end()
-      const verdict = checkAnswers(connection, message, seen)
+      const verdict = checkAnswers(connection, message)
       if (verdict === 'refused') return verdict
     }
     acceptor.onClose()
@@ -138,16 +136,10 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
   return { name: 'peer-acceptor', corpus, donors, mutate: mutateMessages, run }
 }
 
-interface SeenIds {
-  readonly answered: Set<number>
-  highest: number
-}
-
 /**
- * A malformed message must close the connection. Every other request gets one response, unless its id marks it as a
- * late duplicate.
+ * A malformed message must close the connection. Every other request gets one response.
  */
-function checkAnswers(connection: RecordedConnection, message: Buffer, seen: SeenIds): Verdict {
+function checkAnswers(connection: RecordedConnection, message: Buffer): Verdict {
   const unknown: number[] = []
   const decode = () => decodeLinkMessage(message, (id) => unknown.push(id))
   const frames = attempt(decode, 'decode error')
@@ -157,23 +149,16 @@ function checkAnswers(connection: RecordedConnection, message: Buffer, seen: See
     mustHold((closedBecause ?? '').length <= closeCharactersMax, 'a reason to close is short')
     return 'refused'
   }
-  const wanted = new Set<number>()
   const requests = frames.value.flatMap(({ id, body }) => (isRequest(body) ? [id] : []))
-  for (const id of [...unknown, ...requests]) {
-    const isLate = id <= seen.highest - recentIdsMax
-    if (!isLate && !seen.answered.has(id)) wanted.add(id)
-    seen.highest = Math.max(seen.highest, id)
-  }
+  const wanted = [...unknown, ...requests]
   for (const answer of connection.taken()) {
     for (const { id, body } of decodeLinkMessage(answer)) {
       mustHold(!isRequest(body), 'requests are answered by responses')
-      mustHold(wanted.delete(id), 'only requests are answered, and once')
-      seen.answered.add(id)
+      mustHold(wanted.includes(id), 'only requests are answered, and once')
+      wanted.splice(wanted.indexOf(id), 1)
     }
   }
-  // Id 0 counts as a duplicate.
-  wanted.delete(0)
-  mustHold(wanted.size === 0, 'every request is answered')
+  mustHold(wanted.length === 0, 'every request is answered')
   return 'accepted'
 }
 

@@ -63,8 +63,6 @@ const kinds = [
   'peerCheckReply',
   'report',
   'reported',
-  'survey',
-  'surveyed',
   'fetchBuckets',
   'bucketsFetched'
 ] as const

@@ -315,7 +315,6 @@ function gossipOf(
     isShared: () => false,
     isUp: (peer) => life.nodeOf(peer).up,
     regionOf: () => '',
-    isUpgraded: () => true,
     request: async (peer, body) => life.nodeOf(peer).gossip.answer(body, id),
     timers,
     clock: { monotonic: () => 0 },

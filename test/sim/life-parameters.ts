@@ -86,7 +86,6 @@ export interface LifeParameters {
   /** Client contexts with more entries contain only the heads. */
   readonly contextEntriesMax: number
   readonly loseProbability: number
-  readonly repeatProbability: number
   /** The rate of process pauses. */
   readonly pausesPerMinute: number
   /** How often a running node takes a new incarnation. */
@@ -97,8 +96,6 @@ export interface LifeParameters {
   readonly bytesAcrossRegionsMax: number
   /** The probability that a node restarts with different settings. */
   readonly changedSettings: number
-  /** The probability that a node starts as the previous release, which simulates upgrades and rollbacks. */
-  readonly previousReleases: number
   /** The number of r=1 reads sent to a node right after its restart. */
   readonly returnReads: number
   /** The rate of admin requests. */
@@ -138,10 +135,8 @@ export function drawParameters(seed: number): LifeParameters {
   const random = new SeededRandom(seed).fork('parameters')
   const lossyFault = random.chance(0.5) ? 'none' : random.pick(lossyFaults)
   const nodesAtMost = random.pick([3, 3, 3, 4, 4, 5, 5, 6, 7])
-  const releases = new SeededRandom(seed).fork('releases')
-  const previousReleases = releases.pick([0, 0, 0, 0, 0, 0, 0, 0.5])
-  // A node that lost its disk joins the first cluster it meets. Release 0.1 does so even with data.
-  const mayMeet = previousReleases === 0 && !['oldDisk', 'lostDisk', 'salvage'].includes(lossyFault)
+  // A node that lost its disk joins the first cluster it meets.
+  const mayMeet = !['oldDisk', 'lostDisk', 'salvage'].includes(lossyFault)
   return {
     seed,
     nodes: drawNodes(new SeededRandom(seed).fork('nodes'), nodesAtMost),
@@ -170,13 +165,11 @@ export function drawParameters(seed: number): LifeParameters {
     driftPpmMax: random.pick([0, 200]),
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
     loseProbability: sometimes(random, 0.3, 0.02),
-    repeatProbability: sometimes(random, 0.4, 0.1),
     incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
     pausesPerMinute: drawPauses(new SeededRandom(seed).fork('pauses')),
     regionCutsPerMinute: new SeededRandom(seed).fork('region cuts').pick([0, 1, 3]),
     bytesAcrossRegionsMax: new SeededRandom(seed).fork('across').pick([4096, 65_536, 16_777_216]),
     changedSettings: new SeededRandom(seed).fork('settings').pick([0, 0, 0, 0, 0, 0.5]),
-    previousReleases,
     returnReads: new SeededRandom(seed).fork('returns').pick([0, 2, 6]),
     operatorsPerMinute: new SeededRandom(seed).fork('operators').pick([0, 0, 0, 2, 6, 20]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
@@ -187,7 +180,7 @@ export function drawParameters(seed: number): LifeParameters {
     scarcePerMinute: new SeededRandom(seed).fork('scarce').pick([0, 0, 0, 0, 1, 4]),
     meets: new SeededRandom(seed).fork('meets').pick(['cluster', 'copies'] as const),
     meetingsPerMinute: mayMeet ? drawMeetings(new SeededRandom(seed).fork('meetings')) : 0,
-    ...drawChanges(new SeededRandom(seed).fork('changes'), previousReleases),
+    ...drawChanges(new SeededRandom(seed).fork('changes')),
     lossyFault,
     faults: drawFaults(random, lossyFault),
     healing: drawHealing(new SeededRandom(seed).fork('healing'), nodesAtMost)
@@ -242,9 +235,9 @@ function drawDuration(random: SeededRandom): number {
   return random.pick([30_000, 30_000, 60_000, 60_000, 60_000, 120_000])
 }
 
-/** Half of all lives have changes. Release 0.1 knows no layouts. */
-function drawChanges(random: SeededRandom, previousReleases: number) {
-  const hasChanges = random.chance(4 / 7) && previousReleases === 0
+/** Half of all lives have changes. */
+function drawChanges(random: SeededRandom) {
+  const hasChanges = random.chance(0.5)
   const perMinute = random.pick([2, 3, 4, 6, 10])
   return {
     changesPerMinute: hasChanges ? perMinute : 0,
@@ -321,7 +314,6 @@ export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions 
     diskMs: { min: 0.05, max: diskMaxMs },
     clockOffsetMsMax: parameters.clockOffsetMaxMs,
     driftPpmMax: parameters.driftPpmMax,
-    previousReleases: parameters.previousReleases,
     contextEntriesMax: parameters.contextEntriesMax
   }
 }

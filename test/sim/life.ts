@@ -247,10 +247,6 @@ class Life {
     await this.#cluster.settle(this.#operators.stop())
     await time.runUntil(() => this.#workload.active === 0, operationLimitMs)
     if (this.#workload.active > 0) this.#violate('liveness', 'an operation never ended')
-    // Anti-entropy resumes only between upgraded nodes.
-    if (!(await this.#cluster.finishUpgrade(readyLimitMs))) {
-      return this.#violate('liveness', 'a node did not become ready after its upgrade')
-    }
     const running = await this.#members.finish()
     if (running !== null) return this.#violate('topology', running)
     await this.#heal()

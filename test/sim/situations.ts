@@ -253,14 +253,6 @@ export const forwardedWrites: Situation = (drawn) => ({
   faults: { ...drawn.faults, crash: 20, lossy: 0 }
 })
 
-/** Frequent upgrades and rollbacks. */
-export const mixedReleases: Situation = ({ faults }) => ({
-  changesPerMinute: 0,
-  previousReleases: 0.5,
-  meetingsPerMinute: 0,
-  faults: { ...faults, crash: 3, restart: 6 }
-})
-
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   bucketChangesPerMinute: 60,
@@ -316,7 +308,6 @@ export const crashLoops: Situation = ({ faults, healing }) => ({
 export const copiedDirectories: Situation = () => ({
   meets: 'copies',
   meetingsPerMinute: 12,
-  previousReleases: 0,
   durationMs: 60_000
 })
 
@@ -324,7 +315,6 @@ export const copiedDirectories: Situation = () => ({
 export const twoClusters: Situation = ({ faults }) => ({
   meets: 'cluster',
   meetingsPerMinute: 12,
-  previousReleases: 0,
   durationMs: 60_000,
   changedSettings: 0,
   lossyFault: 'none',
@@ -334,7 +324,6 @@ export const twoClusters: Situation = ({ faults }) => ({
 /** The members change all the time. */
 export const manyChanges: Situation = () => ({
   changesPerMinute: 10,
-  previousReleases: 0,
   durationMs: 60_000
 })
 
@@ -348,7 +337,6 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   onlySpares: true,
   autoJoin: false,
   victimDies: false,
-  previousReleases: 0,
   meetingsPerMinute: 0,
   mode: 'siblings',
   modeChangesPerMinute: 0,
@@ -386,7 +374,6 @@ export const situations: Readonly<Record<string, Situation>> = {
   busyOperators,
   failingDisks,
   forwardedWrites,
-  mixedReleases,
   bucketsThatChange,
   regionsThatFail,
   relayedWrites,

@@ -3,7 +3,6 @@ import type { IncomingMessage } from 'node:http'
 import { allBuckets, type Grant } from '../../cluster/access/grant.ts'
 import { stateOf } from '../../cluster/access/token-record.ts'
 import type { Node } from '../../node/node.ts'
-import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
 import { RootTokens } from './root-tokens.ts'
 import { sentToken } from './token-hash.ts'
 
@@ -82,8 +81,7 @@ export class Authenticator {
     if (this.#isCurrent) return true
     const { peers, cluster, mayBeOutdated } = this.#node
     if (peers.awaited.length > 0) return false
-    const canAsk = (id: string) => peers.isUp(id) && peers.versionOf(id) >= versionOfRelease03
-    const mustAsk = cluster.others.some(({ id }) => mayBeOutdated || canAsk(id))
+    const mustAsk = cluster.others.some(({ id }) => mayBeOutdated || peers.isUp(id))
     this.#isCurrent = cluster.tokens.hasCaughtUp || !mustAsk
     return this.#isCurrent
   }

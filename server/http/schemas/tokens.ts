@@ -31,7 +31,7 @@ const tokenFields = {
 }
 const tokens = Type.Array(Type.Object(tokenFields))
 const unreached = Type.Array(Type.String(), {
-  description: 'The nodes that learn of the change once they are back or upgraded'
+  description: 'The nodes that learn of the change once they are back'
 })
 const errors = ['not_ready', 'quorum_unavailable', 'disk_full'] as const
 

@@ -21,7 +21,6 @@ export type Request =
   | ReplicateRequest
   | RelayRequest
   | RequestFrame
-  | Body<'legacyAntiEntropy'>
   | StoreHintRequest
   | CoordinateRequest
   | Body<'inspect'>
@@ -29,7 +28,6 @@ export type Request =
   | GossipRequest
   | PeerCheckRequest
   | ReportRequest
-  | Body<'survey'>
   | OverviewRequest
   | Body<'countBuckets'>
   | Body<'fetchBuckets'>
@@ -51,7 +49,6 @@ export type Response =
   | ResponseFrame
   | Body<'peerCheckReply'>
   | Reported
-  | Surveyed
   | NodeStatusReply
   | HistoryShared
   | Body<'load'>
@@ -99,7 +96,6 @@ export type ExchangeTokensRequest = Body<'exchangeTokens', { tokens: readonly To
 export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
-export type Surveyed = Body<'surveyed'>
 export type OverviewRequest = Body<'askStatus'> | ShareHistory | Body<'askLoad'>
 export type BucketsCounted = Body<'bucketsCounted'>
 export type NodeStatusReply = Body<'nodeStatus'>

@@ -35,14 +35,6 @@ export function encodeGreeting(greeting: Greeting): Uint8Array {
   return toBinary(HelloSchema, greeting)
 }
 
-/** Like `encodeGreeting` for release 0.1, which drops unknown fields before it computes a proof. */
-export function encodeFirstGreeting(greeting: Greeting): Uint8Array {
-  const { protocolVersion, clusterName, partitions, replicas } = greeting
-  const { nodeId, release, nonce, process } = greeting
-  const described = { protocolVersion, clusterName, partitions, replicas, nodeId, release }
-  return encodeGreeting(createGreeting({ ...described, nonce, process }))
-}
-
 /** Errors: DecodeError for anything that is not a handshake message. */
 export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   // The sender is not authenticated yet.

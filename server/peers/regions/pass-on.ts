@@ -4,12 +4,11 @@ import type { Relayed, RelayRequest } from '../codec/frames.ts'
 import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
 import type { Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
-import { versionOfRelease03 } from '../protocol-versions.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelayParts {
   readonly selfId: string
-  readonly peers: Pick<Peers, 'request' | 'versionOf'>
+  readonly peers: Pick<Peers, 'request'>
   readonly clock: Clock
   readonly timers: Timers
 }
@@ -43,9 +42,9 @@ export function passOn(
     if (timer !== null) timers.clear(timer)
     resolve({ kind: 'relayed', stored: tally.stored })
   }
-  const count = (index: number, outcome: Outcome | null) => {
+  const count = (index: number, outcome: Outcome) => {
     // The sender must hear of quarantined versions, so it has to ask that receiver itself.
-    if (outcome?.kind === 'acknowledged' && outcome.quarantined.length === 0) {
+    if (outcome.kind === 'acknowledged' && outcome.quarantined.length === 0) {
       tally.stored |= 1 << index
       tally.acknowledged++
     }
@@ -59,7 +58,6 @@ export function passOn(
     const body = requestFor(receiver, write)
     const done = (outcome: Outcome) => count(index, outcome)
     if (node === selfId) handleHere(body, origin, done)
-    else if (peers.versionOf(node) < versionOfRelease03) count(index, null)
     else peers.request(node, origin.channel, body, timeoutMs, done, { cause: 'relay', lingerMs })
   })
   return promise

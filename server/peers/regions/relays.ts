@@ -6,14 +6,13 @@ import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 import type { Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
-import { versionOfRelease03 } from '../protocol-versions.ts'
 import type { Cause } from '../traffic.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelaysOptions {
   readonly selfId: string
   readonly cluster: Pick<ClusterState, 'ring' | 'regionOf' | 'isFar'>
-  readonly peers: Pick<Peers, 'request' | 'isUp' | 'isStopping' | 'commonVersion' | 'roundTripTo'>
+  readonly peers: Pick<Peers, 'request' | 'isUp' | 'isStopping' | 'roundTripTo'>
   readonly clock: Clock
   readonly timers: Timers
   readonly batchMs: number
@@ -206,7 +205,6 @@ export class Relays {
     if (receivers.length < 2 || receivers.length > receiversMax) return undefined
     // During a change, a new replica may also be a fallback. A relay takes each node once.
     if (new Set(receivers.map(({ node }) => node)).size < receivers.length) return undefined
-    if (peers.commonVersion < versionOfRelease03) return undefined
     const candidates = [...preferred, ...receivers.map(({ node }) => node)]
     const isAvoided = (id: string) =>
       (this.#avoided.get(id) ?? 0) > clock.monotonic() || peers.isStopping(id)

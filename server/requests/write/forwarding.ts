@@ -19,20 +19,12 @@ import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
-import { versionOfRelease03 } from '../../peers/protocol-versions.ts'
-import { knowsHeads } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { fallbackCandidates } from '../fallbacks.ts'
 import { reasonOf } from '../peer-outcome.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
-import {
-  notStored,
-  startedTooLate,
-  timedOutBeforeStart,
-  tooOldForSiblings,
-  unknownOutcome
-} from './write-errors.ts'
+import { notStored, startedTooLate, timedOutBeforeStart, unknownOutcome } from './write-errors.ts'
 import type { WriteOptions, WriteResult } from './write-operation.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
@@ -81,13 +73,8 @@ export async function forwardWrite(
     const timeoutMs = leftMs()
     if (target === selfId) return coordinateHere(true)
     tried.add(target)
-    if (write.headsOnly && !knowsHeads(peers.versionOf(target))) continue
-    if (write.siblings?.length && peers.versionOf(target) < versionOfRelease03) {
-      refusal ??= tooOldForSiblings(target)
-      continue
-    }
     const outcome = await send(context, target, key, write, { ...options, timeoutMs })
-    if (outcome.kind === 'coordinated') return toResult(outcome, target, write, options)
+    if (outcome.kind === 'coordinated') return toResult(outcome, target, options)
     const reason = reasonOf(outcome)
     if (reason === 'epoch' && epochRetries++ < epochRetriesMax) {
       await new Promise<void>((done) => peers.gossipMetadata(target, leftMs(), done))
@@ -167,8 +154,7 @@ function send(
 export function acceptForwarded(
   context: CoordinatorContext,
   key: ObjectKey,
-  request: CoordinateRequest,
-  peerVersion: number
+  request: CoordinateRequest
 ) {
   const { selfId, hints, clock, peers } = context
   const { timeoutMs, writeQuorum } = request
@@ -191,8 +177,7 @@ export function acceptForwarded(
     wantedMs: nowMs,
     sloppy: !request.strict,
     returnObject: request.returnObject,
-    localRegion: request.localRegion || undefined,
-    wholeContext: !knowsHeads(peerVersion)
+    localRegion: request.localRegion || undefined
   }
   const asFallback = !context.replicasOf(key).includes(selfId)
   const mayStore = !asFallback || (request.asFallback && hints !== null)
@@ -205,12 +190,9 @@ export function toResponse(result: WriteResult): Coordinated {
   return { ...result, kind: 'coordinated', context: vectorToBytes(result.context), object }
 }
 
-function toResult(reply: Coordinated, coordinator: string, write: Write, options: WriteOptions) {
+function toResult(reply: Coordinated, coordinator: string, options: WriteOptions) {
   const versions = options.returnObject ? decodeForeignObject(reply.object) : null
-  // Release 0.1 does not report the expiry. It counts from the coordinator's time in the reply.
-  const isUnreported = write.ttlMs > 0 && reply.expiresAtMs === 0
-  const expiresAtMs = isUnreported ? reply.contextTimeMs + write.ttlMs : reply.expiresAtMs
-  return { ...reply, context: vectorFromBytes(reply.context), expiresAtMs, coordinator, versions }
+  return { ...reply, context: vectorFromBytes(reply.context), coordinator, versions }
 }
 
 function toError(outcome: Outcome, target: string, { timeoutMs }: WriteOptions): AnnealError {

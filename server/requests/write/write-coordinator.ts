@@ -45,10 +45,10 @@ export class WriteCoordinator {
     return startup.then(() => this.#route(key, write, options))
   }
 
-  /** Coordinates a write for a peer of this protocol version. Errors: as `write`; DecodeError. */
-  async answerForwarded(request: CoordinateRequest, version: number): Promise<Response> {
+  /** Coordinates a write for a peer. Errors: as `write`; DecodeError. */
+  async answerForwarded(request: CoordinateRequest): Promise<Response> {
     const key = keyOf(request.bucket, request.key)
-    const { write, options, asFallback } = acceptForwarded(this.#context, key, request, version)
+    const { write, options, asFallback } = acceptForwarded(this.#context, key, request)
     const writing = this.#coordinate(key, write, options, asFallback)
     this.#forwarded.add(writing)
     try {
@@ -128,7 +128,7 @@ export class WriteCoordinator {
     const rules: WriteRules = {
       mode: this.#context.modeOf(key),
       siblingsMax: config.limits.maxSiblings,
-      contextEntriesMax: options.wholeContext ? Number.POSITIVE_INFINITY : contextEntries(),
+      contextEntriesMax: contextEntries(),
       objectBytesMax: objectBytesOf(config.limits),
       nowMs: clock.now(),
       expiryMs: () => expiryMsOf(key)

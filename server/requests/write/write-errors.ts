@@ -22,11 +22,6 @@ export function ringChanged(node: string): AnnealError {
   return new AnnealError('not_ready', message, { stored: false })
 }
 
-export function tooOldForSiblings(node: string): AnnealError {
-  const message = `node ${node} runs a release that cannot write several siblings at once: nothing was written; upgrade it`
-  return new AnnealError('not_ready', message, { stored: false })
-}
-
 export function isStartedTooLate(thrown: unknown): boolean {
   if (!(thrown instanceof AnnealError)) return false
   return thrown.code === 'overloaded' && thrown.details['stored'] === false

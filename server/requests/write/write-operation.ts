@@ -36,8 +36,6 @@ export interface WriteOptions {
   readonly returnObject: boolean
   /** The region that `local_quorum` refers to, if it is not this node's. */
   readonly localRegion?: string | undefined
-  /** Set for a peer that does not understand contexts shortened to their heads. */
-  readonly wholeContext?: boolean
 }
 
 type WriterContext = Pick<AppliedWrite, 'context' | 'headsOnly' | 'contextTimeMs'>

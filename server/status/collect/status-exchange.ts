@@ -1,15 +1,13 @@
 import { toHex } from '../../../core/bytes.ts'
 import { hash64 } from '../../../core/hash.ts'
 import type { Clock } from '../../../core/ports.ts'
-import type { NodeStatusReply, Surveyed } from '../../peers/codec/frames.ts'
+import type { NodeStatusReply } from '../../peers/codec/frames.ts'
 import type { Answer, NodeStatus } from '../cluster-view.ts'
 import { type Ask, tamed } from './ask.ts'
 
 interface StatusExchangeOptions {
   readonly clock: Clock
   readonly ask: Ask
-  /** Whether the peer runs a release that only knows `Survey`. */
-  readonly isOlder: (peer: string) => boolean
   readonly onHistoryDigest: (peer: string, digest: string) => void
 }
 
@@ -54,14 +52,10 @@ export class StatusExchange {
   }
 
   async #ask(peer: string): Promise<Answer | null> {
-    const { ask, clock, isOlder, onHistoryDigest } = this.#options
+    const { ask, clock, onHistoryDigest } = this.#options
     const known = this.#known.get(peer)
     const sentMs = clock.now()
-    const response = await ask(
-      peer,
-      isOlder(peer) ? { kind: 'survey' } : { kind: 'askStatus', known: known?.digests ?? [] }
-    )
-    if (response?.kind === 'surveyed') return fromSurvey(tamed(response), sentMs)
+    const response = await ask(peer, { kind: 'askStatus', known: known?.digests ?? [] })
     if (response?.kind !== 'nodeStatus') return null
     const errorMs = (clock.now() - sentMs) / 2
     const reply = tamed(response)
@@ -72,23 +66,4 @@ export class StatusExchange {
     onHistoryDigest(peer, reply.historyDigest)
     return { ...status, clock: { offsetMs: figures.nowMs - sentMs - errorMs, errorMs } }
   }
-}
-
-function fromSurvey(survey: Surveyed, nowMs: number): Answer {
-  const { release, state, epoch, down, quarantined, repairPauseReason } = survey
-  const facts = {
-    ...{ release, state, epoch, down, quarantined },
-    ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
-    ...{ tls: [], isChangingSecret: false, needsTokens: false },
-    unreadiness: state === 'starting' ? 'it is starting' : '',
-    startedMs: Math.max(0, nowMs - survey.uptimeSeconds * 1000),
-    diskRefusal: '',
-    isDamaged: false,
-    repairState: repairPauseReason === '' ? 'running' : 'paused',
-    repairReason: repairPauseReason,
-    isPausedByOperator: false,
-    repairIntervalMs: 0
-  }
-  const nothing = { ledger: { peers: [] }, keys: { counts: [] }, figures: null, repairs: [] }
-  return { facts, ...nothing, clock: { offsetMs: 0, errorMs: 0 } }
 }

@@ -38,7 +38,6 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     partitions,
     selfId,
     dotGenerator: { incarnation: `incarn${selfId}`, counter: 0, ended: [] },
-    isUpgraded: () => true,
     hinted: () => new Map(),
     remoteHints: new RemoteHints(),
     members: () => ({ others: replicas.filter((id) => id !== selfId), removed: [] }),

@@ -17,8 +17,7 @@ function open(options: Partial<ReporterOptions> = {}) {
     dotGenerator: { incarnation: 'running.', counter: 7, ended: ['previous'] },
     hinted: () => new Map(),
     remoteHints,
-    members: () => ({ others: ['n2', 'n3'], removed: ['n9'] }),
-    isUpgraded: () => true
+    members: () => ({ others: ['n2', 'n3'], removed: ['n9'] })
   }
   const reporter = new Reporter({ ...defaults, ...options }, reports)
   /** Reports after these peers have answered that they hold no hints. */
@@ -140,11 +139,5 @@ describe('archiving', () => {
     assert.equal(reports.table.size, 2)
     assert.ok(ids.every((id) => counter(id) === ended))
     assert.deepEqual([counter('hinted..'), counter('unknown.')], [4, 0])
-  })
-
-  test('waits until all peers are upgraded', () => {
-    const { reports, reporter } = open({ isUpgraded: (peer) => peer !== 'n3' })
-    reports.learn(settled)
-    assert.equal(reporter.archive(), false)
   })
 })

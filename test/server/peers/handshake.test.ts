@@ -10,7 +10,7 @@ import {
   DialerHandshake,
   type HandshakeOutcome
 } from '../../../server/peers/handshake.ts'
-import type { VersionRange } from '../../../server/peers/protocol-versions.ts'
+import { spokenVersions, type VersionRange } from '../../../server/peers/protocol-versions.ts'
 import { hasOtherSecret } from '../../../server/peers/shared-secret.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
@@ -35,8 +35,7 @@ function node(nodeId: string, byte: number, versions: VersionRange): AcceptorHan
     keys,
     random: { bytes: (length) => Buffer.alloc(length, byte), fraction: () => 0.5 },
     clock: { now: () => 0, monotonic: () => 7 },
-    isTaken: () => false,
-    hasOlderPeer: () => true
+    isTaken: () => false
   }
 }
 
@@ -96,7 +95,7 @@ describe('nodes of different releases', () => {
       assert.equal(dialer.detail, acceptor.detail)
       assert.match(dialer.detail, /node n1 of release 0\.1\.0 speaks version 2 /)
       assert.match(dialer.detail, /node n2 of release 0\.9\.0 speaks versions 5 to 8 /)
-      assert.match(dialer.detail, /: upgrade node n1 to a release between the two first$/)
+      assert.match(dialer.detail, /: upgrade node n1$/)
     }
   })
 
@@ -193,7 +192,7 @@ describe('secrets', () => {
   })
 
   test('a dialer without the secret learns nothing about the node', async () => {
-    const own = { ...(await withSecrets('hidden', 2, ['x'])), hasOlderPeer: () => false }
+    const own = await withSecrets('hidden', 2, ['x'])
     const stranger = await withSecrets('a', 1, ['y'])
     for (const change of [{}, { clusterName: 'guess' }, { partitions: 8 }, { secretDigests: [] }]) {
       const greeting = { ...new DialerHandshake(stranger).greeting, ...change }
@@ -207,41 +206,29 @@ describe('secrets', () => {
   })
 })
 
-/** Handshake messages recorded from a node of release 0.1. */
-const release01 = {
-  dialing: [
-    '12500a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033',
-    '12241a220a20cef96f5ae6cd90e29254acdc8e8b56a5b7a22595b2f00ba24babc32a2124b909'
-  ],
-  accepting: [
-    '127412720a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e20331220f24d9d0d7a008139a04eaf8a492ea8b3f11de389ae1a0af3e025fbb5a07c77fb',
-    '120b2209090000000000001c40'
-  ]
-}
+describe('the recorded greeting of an earlier release is refused for its protocol version', () => {
+  const refusalOf = (hex: string) => {
+    const acceptor = new AcceptorHandshake(node('new', 2, spokenVersions))
+    const step = decodeHandshake(acceptor.receive(Buffer.from(hex, 'hex')).send ?? Buffer.alloc(0))
+    assert.ok(step.step === 'refused' && step.code === 'protocol')
+    return step.detail
+  }
 
-describe('a node of release 0.1, which speaks version 3 alone', () => {
-  const present = node('new', 2, { protocolVersion: 3, latestProtocolVersion: 4 })
-
-  test('is accepted with that version', () => {
-    const acceptor = new AcceptorHandshake(present)
-    const outcomes = release01.dialing.map((sent) => acceptor.receive(Buffer.from(sent, 'hex')))
-    assert.deepEqual(
-      outcomes.map(({ kind }) => kind),
-      ['continue', 'ready']
+  test('with both versions, if it names the secret', () => {
+    const hello =
+      '1294010a910108031206616e6e65616c18800222036f6c642a05302e322e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e203348075a20313131313131313131313131313131313131313131313131313131313131313160016a086f6c643a39383031e20310e534935ba63d97c283970d4763ebcb32'
+    assert.match(
+      refusalOf(hello),
+      /speaks versions 3 to 7 .* speaks version 8 .*: upgrade node old$/
     )
-    const last = outcomes.at(-1)
-    assert.ok(last?.kind === 'ready' && last.version === 3 && last.peer.nodeId === 'old')
   })
 
-  test('can be dialed', () => {
-    const dialer = new DialerHandshake(present)
-    dialer.start()
-    const outcomes = release01.accepting.map((sent) => dialer.receive(Buffer.from(sent, 'hex')))
-    assert.deepEqual(
-      outcomes.map(({ kind }) => kind),
-      ['continue', 'ready']
+  test('without a word about this node, if it names none', () => {
+    const hello =
+      '12500a4e08031206616e6e65616c18800222036f6c642a05302e312e303210010101010101010101010101010101013a1001010101010101010101010101010101420f7265706c69636174696f6e2e6e2033'
+    assert.equal(
+      refusalOf(hello),
+      'node old of release 0.1.0 speaks version 3 of the peer protocol, and the node that it dialed does not: run the same release on both'
     )
-    const last = outcomes.at(-1)
-    assert.ok(last?.kind === 'ready' && last.version === 3 && last.acceptorClockMs === 7)
   })
 })

@@ -3,20 +3,6 @@ import { describe, it } from 'node:test'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 describe('heartbeats at rest', () => {
-  it('find a silent node whose predecessor is of an earlier release', async () => {
-    const options = { seed: 43, founders: 4, nodes: 4, keys: 1, previousReleases: 0.25 }
-    // A session would wake the links, as the last report gossip does after 30 s.
-    const settings = ['repair.intervalMs=3600000']
-    const { sim, running } = await OperatedCluster.start({ ...options, settings })
-    const older = sim.nodes.filter((node) => node.isOfPreviousRelease).map(({ id }) => id)
-    assert.deepEqual(older, ['n2'])
-    const seeingIt = () => running.filter(({ peers }) => peers.isUp('n3')).map(({ id }) => id)
-    await sim.time.advance(55_000)
-    for (const { id } of running) sim.network.cut(id, 'n3')
-    await sim.time.advance(8000)
-    assert.deepEqual(seeingIt(), [])
-  })
-
   it('stay awake for a node in another region that may hold hints for local reads', async () => {
     const regions = ['eu', 'eu', 'eu', 'eu', 'us']
     const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 0, regions })

@@ -6,7 +6,6 @@ export function ownCluster(identity: ClusterIdentity): OwnCluster {
   const greeted = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
   return {
     identity,
-    hasLayouts: false,
     directory: { greeted, outdatedReason: () => null, isOriginalMember: () => false },
     member: () => undefined,
     seesAllMembers: () => true,

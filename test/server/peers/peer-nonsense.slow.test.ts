@@ -160,12 +160,12 @@ test('a refusal from a stranger reaches neither the log nor the status', async (
   assert.doesNotMatch(`${JSON.stringify(node.log)}${status.body}`, /planted/)
 })
 
-test('a stranger that poses as an older release is not greeted while a member is down', async () => {
+test('a stranger of an earlier release is not greeted while a member is down', async () => {
   await cluster.node(2).end('SIGKILL')
   await node.until('sees n2 down', async () => (await membersOf(node)).some(({ up }) => !up))
   const guess = { clusterName: 'guess', nodeId: 'old', release: '0.2.0', protocolVersion: 3 }
   const hello = encodeHandshake({ step: 'hello', greeting: createGreeting(guess) })
   const [reply] = (await exchange([hello])).received.map(decodeHandshake)
-  assert.ok(reply?.step === 'refused' && reply.code === 'secret', JSON.stringify(reply))
+  assert.ok(reply?.step === 'refused' && reply.code === 'protocol', JSON.stringify(reply))
   assert.doesNotMatch(reply.detail, /anneal|n1/)
 })

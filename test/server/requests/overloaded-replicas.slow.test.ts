@@ -72,7 +72,13 @@ describe('an overloaded replica gets no fallback', () => {
     store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
     for (const busy of [first, third]) {
       for (let i = 0; i < linkRequestsInFlightMax; i++) {
-        peers.request(up(busy).id, 'small', { kind: 'survey' }, 5000, () => {})
+        peers.request(
+          up(busy).id,
+          'small',
+          { kind: 'askProgress', wantsSizes: false },
+          5000,
+          () => {}
+        )
       }
     }
     const reading = cluster.settle(data.get('b', 'k', {}))

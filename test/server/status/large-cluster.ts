@@ -55,7 +55,6 @@ export function largeCluster(size: number, down: readonly string[] = []) {
         ...ports,
         history: new History({ ...ports, storage: { read: () => null, write: async () => {} } }),
         others: () => ring.memberIds.filter((id) => id !== selfId),
-        isOlder: () => false,
         measure: async () => {},
         status: () => ({
           ...status,

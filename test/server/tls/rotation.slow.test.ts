@@ -167,7 +167,6 @@ test('a certificate without the secret learns nothing, even while a member is do
   await n1.until('sees n3 down', seesDown)
   const tls = await peerEndpoint(newCa)
   const transport = createGrpcTransport({ messageBytesMax: 65_536, keepaliveMs: 10_000, tls })
-  // It names no secret, like the greeting of release 0.2.
   const greeting = createGreeting({
     ...spokenVersions,
     clusterName: 'guess',

@@ -134,7 +134,6 @@ async function converse(
       events: {
         onHeard: () => {},
         onDown: () => {},
-        // A node of release 0.1 refuses this peer because it is not a member.
         onRefused: (code, detail) => resolve(code === 'cluster_id' ? refused : detail),
         onReady: () => {
           const ask: Ask = (body) =>

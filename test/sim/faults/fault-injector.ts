@@ -52,10 +52,9 @@ export class FaultInjector {
   }
 
   start(): void {
-    const { faults, loseProbability, repeatProbability } = this.#parameters
+    const { faults, loseProbability } = this.#parameters
     const { pausesPerMinute, modeChangesPerMinute, scarcePerMinute } = this.#parameters
     this.#cluster.network.faults.lose = loseProbability
-    this.#cluster.network.faults.repeat = repeatProbability
     this.#repeat(faults.crash, () => this.#crash(this.#anyNode()))
     this.#repeat(faults.restart, () => this.#restart(this.#anyNode()))
     this.#repeat(faults.cut, () => this.#cut())
@@ -78,7 +77,6 @@ export class FaultInjector {
     this.#stopped = true
     const { network, nodes } = this.#cluster
     network.faults.lose = 0
-    network.faults.repeat = 0
     network.healAll()
     for (const a of nodes) {
       a.resume()

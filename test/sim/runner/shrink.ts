@@ -118,10 +118,8 @@ const proposals: readonly Propose[] = [
         faults[kind] === 0 ? null : { faults: { ...faults, [kind]: 0 } }
   ),
   to('loseProbability', 0),
-  to('repeatProbability', 0),
   to('pausesPerMinute', 0),
   to('changedSettings', 0),
-  to('previousReleases', 0),
   to('meetingsPerMinute', 0),
   to('changesPerMinute', 0),
   to('victimDies', false),

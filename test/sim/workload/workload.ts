@@ -177,8 +177,7 @@ export class Workload {
       copiesLost,
       hasDied,
       hasFallbacks: ({ total }) => cluster.nodes.length > total && mayHint,
-      // The previous release cannot list the keys of its hints.
-      copiesMax: (places) => (parameters.previousReleases > 0 ? 0 : this.#copiesMax(places)),
+      copiesMax: (places) => this.#copiesMax(places),
       watchOthers: (node) =>
         watchUp(
           node,

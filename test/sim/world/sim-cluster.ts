@@ -35,8 +35,6 @@ export interface SimClusterOptions {
   readonly diskMs?: { readonly min: number; readonly max: number }
   readonly clockOffsetMsMax?: number
   readonly driftPpmMax?: number
-  /** The probability that a node starts with the protocol of the previous release. */
-  readonly previousReleases?: number
   /** See `NodePorts`. */
   readonly contextEntriesMax?: number
   readonly log?: Log
@@ -55,7 +53,6 @@ export class SimCluster {
   readonly place: number
   /** Called whenever a node has started. */
   onNodeUp: (node: SimNode) => void = () => {}
-  #isUpgraded = false
 
   constructor(options: SimClusterOptions) {
     this.random = new SeededRandom(options.seed)
@@ -95,11 +92,8 @@ export class SimCluster {
       network.expect(config.node.peer, host)
       const onUp = (node: SimNode) => this.onNodeUp(node)
       const ports = { time, network, disk, random, driftPpm, offsetMs, log }
-      const releases = random.fork(`release/${i}`)
-      const isOfPreviousRelease = () =>
-        !this.#isUpgraded && releases.chance(options.previousReleases ?? 0)
       return new SimNode({
-        ...{ config, host, configWith, contextEntriesMax, onUp, isOfPreviousRelease },
+        ...{ config, host, configWith, contextEntriesMax, onUp },
         ...ports
       })
     })
@@ -115,16 +109,6 @@ export class SimCluster {
   async start(limitMs = 60_000): Promise<boolean> {
     for (const node of this.nodes) void node.start()
     return this.untilReady(limitMs)
-  }
-
-  /** Restarts the nodes of the previous release as the present one, one by one. Returns whether all became ready. */
-  async finishUpgrade(limitMs: number): Promise<boolean> {
-    this.#isUpgraded = true
-    for (const node of this.nodes.filter((each) => each.isOfPreviousRelease)) {
-      await this.settle(node.stop())
-      if (!(await this.start(limitMs))) return false
-    }
-    return true
   }
 
   untilReady(limitMs: number): Promise<boolean> {

@@ -21,8 +21,6 @@ export interface EndpointNetwork {
   survivors(count: number): number
   isLost(): boolean
   isPaused(nodeName: string): boolean
-  /** Draws the delay of a duplicate, or null for no duplicate. */
-  repeatDelayMs(): number | null
   finished(endpoint: SimEndpoint): void
 }
 
@@ -152,20 +150,7 @@ export class SimEndpoint implements Connection {
       return
     }
     this.#network.note('receive', this, bytes)
-    const repeatDelayMs = this.#network.repeatDelayMs()
-    if (repeatDelayMs !== null) {
-      const again = Buffer.from(bytes)
-      this.#network.time.schedule(() => this.#repeat(again), repeatDelayMs)
-    }
     this.#events?.onMessage(bytes)
-  }
-
-  #repeat(bytes: Uint8Array): void {
-    this.#tell(() => {
-      if (this.#state !== 'open') return
-      this.#network.note('repeat', this, bytes)
-      this.#events?.onMessage(bytes)
-    })
   }
 
   /** Delivers an event now, or after the host's pause. */

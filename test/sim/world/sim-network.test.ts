@@ -43,7 +43,6 @@ function texts(recorder: Recorder): string[] {
 describe('simulated network', () => {
   async function digestOf(seed: number): Promise<string> {
     const { time, network, dialed, accepted } = await connectedWorld(seed)
-    network.faults.repeat = 0.1
     network.faults.lose = 0.1
     const random = new SeededRandom(seed).fork('workload')
     for (let i = 0; i < 200; i++) {
@@ -168,20 +167,15 @@ describe('simulated network', () => {
     assert.ok(welcome.isOpen)
   })
 
-  test('duplicated and lost messages leave the connection open', async () => {
+  test('lost messages leave the connection open', async () => {
     const { time, network, dialed, accepted } = await connectedWorld()
-    network.faults.repeat = 1
-    dialed.connection.send(Buffer.from('twice'))
-    await time.advance(100)
-    assert.deepEqual(texts(accepted.recorder), ['twice', 'twice'])
-    network.faults.repeat = 0
     network.faults.lose = 1
     dialed.connection.send(Buffer.from('never'))
     await time.advance(100)
     network.faults.lose = 0
     dialed.connection.send(Buffer.from('once'))
     await time.advance(100)
-    assert.deepEqual(texts(accepted.recorder), ['twice', 'twice', 'once'])
+    assert.deepEqual(texts(accepted.recorder), ['once'])
   })
 
   test('the window stays full while nothing gets through', async () => {

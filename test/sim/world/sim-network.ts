@@ -28,8 +28,6 @@ export interface SimNetworkOptions {
 
 /** Per-message fault probabilities. They may change during a run. */
 export interface ChanceFaults {
-  /** A message arrives a second time, later. */
-  repeat: number
   /** A message is lost while the connection stays open. */
   lose: number
 }
@@ -49,7 +47,6 @@ interface SimListener {
 
 const noBytes = new Uint8Array(0)
 const resetDelayMsMax = 20
-const repeatDelayMsMax = 50
 const firstChosenPort = 20_000
 
 /**
@@ -60,7 +57,7 @@ export class SimNetwork implements EndpointNetwork {
   readonly time: VirtualTime
   readonly messageBytesMax: number
   readonly sendWindowBytes: number
-  readonly faults: ChanceFaults = { repeat: 0, lose: 0 }
+  readonly faults: ChanceFaults = { lose: 0 }
   /** Called with each trace line, to find where two runs diverge. */
   onTrace: ((line: string) => void) | null = null
   /** Called with each message just before its receiver gets it. */
@@ -215,11 +212,6 @@ export class SimNetwork implements EndpointNetwork {
 
   isLost(): boolean {
     return this.faults.lose > 0 && this.#random.chance(this.faults.lose)
-  }
-
-  repeatDelayMs(): number | null {
-    if (this.faults.repeat === 0 || !this.#random.chance(this.faults.repeat)) return null
-    return this.#random.between(0, repeatDelayMsMax)
   }
 
   finished(endpoint: SimEndpoint): void {

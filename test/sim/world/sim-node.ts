@@ -6,7 +6,6 @@ import { createNode } from '../../../server/node/create-node.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { noTls } from '../../../server/tls/node-tls.ts'
 import { NodeTime } from './node-time.ts'
-import { asPreviousRelease, withoutClusterIds } from './previous-peer.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { DiskImage, SimDisk } from './sim-disk.ts'
 import type { SimNetwork } from './sim-network.ts'
@@ -27,8 +26,6 @@ export interface SimNodeOptions {
   readonly offsetMs: number
   readonly log: Log
   readonly onUp: (node: SimNode) => void
-  /** Decides at each start whether the node uses the protocol of the previous release. */
-  readonly isOfPreviousRelease: () => boolean
 }
 
 export type SimNodeState = 'down' | 'starting' | 'up' | 'stopping'
@@ -50,7 +47,6 @@ export class SimNode {
   #state: SimNodeState = 'down'
   #lives = 0
   #offsetMs: number
-  #isOfPreviousRelease = false
   #pausedMs = Number.NEGATIVE_INFINITY
   /** The fatal errors that have stopped the node. */
   readonly failures: AnnealError[] = []
@@ -93,10 +89,7 @@ export class SimNode {
     const { time, network, random, driftPpm, log, contextEntriesMax } = this.#options
     const nodeTime = new NodeTime(time, { driftPpm, offsetMs: this.#offsetMs })
     this.#nodeTime = nodeTime
-    const present = network.transportFor(this.host)
-    if (this.#isOfPreviousRelease) this.disk.replace(withoutClusterIds(this.disk.copy()))
-    this.#isOfPreviousRelease = this.#options.isOfPreviousRelease()
-    const transport = this.#isOfPreviousRelease ? asPreviousRelease(present) : present
+    const transport = network.transportFor(this.host)
     const lifeRandom = random.fork(`${this.id}/${life}`)
     const { isSalvaged } = this.disk
     const database = await this.disk.open(nodeTime.timers)
@@ -114,7 +107,6 @@ export class SimNode {
         config: this.#config,
         directoryMark: this.directoryMark,
         release: 'simulated',
-        ...(this.#isOfPreviousRelease && { latestProtocolVersion: 3 }),
         contextEntriesMax,
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
         eventLoopDelayMs: () => 0,
@@ -141,10 +133,6 @@ export class SimNode {
     if (this.#state === 'down') return
     this.#end()
     this.disk.crash()
-  }
-
-  get isOfPreviousRelease(): boolean {
-    return this.#isOfPreviousRelease
   }
 
   get isPaused(): boolean {

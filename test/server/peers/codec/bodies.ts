@@ -231,7 +231,6 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   ),
   fc.record({ kind: kind('exchangeTokens'), tokens, digest: bytes, after: text }, plain),
   fc.record({ kind: kind('tokensExchanged'), tokens, next: text }, plain),
-  fc.record({ kind: kind('survey') }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
   fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
@@ -255,22 +254,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('backupTimes'), ...backupTimes }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record({ kind: kind('fetchBuckets'), groupDigests: bytes, from: uint32 }, plain),
-  fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain),
-  fc.record(
-    {
-      kind: kind('surveyed'),
-      release: text,
-      state: text,
-      uptimeSeconds: uint32,
-      epoch: text,
-      up: fc.array(text, { maxLength: 5 }),
-      down: fc.array(text, { maxLength: 5 }),
-      hints: uint32,
-      quarantined: uint32,
-      repairPauseReason: text
-    },
-    plain
-  )
+  fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain)
 )
 
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>

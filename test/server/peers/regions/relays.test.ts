@@ -30,7 +30,7 @@ function scriptedPeers() {
 }
 
 describe('the sender', () => {
-  function send(commonVersion = 7, to = receivers) {
+  function send(to = receivers) {
     const script = scriptedPeers()
     const members = ['eu1', 'us1', 'us2', 'us3'].map((id) =>
       memberOf(id, { region: id.slice(0, 2) })
@@ -39,7 +39,7 @@ describe('the sender', () => {
     const regionOf = (id: string) => id.slice(0, 2)
     const cluster = { ring: ringOf(3), regionOf, isFar: (id: string) => id !== 'eu1' }
     const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }
-    const peers = { request: script.request, commonVersion, ...state }
+    const peers = { request: script.request, ...state }
     const time = new VirtualTime()
     const outcomes: string[] = []
     const { clock, timers } = time
@@ -66,7 +66,7 @@ describe('the sender', () => {
   })
 
   it('prefers its partner even if that is no replica, and lets only replicas take over', () => {
-    const { sent, shown, outcomes } = send(7, receivers.slice(1))
+    const { sent, shown, outcomes } = send(receivers.slice(1))
     sent[0]?.answer(lost)
     sent[1]?.answer(lost)
     sent[2]?.answer(acknowledged)
@@ -83,13 +83,9 @@ describe('the sender', () => {
   })
 
   it('reports both outcomes of a node that is a new replica and a fallback', () => {
-    const { sent, outcomes } = send(7, [replicaReceiver('us1'), { node: 'us1', hintFor: 'us2' }])
+    const { sent, outcomes } = send([replicaReceiver('us1'), { node: 'us1', hintFor: 'us2' }])
     for (const { answer } of sent) answer(lost)
     assert.deepEqual(outcomes, ['us1 noResponse', 'us1 noResponse'])
-  })
-
-  it('uses no relay while a member runs an older release', () => {
-    assert.deepEqual(send(6).shown(), ['replicate to us1', 'replicate to us2', 'replicate to us3'])
   })
 })
 
@@ -97,15 +93,14 @@ describe('the relay', () => {
   const origin: RequestOrigin = {
     nodeId: 'eu1',
     epoch: '',
-    version: 7,
     channel: 'small',
     connection: {}
   }
 
-  function relay(to = receivers, versionOf = (_id: string) => 7) {
+  function relay(to = receivers) {
     const script = scriptedPeers()
     const { clock, timers } = new VirtualTime()
-    const parts = { selfId: 'us1', peers: { request: script.request, versionOf }, clock, timers }
+    const parts = { selfId: 'us1', peers: { request: script.request }, clock, timers }
     const request = {
       kind: 'relay',
       ...object,
@@ -140,11 +135,6 @@ describe('the relay', () => {
     sent[0]?.answer({ kind: 'acknowledged', quarantined: Buffer.alloc(15) })
     sent[1]?.answer(acknowledged)
     assert.equal((await response).stored, 0b101)
-  })
-
-  it('leaves a receiver of an older release to the sender', async () => {
-    const { shown, response } = relay(receivers, () => 6)
-    assert.deepEqual([shown(), (await response).stored], [[], 0b001])
   })
 
   it('refuses lists of receivers that no sender makes', () => {

@@ -13,8 +13,8 @@ const put = (text: string, context?: string) => {
 }
 
 /** Starts a cluster that shortens every context to its heads, as for very old keys. */
-async function oldCluster(nodes: number, settings: readonly string[], previousReleases = 0) {
-  const options = { contextEntriesMax: 0, previousReleases }
+async function oldCluster(nodes: number, settings: readonly string[]) {
+  const options = { contextEntriesMax: 0 }
   const cluster = new SimCluster({ seed: 1, nodes, settings, ...options })
   assert.ok(await cluster.start())
   const { ring } = cluster.nodeAt(0).cluster
@@ -97,23 +97,6 @@ describe('a write whose context is shortened to its heads', () => {
     assert.ok(await cluster.untilReady(60_000))
     await cluster.time.advance(60_000)
     assert.deepEqual(await valuesOf(cluster, fallback, 'all'), ['three'])
-  })
-
-  it('does not occur while nodes of release 0.1 are in the cluster', async () => {
-    const { cluster, replicas } = await oldCluster(3, quiet, 1)
-    const [first, second, late] = replicas
-    assert.ok(first && second && late)
-    const next = await writtenWithout(late, first, cluster)
-    first.crash()
-    second.crash()
-    await cluster.time.advance(20_000)
-    const writing = running(late).data.put('b', 'k', { ...put('last', next.context), w: 1 })
-    await cluster.settle(writing)
-    assert.deepEqual(
-      heldBy(late),
-      ['last'],
-      'the context covers all versions that the writer has seen'
-    )
   })
 
   it('is accepted if all replicas have collected the heads', async () => {

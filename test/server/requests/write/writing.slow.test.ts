@@ -239,23 +239,15 @@ it('a write is forwarded to the next replica if the first cannot reach its peers
   assert.ok(others.some(({ id }) => id === coordinator))
 })
 
-it('a forwarded write reports its expiry, even through an earlier release', async () => {
+it('a forwarded write reports its expiry', async () => {
   const { cluster, replicas, first } = await clusterWithDisks()
-  const { data, peers } = cluster.nodes.find((node) => !replicas.includes(node))?.node ?? first
+  const { data } = cluster.nodes.find((node) => !replicas.includes(node))?.node ?? first
   assert.notEqual(data, first.data)
-  const send = peers.request.bind(peers)
-  for (const isReported of [true, false]) {
-    peers.request = (target, channel, body, timeoutMs, done) =>
-      send(target, channel, body, timeoutMs, (outcome) => {
-        const isOld = outcome.kind === 'coordinated' && !isReported
-        done(isOld ? { ...outcome, expiresAtMs: 0 } : outcome)
-      })
-    const put = { ...request, w: 'all' } as const
-    const { expiresAtMs } = await cluster.settle(data.put('b', 'k', { ...put, ttlSeconds: 60 }))
-    const { siblings } = await cluster.settle(first.data.get('b', 'k', {}))
-    assert.ok(siblings.some((version) => version.expiresAtMs === expiresAtMs))
-    assert.equal((await cluster.settle(data.put('b', 'k', put))).expiresAtMs, 0)
-  }
+  const put = { ...request, w: 'all' } as const
+  const { expiresAtMs } = await cluster.settle(data.put('b', 'k', { ...put, ttlSeconds: 60 }))
+  const { siblings } = await cluster.settle(first.data.get('b', 'k', {}))
+  assert.ok(siblings.some((version) => version.expiresAtMs === expiresAtMs))
+  assert.equal((await cluster.settle(data.put('b', 'k', put))).expiresAtMs, 0)
 })
 
 it('a malformed forwarded write leaves no unreadable row', async () => {

@@ -846,7 +846,7 @@ export const RootStatus = {
   NOT_LOADED: 6,
 
   /**
-   * The responder is a new replica without its rows. Since version 6.
+   * The responder is a new replica without its rows.
    *
    * @generated from enum value: ROOT_STATUS_UNFILLED = 7;
    */
@@ -903,7 +903,7 @@ export const FactKind = {
   FLOOR: 4,
 
   /**
-   * A RegionStatement. Since version 7.
+   * A RegionStatement.
    *
    * @generated from enum value: FACT_KIND_REGIONS = 5;
    */

@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIs4CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhMKC2NsdXN0ZXJfaWRzGAsgAygJEg4KBnNlYWxlZBgMIAEoCBIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFgoOZGlyZWN0b3J5X21hcmsYDyABKAkSEgoKbW92ZWRfZnJvbRgQIAEoCRIWCg5zZWNyZXRfZGlnZXN0cxg8IAMoDCI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCSLIFAoFRnJhbWUSCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEkAKE2xlZ2FjeV9hbnRpX2VudHJvcHkYCiABKAsyIS5hbm5lYWwucGVlci52MS5MZWdhY3lBbnRpRW50cm9weUgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEigKBnN1cnZleRgOIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN1cnZleUgAEjUKDWZldGNoX2J1Y2tldHMYDyABKAsyHC5hbm5lYWwucGVlci52MS5GZXRjaEJ1Y2tldHNIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASLAoIc3VydmV5ZWQYHyABKAsyGC5hbm5lYWwucGVlci52MS5TdXJ2ZXllZEgAEjkKD2J1Y2tldHNfZmV0Y2hlZBggIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNGZXRjaGVkSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABI1Cg1zaGFyZV9oaXN0b3J5GGYgASgLMhwuYW5uZWFsLnBlZXIudjEuU2hhcmVIaXN0b3J5SAASNwoOaGlzdG9yeV9zaGFyZWQYZyABKAsyHS5hbm5lYWwucGVlci52MS5IaXN0b3J5U2hhcmVkSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABI5Cg9leGNoYW5nZV90b2tlbnMYRiABKAsyHi5hbm5lYWwucGVlci52MS5FeGNoYW5nZVRva2Vuc0gAEjsKEHRva2Vuc19leGNoYW5nZWQYRyABKAsyHy5hbm5lYWwucGVlci52MS5Ub2tlbnNFeGNoYW5nZWRIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjgKEXRlbGxfYmFja3VwX3RpbWVzGFMgASgLMhsuYW5uZWFsLnBlZXIudjEuQmFja3VwVGltZXNIABI1Cg1sZWF2ZXNfc3VtbWVkGFQgASgLMhwuYW5uZWFsLnBlZXIudjEuTGVhdmVzU3VtbWVkSAASMQoLbGVhdmVzX3JlYWQYVSABKAsyGi5hbm5lYWwucGVlci52MS5MZWF2ZXNSZWFkSAASMwoMaGludHNfbGlzdGVkGFYgASgLMhsuYW5uZWFsLnBlZXIudjEuSGludHNMaXN0ZWRIABIzCgxiYWNrdXBfdGltZXMYVyABKAsyGy5hbm5lYWwucGVlci52MS5CYWNrdXBUaW1lc0gAQgYKBGJvZHlKBAgbEBwi1wEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIWCg5idWNrZXRzX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLxAQoEUG9uZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEhUKDXRva2Vuc19kaWdlc3QYRiABKAwiSgoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIIl8KCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIQCgh1c2VfYnVsaxgDIAEoCBIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCJYCglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLbAQoFUmVsYXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEjEKCXJlY2VpdmVycxgFIAMoCzIeLmFubmVhbC5wZWVyLnYxLlJlbGF5LlJlY2VpdmVyEhIKCnRpbWVvdXRfbXMYBiABKA0SDwoHYXdhaXRlZBgHIAEoCBIRCglsaW5nZXJfbXMYCCABKA0aKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCLAAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY29udGV4dF90aW1lX21zGAkgASgEEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSFQoNZXhwaXJlc19hdF9tcxhaIAEoBBIpCghzaWJsaW5ncxhbIAMoCzIXLmFubmVhbC5wZWVyLnYxLlNpYmxpbmciaQoHU2libGluZxINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSIgoEbWV0YRgDIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESFQoNZXhwaXJlc19hdF9tcxgEIAEoBCIjCgRNZXRhEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkiuQEKC0Nvb3JkaW5hdGVkEg8KB2NvbnRleHQYASABKAwSFwoPY29udGV4dF90aW1lX21zGAIgASgEEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCJ9CghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDgoGcHJlZml4GAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIMCgRmcm9tGAQgASgMEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByABKAkiQwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBG5leHQYAiABKAwiSAoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEgsKA3JvdxgEIAEoDCJRCgZHb3NzaXASMQoIbWV0YWRhdGEYASABKAsyHy5hbm5lYWwucGVlci52MS5DbHVzdGVyTWV0YWRhdGESFAoMa25vd25fZGlnZXN0GAIgASgJIlUKCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhEhYKDmJ1Y2tldHNfZGlnZXN0GAIgASgMIoMCCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKKAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDUoECAkQCkoECAoQCyJtCgZCdWNrZXQSDAoEbmFtZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciMwoMRmV0Y2hCdWNrZXRzEhUKDWdyb3VwX2RpZ2VzdHMYASABKAwSDAoEZnJvbRgCIAEoDSJHCg5CdWNrZXRzRmV0Y2hlZBInCgdidWNrZXRzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0EgwKBG5leHQYAiABKA0irQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCJcCg5FeGNoYW5nZVRva2VucxIrCgZ0b2tlbnMYASADKAsyGy5hbm5lYWwucGVlci52MS5BY2Nlc3NUb2tlbhIOCgZkaWdlc3QYAiABKAwSDQoFYWZ0ZXIYAyABKAkiTAoPVG9rZW5zRXhjaGFuZ2VkEisKBnRva2VucxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkFjY2Vzc1Rva2VuEgwKBG5leHQYAiABKAkiPQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSIICgZTdXJ2ZXkirAEKCFN1cnZleWVkEg8KB3JlbGVhc2UYASABKAkSDQoFc3RhdGUYAiABKAkSFgoOdXB0aW1lX3NlY29uZHMYAyABKA0SDQoFZXBvY2gYBCABKAkSCgoCdXAYBSADKAkSDAoEZG93bhgGIAMoCRINCgVoaW50cxgHIAEoDRITCgtxdWFyYW50aW5lZBgIIAEoDRIbChNyZXBhaXJfcGF1c2VfcmVhc29uGAkgASgJIhkKEUxlZ2FjeUFudGlFbnRyb3B5SgQIARAEIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIs4CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhMKC2NsdXN0ZXJfaWRzGAsgAygJEg4KBnNlYWxlZBgMIAEoCBIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFgoOZGlyZWN0b3J5X21hcmsYDyABKAkSEgoKbW92ZWRfZnJvbRgQIAEoCRIWCg5zZWNyZXRfZGlnZXN0cxg8IAMoDCI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCSKoEwoFRnJhbWUSCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjUKDWZldGNoX2J1Y2tldHMYDyABKAsyHC5hbm5lYWwucGVlci52MS5GZXRjaEJ1Y2tldHNIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASOQoPYnVja2V0c19mZXRjaGVkGCAgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0ZldGNoZWRIABJBChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyIy5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlc3BvbnNlSAASLAoIcHJvZ3Jlc3MYIiABKAsyGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzc0gAEjkKD2xlYXZlc19jb21wYXJlZBgjIAEoCzIeLmFubmVhbC5wZWVyLnYxLkxlYXZlc0NvbXBhcmVkSAASLwoKYXNrX3N0YXR1cxhkIAEoCzIZLmFubmVhbC5wZWVyLnYxLkFza1N0YXR1c0gAEjEKC25vZGVfc3RhdHVzGGUgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1c0gAEjUKDXNoYXJlX2hpc3RvcnkYZiABKAsyHC5hbm5lYWwucGVlci52MS5TaGFyZUhpc3RvcnlIABI3Cg5oaXN0b3J5X3NoYXJlZBhnIAEoCzIdLmFubmVhbC5wZWVyLnYxLkhpc3RvcnlTaGFyZWRIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEjkKD2V4Y2hhbmdlX3Rva2VucxhGIAEoCzIeLmFubmVhbC5wZWVyLnYxLkV4Y2hhbmdlVG9rZW5zSAASOwoQdG9rZW5zX2V4Y2hhbmdlZBhHIAEoCzIfLmFubmVhbC5wZWVyLnYxLlRva2Vuc0V4Y2hhbmdlZEgAEiYKBXJlbGF5GDIgASgLMhUuYW5uZWFsLnBlZXIudjEuUmVsYXlIABIqCgdyZWxheWVkGDMgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZEgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASOAoRdGVsbF9iYWNrdXBfdGltZXMYUyABKAsyGy5hbm5lYWwucGVlci52MS5CYWNrdXBUaW1lc0gAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjMKDGJhY2t1cF90aW1lcxhXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkJhY2t1cFRpbWVzSABCBgoEYm9keSLXAQoEUGluZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIvEBCgRQb25nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFgoOYnVja2V0c19kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSFQoNdG9rZW5zX2RpZ2VzdBhGIAEoDCJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMIsADCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb250ZXh0X3RpbWVfbXMYCSABKAQSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZyJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSK5AQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIXCg9jb250ZXh0X3RpbWVfbXMYAiABKAQSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIn0KCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBIOCgZwcmVmaXgYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEgwKBGZyb20YBCABKAwSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAEoCSJDCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbmV4dBgCIAEoDCJICglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSCwoDcm93GAQgASgMIlEKBkdvc3NpcBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YRIUCgxrbm93bl9kaWdlc3QYAiABKAkiVQoIR29zc2lwZWQSMQoIbWV0YWRhdGEYASABKAsyHy5hbm5lYWwucGVlci52MS5DbHVzdGVyTWV0YWRhdGESFgoOYnVja2V0c19kaWdlc3QYAiABKAwigwIKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEicKB2J1Y2tldHMYAiADKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSDgoGc2VhbGVkGAMgASgIEgsKA2lkcxgEIAMoCRIwCgtyZXBsaWNhdGlvbhgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0aW9uEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIn4KBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0ibQoGQnVja2V0EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjMKDEZldGNoQnVja2V0cxIVCg1ncm91cF9kaWdlc3RzGAEgASgMEgwKBGZyb20YAiABKA0iRwoOQnVja2V0c0ZldGNoZWQSJwoHYnVja2V0cxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldBIMCgRuZXh0GAIgASgNIq0BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBHJvbGUYAyABKAkSDwoHYnVja2V0cxgEIAMoCRIMCgRoYXNoGAUgASgMEhIKCmNyZWF0ZWRfYnkYBiABKAkSFQoNY3JlYXRlZF9hdF9tcxgHIAEoBBIVCg1leHBpcmVzX2F0X21zGAggASgEEhUKDXJldm9rZWRfYXRfbXMYCSABKAQiXAoORXhjaGFuZ2VUb2tlbnMSKwoGdG9rZW5zGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQWNjZXNzVG9rZW4SDgoGZGlnZXN0GAIgASgMEg0KBWFmdGVyGAMgASgJIkwKD1Rva2Vuc0V4Y2hhbmdlZBIrCgZ0b2tlbnMYASADKAsyGy5hbm5lYWwucGVlci52MS5BY2Nlc3NUb2tlbhIMCgRuZXh0GAIgASgJIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIqMBCg9SZWdpb25TdGF0ZW1lbnQSDwoHdmVjdG9ycxgBIAMoDBI3CgdyZWdpb25zGAIgAygLMiYuYW5uZWFsLnBlZXIudjEuUmVnaW9uU3RhdGVtZW50LlJlZ2lvbhpGCgZSZWdpb24SDAoEbmFtZRgBIAEoCRIWCg5nYXRoZXJlZF9pbmRleBgCIAEoDRIWCg5jb21wbGV0ZV9pbmRleBgDIAEoDSKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -36,7 +36,6 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
 
   /**
    * Another LinkMessage of at most 2 MiB, compressed with zstd. It has frames only, and this one has no other field.
-   * Since version 7.
    *
    * @generated from field: bytes compressed = 50;
    */
@@ -107,7 +106,7 @@ export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
  */
 export type Hello = Message<"anneal.peer.v1.Hello"> & {
   /**
-   * The oldest protocol version that the sender speaks. Release 0.1 accepts only 3.
+   * The oldest protocol version that the sender speaks.
    *
    * @generated from field: uint32 protocol_version = 1;
    */
@@ -157,7 +156,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
   replicas: string;
 
   /**
-   * The latest version that the sender speaks; 0 from release 0.1, which speaks one.
+   * The latest version that the sender speaks.
    *
    * @generated from field: uint32 latest_protocol_version = 9;
    */
@@ -205,7 +204,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
 
   /**
    * A keyed digest of the nonce for each secret that the sender accepts, the current one first. The proofs use the
-   * first secret of the dialer that both sides have. Empty before version 7.
+   * first secret of the dialer that both sides have.
    *
    * @generated from field: repeated bytes secret_digests = 60;
    */
@@ -368,12 +367,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "gossip";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.LegacyAntiEntropy legacy_anti_entropy = 10;
-     */
-    value: LegacyAntiEntropy;
-    case: "legacyAntiEntropy";
-  } | {
-    /**
      * @generated from field: anneal.peer.v1.StoreHint store_hint = 11;
      */
     value: StoreHint;
@@ -390,12 +383,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Report;
     case: "report";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Survey survey = 14;
-     */
-    value: Survey;
-    case: "survey";
   } | {
     /**
      * @generated from field: anneal.peer.v1.FetchBuckets fetch_buckets = 15;
@@ -480,12 +467,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Failure;
     case: "failure";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.Surveyed surveyed = 31;
-     */
-    value: Surveyed;
-    case: "surveyed";
   } | {
     /**
      * @generated from field: anneal.peer.v1.BucketsFetched buckets_fetched = 32;
@@ -645,7 +626,7 @@ export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
  */
 export type Ping = Message<"anneal.peer.v1.Ping"> & {
   /**
-   * The digest of the sender's cluster metadata. A mismatch triggers Gossip. Since version 4 it excludes the buckets.
+   * The digest of the sender's cluster metadata. A mismatch triggers Gossip.
    *
    * @generated from field: string metadata_digest = 1;
    */
@@ -692,7 +673,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
   fullDisk?: FullDisk | undefined;
 
   /**
-   * The sender has noticed a change or a silent node. The receiver pings all its peers for a while. Since version 7.
+   * The sender has noticed a change or a silent node. The receiver pings all its peers for a while.
    *
    * @generated from field: bool alert = 40;
    */
@@ -815,7 +796,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
   fullDisk?: FullDisk | undefined;
 
   /**
-   * The digest of all access tokens; empty if there are none. A mismatch triggers ExchangeTokens. Since version 7.
+   * The digest of all access tokens; empty if there are none. A mismatch triggers ExchangeTokens.
    *
    * @generated from field: bytes tokens_digest = 70;
    */
@@ -941,7 +922,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
   synced: boolean;
 
   /**
-   * From a relay: the node that it got the object from. Since version 7.
+   * From a relay: the node that it got the object from.
    *
    * @generated from field: string sender = 50;
    */
@@ -957,7 +938,7 @@ export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
- * StoreHint. Since version 7.
+ * StoreHint.
  *
  * @generated from message anneal.peer.v1.Relay
  */
@@ -1231,14 +1212,14 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
   headsOnly: boolean;
 
   /**
-   * An absolute expiry, which replaces `ttl_ms`. A node before version 7 uses `ttl_ms`.
+   * An absolute expiry, which replaces `ttl_ms`.
    *
    * @generated from field: uint64 expires_at_ms = 90;
    */
   expiresAtMs: bigint;
 
   /**
-   * Further values, which become siblings of `value` in the same write. Version 7.
+   * Further values, which become siblings of `value` in the same write.
    *
    * @generated from field: repeated anneal.peer.v1.Sibling siblings = 91;
    */
@@ -1531,7 +1512,7 @@ export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
- * Sends cluster metadata. The response is the receiver's metadata after merging. Since version 4, both carry only the
+ * Sends cluster metadata. The response is the receiver's metadata after merging. Both carry only the
  * buckets that the sender has changed.
  *
  * @generated from message anneal.peer.v1.Gossip
@@ -1545,7 +1526,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
   metadata?: ClusterMetadata | undefined;
 
   /**
-   * The digest of the metadata that the sender need not be sent, as in Ping. Since version 7.
+   * The digest of the metadata that the sender need not be sent, as in Ping.
    *
    * @generated from field: string known_digest = 2;
    */
@@ -1571,7 +1552,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
   metadata?: ClusterMetadata | undefined;
 
   /**
-   * As in Pong. Since version 7.
+   * As in Pong.
    *
    * @generated from field: bytes buckets_digest = 2;
    */
@@ -1607,14 +1588,14 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
   sealed: boolean;
 
   /**
-   * One random id from each founder, sorted. Nodes that share an id belong to one cluster. Release 0.1 has none.
+   * One random id from each founder, sorted. Nodes that share an id belong to one cluster.
    *
    * @generated from field: repeated string ids = 4;
    */
   ids: string[];
 
   /**
-   * The founders' number of replicas, once there is data. This and the rest exist since version 6.
+   * The founders' number of replicas, once there is data.
    *
    * @generated from field: anneal.peer.v1.Replication replication = 5;
    */
@@ -1811,7 +1792,7 @@ export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
- * An access token, without its secret. Of two records with one id, a revoked one wins. Since version 7.
+ * An access token, without its secret. Of two records with one id, a revoked one wins.
  *
  * @generated from message anneal.peer.v1.AccessToken
  */
@@ -2053,14 +2034,14 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
   about: Uint8Array;
 
   /**
-   * The archives that the peer's previous message wanted. Each is its level as one byte, then ids. Since version 5.
+   * The archives that the peer's previous message wanted. Each is its level as one byte, then ids.
    *
    * @generated from field: repeated bytes archives = 7;
    */
   archives: Uint8Array[];
 
   /**
-   * The ids of the archives that the sender lacks. Since version 5.
+   * The ids of the archives that the sender lacks.
    *
    * @generated from field: bytes wanted_archives = 8;
    */
@@ -2247,105 +2228,6 @@ export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__P
   messageDesc(file_anneal_peer_v1_peer, 44, 0);
 
 /**
- * Asks a member for its state and its view of the cluster. Since version 7, AskStatus takes its place.
- *
- * @generated from message anneal.peer.v1.Survey
- */
-export type Survey = Message<"anneal.peer.v1.Survey"> & {
-};
-
-/**
- * Describes the message anneal.peer.v1.Survey.
- * Use `create(SurveySchema)` to create a new message.
- */
-export const SurveySchema: GenMessage<Survey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
-
-/**
- * @generated from message anneal.peer.v1.Surveyed
- */
-export type Surveyed = Message<"anneal.peer.v1.Surveyed"> & {
-  /**
-   * @generated from field: string release = 1;
-   */
-  release: string;
-
-  /**
-   * starting, ready or stopping
-   *
-   * @generated from field: string state = 2;
-   */
-  state: string;
-
-  /**
-   * @generated from field: uint32 uptime_seconds = 3;
-   */
-  uptimeSeconds: number;
-
-  /**
-   * The member's ring epoch.
-   *
-   * @generated from field: string epoch = 4;
-   */
-  epoch: string;
-
-  /**
-   * The other members.
-   *
-   * @generated from field: repeated string up = 5;
-   */
-  up: string[];
-
-  /**
-   * @generated from field: repeated string down = 6;
-   */
-  down: string[];
-
-  /**
-   * The number of hints that the member holds.
-   *
-   * @generated from field: uint32 hints = 7;
-   */
-  hints: number;
-
-  /**
-   * The number of versions in its quarantine.
-   *
-   * @generated from field: uint32 quarantined = 8;
-   */
-  quarantined: number;
-
-  /**
-   * Why its background repair is paused, or empty.
-   *
-   * @generated from field: string repair_pause_reason = 9;
-   */
-  repairPauseReason: string;
-};
-
-/**
- * Describes the message anneal.peer.v1.Surveyed.
- * Use `create(SurveyedSchema)` to create a new message.
- */
-export const SurveyedSchema: GenMessage<Surveyed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46);
-
-/**
- * An anti-entropy request of protocol version 3 or 4. The response is a Failure that asks for an upgrade.
- *
- * @generated from message anneal.peer.v1.LegacyAntiEntropy
- */
-export type LegacyAntiEntropy = Message<"anneal.peer.v1.LegacyAntiEntropy"> & {
-};
-
-/**
- * Describes the message anneal.peer.v1.LegacyAntiEntropy.
- * Use `create(LegacyAntiEntropySchema)` to create a new message.
- */
-export const LegacyAntiEntropySchema: GenMessage<LegacyAntiEntropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 47);
-
-/**
  * @generated from message anneal.peer.v1.Failure
  */
 export type Failure = Message<"anneal.peer.v1.Failure"> & {
@@ -2375,7 +2257,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 48);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one
