@@ -5,8 +5,6 @@ import { type Load, type Pace, RateControl, type RateLimits } from './rate-contr
 
 export interface GovernorOptions extends RateLimits, BudgetOptions {
   readonly log: Log
-  /** Called a few times a second while there are client requests. */
-  readonly onClients?: () => void
   readonly sample: () => Pick<Load, 'eventLoopDelayMs' | 'pendingBytes' | 'isUrgent'>
 }
 
@@ -27,10 +25,7 @@ export class Governor {
 
   constructor(options: GovernorOptions) {
     this.#options = options
-    this.foreground = new ForegroundLatency(options.clock, () => {
-      options.onClients?.()
-      this.#wake()
-    })
+    this.foreground = new ForegroundLatency(options.clock, () => this.#wake())
     this.budget = new Budget(options, {
       onTake: () => this.#wake(),
       requestsPerSecond: () => this.foreground.requestsPerSecond

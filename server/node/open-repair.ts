@@ -47,7 +47,6 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
     latencyTargetMs: repair.latencyTargetMs,
     pendingBytesTarget: core.pendingBytesMax / 2,
     isFar: (peer) => core.cluster.isFar(peer),
-    onClients: () => core.peers.noteClient(),
     sample: () => ({
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,

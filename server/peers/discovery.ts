@@ -123,7 +123,7 @@ export class Discovery {
         this.#link(remote)
         this.#introduce(remote, peer)
       },
-      onHeard: () => remote.heard(clock.monotonic()),
+      onHeard: () => remote.detector.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
         remote.isStandby = false

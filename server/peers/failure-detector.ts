@@ -16,6 +16,10 @@ export class FailureDetector {
     return nowMs < this.#heardMs + this.#silenceMs
   }
 
+  hasHeardAfter(sinceMs: number): boolean {
+    return this.#heardMs > sinceMs
+  }
+
   connected(nowMs: number): void {
     this.upSinceMs = nowMs
     this.#heardMs = nowMs

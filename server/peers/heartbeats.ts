@@ -18,27 +18,26 @@ interface HeartbeatsOptions {
   readonly roundTripMsTo: (id: string) => number
 }
 
-/** A link rests after this many beats without a request or an alert. */
-const awakeBeats = 10
-/** A resting link is pinged this often, which finds a fault that affects only this link. */
-const restingBeats = 120
-/** A request that is still unanswered at its second beat has waited for at least one interval. */
-const responseBeats = 2
-/** At rest, two regions ping each other this often. */
-const farBeats = 3
+/** A link counts as in use for this many heartbeat intervals after a request or an alert. */
+const inUseIntervals = 10
+/** An idle link is pinged this often, which finds a fault that affects only this link. */
+const idlePingMs = 30_000
+/** The first nodes of two regions ping each other once in this many intervals, because that traffic costs money. */
+const regionWatchIntervals = 3
 
 /**
- * Pings the linked peers at a jittered interval and records the replies. At rest, a node pings only its successor, so
- * the cost does not grow with the cluster. A node that notices any change sends an alert, which wakes all links
- * (docs/decisions/0032-quiet-at-rest.md).
+ * Pings the linked peers and records the replies. A link is pinged at each beat while it is in use, and otherwise every
+ * 30 s. Each node also watches its successor, and sends an alert if it notices any change. An alert puts all links in
+ * use, so an idle cluster notices a silent node within seconds (docs/decisions/0032-idle-cluster.md).
  */
 export class Heartbeats {
   readonly pauses = new PauseDetector()
   readonly #options: HeartbeatsOptions
   #timer: TimerHandle | null = null
-  #beats = 0
-  /** The beats up to which links are awake. */
-  readonly #awakeUntil = { all: 0, near: 0, any: 0 }
+  /** The monotonic time of the latest beat. It dates each use, which saves a request from reading the clock. */
+  #beatMs = 0
+  #usedAtMs = Number.NEGATIVE_INFINITY
+  #regionUsedAtMs = Number.NEGATIVE_INFINITY
   /** What this node knew at the last beat. */
   #view = ''
 
@@ -60,33 +59,35 @@ export class Heartbeats {
     this.#timer = timers.set(() => this.run(afterBeat), delayMs)
   }
 
-  /** Whether no link has carried a request recently, and there was no client request and no alert. */
-  get isAtRest(): boolean {
-    return this.#beats > this.#awakeUntil.any
+  /** Whether no link has been in use recently, and no client has sent a request. */
+  get isIdle(): boolean {
+    return !this.#isRecent(this.#usedAtMs)
   }
 
-  /** Wakes one link, the links within the region, or all. */
-  wake(links: RemoteNode | 'near' | 'all'): void {
-    const untilBeat = this.#beats + awakeBeats
-    this.#awakeUntil.any = untilBeat
-    if (typeof links === 'string') this.#awakeUntil[links] = untilBeat
-    else links.awakeUntilBeat = untilBeat
+  /** Notes that this node is busy. If the work depends on recent heartbeats of a peer, its link is in use too. */
+  use(remote: RemoteNode | null): void {
+    this.#usedAtMs = this.#beatMs
+    if (remote !== null) remote.usedAtMs = this.#beatMs
   }
 
-  /**
-   * Notes a request that does not wake its link. The response shows that the peer is alive, so the peer is pinged only if
-   * it stays silent.
-   */
-  expectResponse(remote: RemoteNode): void {
-    this.#awakeUntil.any = this.#beats + awakeBeats
-    remote.askedAtBeat ??= this.#beats
+  useAll(): void {
+    for (const remote of this.#options.linked.values()) this.use(remote)
+  }
+
+  /** Puts the links within the region in use, once for each beat. */
+  useRegion(): void {
+    if (this.#regionUsedAtMs === this.#beatMs) return
+    this.#regionUsedAtMs = this.#beatMs
+    const { linked, cluster } = this.#options
+    for (const [id, remote] of linked) if (!cluster.isFar(id)) this.use(remote)
+    this.use(null)
   }
 
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
     const { cluster, condition, silenceMs, clock } = this.#options
     const digests = digestsFor(cluster)
     const askedMs = clock.monotonic()
-    remote.pingedAtBeat = this.#beats
+    remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
     const body = { kind: 'ping', ...digests, ...condition(), alert } as const
     remote.small.request(body, silenceMs, (outcome) => {
@@ -106,7 +107,8 @@ export class Heartbeats {
 
   #beat(nowMs: number): void {
     const { cluster, linked, heartbeatMs, condition, roundTripMsTo } = this.#options
-    const beat = ++this.#beats
+    const previousBeatMs = this.#beatMs
+    this.#beatMs = nowMs
     // If the round trip exceeds a beat, every ping would otherwise cause an alert.
     const lateMs = (id: string) => Math.max(0.9 * heartbeatMs, 2 * roundTripMsTo(id))
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
@@ -116,30 +118,34 @@ export class Heartbeats {
     const view = JSON.stringify([responsive.sort(), digests, cluster.tokens.digest, condition()])
     const alert = view !== this.#view
     this.#view = view
-    if (alert) this.wake('all')
-    const watched = watchedAtRest(cluster, responsive, beat % farBeats === 0)
+    if (alert) this.useAll()
+    const { successor, otherRegions } = watchedPeers(cluster, responsive)
     for (const [id, remote] of linked) {
-      const nearUntil = cluster.isFar(id) ? 0 : this.#awakeUntil.near
-      const rests =
-        beat > Math.max(this.#awakeUntil.all, nearUntil, remote.awakeUntilBeat) &&
-        beat < remote.pingedAtBeat + restingBeats &&
-        beat < (remote.askedAtBeat ?? beat) + responseBeats &&
-        remote.awaitsPongSinceMs === null &&
-        !watched.includes(id)
+      const isInUse =
+        this.#isRecent(remote.usedAtMs) || remote.owesResponse(previousBeatMs) || id === successor
+      const everyMs = otherRegions.includes(id) ? regionWatchIntervals * heartbeatMs : idlePingMs
+      // Beats are jittered, so the one that is nearest to the due time sends the ping.
+      const isDue = nowMs + heartbeatMs / 2 >= remote.pingedAtMs + everyMs
+      if (isInUse || isDue) this.ping(remote, undefined, alert)
       // A peer that is not asked is not silent.
-      if (rests) remote.detector.heard(nowMs)
-      else this.ping(remote, undefined, alert)
+      else remote.detector.heard(nowMs)
     }
+  }
+
+  #isRecent(usedAtMs: number): boolean {
+    return this.#beatMs - usedAtMs <= inUseIntervals * this.#options.heartbeatMs
   }
 }
 
-/** This node's successor in its region. The first node of a region also watches the first of each other region. */
-function watchedAtRest(cluster: ClusterState, sortedIds: readonly string[], withFar: boolean) {
+/** This node's successor in its region. The first node of a region also watches the first node of each other region. */
+function watchedPeers(cluster: ClusterState, sortedIds: readonly string[]) {
   const { id: selfId = '', region = '' } = cluster.self ?? {}
   const byRegion = Map.groupBy(sortedIds, cluster.regionOf)
   const near = byRegion.get(region) ?? []
   byRegion.delete(region)
   const isFirst = near.every((id) => id > selfId)
-  const far = withFar && isFirst ? [...byRegion.values()].map(([first]) => first) : []
-  return [near.find((id) => id > selfId) ?? near[0], ...far]
+  return {
+    successor: near.find((id) => id > selfId) ?? near[0],
+    otherRegions: isFirst ? [...byRegion.values()].map(([first]) => first) : []
+  }
 }

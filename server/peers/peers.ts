@@ -93,7 +93,7 @@ export class Peers {
     }
     const roundTripMsTo = (id: string) => this.roundTripTo(id).smoothedMs
     this.#heartbeats = new Heartbeats({ ...shared, linked: this.#linked, condition, roundTripMsTo })
-    this.polls = new PollTimers(options.timers, () => this.#heartbeats.isAtRest)
+    this.polls = new PollTimers(options.timers, () => this.#heartbeats.isIdle)
     cluster.onChange(() => this.#onClusterChange())
   }
 
@@ -104,7 +104,10 @@ export class Peers {
     const options: PeerAcceptorOptions = {
       handshake: this.#handshake,
       timers,
-      handle: handler.handle,
+      handle: (request, origin, respond) => {
+        if (request.kind === 'read' || request.kind === 'replicate') this.noteClient()
+        handler.handle(request, origin, respond)
+      },
       routeTo: (peer) => this.#routeTo(peer),
       epoch: () => this.#cluster.ring.epoch,
       onReady: (acceptor, peer) => {
@@ -124,13 +127,13 @@ export class Peers {
       this.#cluster.admitNextMember((id) => this.isUp(id))
       this.#cluster.assignId((id) => this.#isInSync(id))
       this.#discovery.refresh()
-      if (!this.#heartbeats.isAtRest) this.polls.release()
+      if (!this.#heartbeats.isIdle) this.polls.release()
     })
   }
 
   /** Notes a client request. Reads need recent heartbeats from the whole region. */
   noteClient(): void {
-    this.#heartbeats.wake('near')
+    this.#heartbeats.useRegion()
   }
 
   async close(): Promise<void> {
@@ -153,9 +156,9 @@ export class Peers {
     const cluster = this.#cluster
     const isPlain = clientRequests.has(body.kind) || !cluster.isFar(id)
     // Clients need recent word of the peer's hints, clock and round trip. With `n`, any node may hold hints for a read.
-    if (isPlain || options?.isAwaited || 'n' in cluster.ring.replication)
-      this.#heartbeats.wake(remote)
-    else this.#heartbeats.expectResponse(remote)
+    // Background work for another region causes pings only while it waits for a response.
+    const isForClients = isPlain || options?.isAwaited || 'n' in cluster.ring.replication
+    this.#heartbeats.use(isForClients ? remote : null)
     const extraMs = isPlain ? 0 : this.roundTripTo(id).boundMs
     remote[channel].request(body, timeoutMs + extraMs, callback, options)
   }
@@ -202,7 +205,7 @@ export class Peers {
 
   /** Records a peer's ping. Pings back on a change, since an older pong may still be in transit. */
   receivePing(id: string, { stopping, hints, alert }: Ping): void {
-    if (alert) this.#heartbeats.wake('all')
+    if (alert) this.#heartbeats.useAll()
     const remote = this.#linked.get(id)
     if (remote === undefined) return
     remote.hints.announced(hints, this.#nowMs)

@@ -24,11 +24,9 @@ export class RemoteNode {
   isStandby = false
   /** When the oldest unanswered ping was sent. */
   awaitsPongSinceMs: number | null = null
-  /** By the count of `Heartbeats`. */
-  pingedAtBeat = 0
-  awakeUntilBeat = 0
-  /** The beat of the first request since the peer was last heard. See `Heartbeats.expectResponse`. */
-  askedAtBeat: number | null = null
+  /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
+  pingedAtMs = Number.NEGATIVE_INFINITY
+  usedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(createLink: (channel: Channel) => PeerLink, silenceMs: number) {
     this.small = createLink('small')
@@ -49,9 +47,10 @@ export class RemoteNode {
     return this.small.peer?.nodeId !== this.bulk.peer?.nodeId
   }
 
-  heard(nowMs: number): void {
-    this.askedAtBeat = null
-    this.detector.heard(nowMs)
+  /** Whether a ping is unanswered, or a request waits and the peer has sent nothing after `sinceMs`. */
+  owesResponse(sinceMs: number): boolean {
+    const hasRequests = this.small.inFlight + this.bulk.inFlight > 0
+    return this.awaitsPongSinceMs !== null || (hasRequests && !this.detector.hasHeardAfter(sinceMs))
   }
 
   /** Forgets the state of the previous connection, which may have led to another process. */

@@ -32,6 +32,7 @@ export class ReadCoordinator {
 
   /** Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`, `bad_parameter`. */
   read(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
+    this.#context.peers.noteClient()
     try {
       return new ReadOperation(this.#context, key, options).run()
     } catch (thrown) {

@@ -59,8 +59,8 @@ describe('a cluster at rest', () => {
     const disks = cluster.sim.nodes.map(({ disk }) => disk.copy())
     const { messages, sessions } = await watch(4 * minuteMs)
     assert.equal(sessions, 0)
-    // A ping and its pong, and the same for each other link every two minutes.
-    assert.ok(messages <= 1.1 * 8 * 2 * (240 + 2 * 7), `${messages} messages`)
+    // A ping and its pong, and the same for each other link every 30 s.
+    assert.ok(messages <= 1.1 * 8 * 2 * (240 + 8 * 6), `${messages} messages`)
     assert.deepEqual(
       cluster.sim.nodes.map(({ disk }) => disk.copy()),
       disks
@@ -122,8 +122,8 @@ describe('three regions', () => {
     )
     await watch(minuteMs)
     const { messagesAcross } = await watch(2 * minuteMs)
-    // Each region pings each other one every three seconds, and each of the 96 links once.
-    assert.ok(messagesAcross <= 1.1 * 2 * (6 * 40 + 96), `${messagesAcross} messages`)
+    // Each region pings each other one every three seconds, and each of the other 90 links is pinged every 30 s.
+    assert.ok(messagesAcross <= 1.1 * 2 * (6 * 40 + 4 * 90), `${messagesAcross} messages`)
   })
 
   it('notice a cut at rest, and heal it with one copy of each row for each region', async () => {

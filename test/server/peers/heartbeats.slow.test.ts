@@ -3,6 +3,17 @@ import { describe, it } from 'node:test'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 describe('heartbeats at rest', () => {
+  it('find a fault of one link that no node watches or uses', async () => {
+    // A session would use the links, as the last report gossip does after 30 s.
+    const settings = ['repair.intervalMs=3600000']
+    const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 1, settings })
+    await cluster.sim.time.advance(90_000)
+    cluster.sim.network.cut('n1', 'n3')
+    await cluster.sim.time.advance(36_000)
+    assert.equal(cluster.node('n1').peers.isUp('n3'), false)
+    assert.equal(cluster.node('n3').peers.isUp('n1'), false)
+  })
+
   it('stay awake for a node in another region that may hold hints for local reads', async () => {
     const regions = ['eu', 'eu', 'eu', 'eu', 'us']
     const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 0, regions })

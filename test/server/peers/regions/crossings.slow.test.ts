@@ -164,8 +164,8 @@ describe('steady local writes', () => {
     const [pings = 0, reports = 0] = count()
     await writeFor(cluster, 60)
     const [pingsAfter = 0, reportsAfter = 0] = count()
-    // The first nodes of the two regions ping each other every three seconds, as at rest.
-    assert.ok(pingsAfter - pings <= 1.2 * 2 * 20, `${pingsAfter - pings} pings`)
+    // The first nodes of the two regions ping each other every three seconds, and the other 16 links are idle.
+    assert.ok(pingsAfter - pings <= 1.2 * (2 * 20 + 2 * 16), `${pingsAfter - pings} pings`)
     // Each node gossips with its partner every 30 s.
     assert.ok(reportsAfter - reports <= 6 * 2, `${reportsAfter - reports} reports`)
   })
