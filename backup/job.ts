@@ -8,7 +8,7 @@ export type Action = 'create' | 'verify' | 'restore'
 export const phases = ['waiting', 'copying', 'cleaning', 'checking', 'restoring'] as const
 
 const linesMax = 100
-/** Earlier estimates rest on too little work. */
+/** Earlier estimates are based on too little work. */
 const estimateAfterMs = 1000
 
 /** One create, verify or restore: its progress, its outcome, and the means to stop it. */

@@ -104,7 +104,7 @@ export class LeafSource {
         }
         next = await store.visitSlice({ from: next, to }, visit, isWanted)
         if (sinceMs > 0) budget.worked(sinceMs)
-        await budget.rest()
+        await budget.sleep()
       }
     }
     // The next request waits until these bytes are paid for.

@@ -2,7 +2,7 @@ import type { TimerHandle, Timers } from './ports.ts'
 
 /** A shorter delay is work in progress, and no poll. */
 const pollMsMin = 500
-const restMs = 10_000
+const idlePollMs = 10_000
 
 class HeldPoll {
   readonly callback: () => void
@@ -12,26 +12,26 @@ class HeldPoll {
   }
 }
 
-/** Timers for work that polls. While the node is at rest, all polls run together, and only every ten seconds. */
+/** Timers for work that polls. While the node is idle, all polls run together, and only every ten seconds. */
 export class PollTimers implements Timers {
   readonly atEndOfTick: Timers['atEndOfTick']
   readonly #timers: Timers
-  readonly #isAtRest: () => boolean
+  readonly #isIdle: () => boolean
   readonly #held = new Set<HeldPoll>()
   #timer: TimerHandle | null = null
 
-  constructor(timers: Timers, isAtRest: () => boolean) {
+  constructor(timers: Timers, isIdle: () => boolean) {
     this.#timers = timers
-    this.#isAtRest = isAtRest
+    this.#isIdle = isIdle
     this.atEndOfTick = (callback) => timers.atEndOfTick(callback)
   }
 
   set(callback: () => void, delayMs: number): TimerHandle {
-    const isHeld = delayMs >= pollMsMin && delayMs < restMs && this.#isAtRest()
+    const isHeld = delayMs >= pollMsMin && delayMs < idlePollMs && this.#isIdle()
     if (!isHeld) return this.#timers.set(callback, delayMs)
     const poll = new HeldPoll(callback)
     this.#held.add(poll)
-    this.#timer ??= this.#timers.set(() => this.release(), restMs)
+    this.#timer ??= this.#timers.set(() => this.release(), idlePollMs)
     return poll
   }
 

@@ -58,7 +58,7 @@ export interface Connection {
   /** Marks the peer as authenticated. Until then a transport may refuse large messages to protect its memory. */
   trust?(): void
   /** Tells the transport that the peer accepts an idle connection with rare keepalives. */
-  allowRest?(): void
+  allowIdle?(): void
   close(reason: string): void
 }
 

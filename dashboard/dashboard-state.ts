@@ -7,8 +7,8 @@ import type { StateEvent } from './event-schemas.ts'
  * seconds. That keeps this node below 1 % of a core.
  */
 const refreshMs = { perNode: 250, nodesFree: 5, perPartition: 1, max: 60_000 }
-/** News shortens the wait to this share. */
-const newsShare = 0.1
+/** An update shortens the wait to this share. */
+const updateShare = 0.1
 
 /** Turns the cluster's overview into the dashboard's events. */
 export class DashboardState {
@@ -17,7 +17,7 @@ export class DashboardState {
   #collected: EventTexts = new Map()
   #dueMs = 0
   #isCollecting = false
-  #news = ''
+  #updates = ''
 
   constructor(node: Node, onCollected: (events: EventTexts) => void) {
     this.#node = node
@@ -27,9 +27,10 @@ export class DashboardState {
   /** Returns the latest events, and asks the cluster for new ones if they are due. */
   read(): EventTexts {
     const nowMs = this.#node.clock.monotonic()
-    const news = this.#readNews()
-    if (news !== this.#news) this.#dueMs = Math.min(this.#dueMs, nowMs + this.#waitMs * newsShare)
-    this.#news = news
+    const updates = this.#readUpdates()
+    if (updates !== this.#updates)
+      this.#dueMs = Math.min(this.#dueMs, nowMs + this.#waitMs * updateShare)
+    this.#updates = updates
     if (!this.#isCollecting && nowMs >= this.#dueMs) void this.#collect()
     return this.#events
   }
@@ -42,7 +43,7 @@ export class DashboardState {
   }
 
   /** What this node knows without asking. It changes with a failure, an alarm and an operator's action. */
-  #readNews(): string {
+  #readUpdates(): string {
     const { cluster, peers, history, repair } = this.#node
     const up = cluster.others.filter(({ id }) => peers.isUp(id)).length
     const events = history.entries.flatMap(({ kind, id, outcome }) =>

@@ -15,7 +15,7 @@ export const eventSchemas = {
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),
     cluster: Type.String(),
-    refreshSeconds: count('How often the other events are renewed, unless there is news')
+    refreshSeconds: count('How often the other events are renewed, unless there are updates')
   })
 }
 

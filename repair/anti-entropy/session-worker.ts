@@ -62,7 +62,7 @@ export class SessionWorker {
   /** Resolves in a later tick, when repair may use the processor. */
   async resume(): Promise<void> {
     this.checkRunning()
-    await this.#ports.budget.rest()
+    await this.#ports.budget.sleep()
     this.checkRunning()
     this.#busySinceMs = this.#ports.clock.monotonic()
   }
@@ -127,7 +127,7 @@ export class SessionWorker {
     void this.#ports.budget.take(bytes, this.#peer, () => true)
   }
 
-  /** Copies trees without resting, because every write between the snapshots of the two sides makes a leaf differ. */
+  /** Copies trees without sleeping, because every write between the snapshots of the two sides makes a leaf differ. */
   snapshots(partitions: readonly number[]) {
     const { replica } = this.#ports
     return this.run(() => this.#paced(batches(partitions), (batch) => replica.snapshots(batch), 0))
@@ -181,7 +181,7 @@ export class SessionWorker {
   async #paced<Part, Result>(
     parts: Iterable<Part>,
     work: (part: Part) => Promise<readonly Result[]>,
-    restPerWorkMax?: number
+    sleepPerWorkMax?: number
   ): Promise<Result[]> {
     const { clock, budget } = this.#ports
     const results: Result[] = []
@@ -189,7 +189,7 @@ export class SessionWorker {
     for (const part of parts) {
       this.checkRunning()
       for (const result of await work(part)) results.push(result)
-      sinceMs = await budget.giveWay(sinceMs, restPerWorkMax)
+      sinceMs = await budget.giveWay(sinceMs, sleepPerWorkMax)
     }
     return results
   }

@@ -75,7 +75,7 @@ const flushMsMax = 10_000
 /** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
 const burstWhenBusy = 32
 /** Lower than for anti-entropy, because most of the work here is waiting for the target. */
-const restPerWorkMax = 2
+const sleepPerWorkMax = 2
 
 /**
  * Delivers hints to their targets in token order, within the repair budget. Every step can be
@@ -197,7 +197,7 @@ export class HintDelivery {
     if (left.stranded === 0) queue.epoch = epoch
   }
 
-  /** Rests between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the rest. */
+  /** Sleeps between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the sleep. */
   async #yieldToClients(queue: TargetQueue, workingSinceMs: number): Promise<number> {
     const { budget } = this.#options
     if (budget.isBusy) {
@@ -206,7 +206,7 @@ export class HintDelivery {
     }
     return budget.giveWay(
       workingSinceMs,
-      restPerWorkMax / Math.max(budget.rateFraction, rateFractionMin)
+      sleepPerWorkMax / Math.max(budget.rateFraction, rateFractionMin)
     )
   }
 

@@ -18,12 +18,12 @@ interface BudgetOwner {
 /** Repair yields to the event loop after this much work. */
 export const tickMsMax = 2
 /** Under heavy load, repair gets a fifth of the time. */
-const restPerWorkDefault = 4
-/** At this request rate, repair rests as long as it works. The rest grows in proportion. */
-const requestsAtEqualRest = 50
+const sleepPerWorkDefault = 4
+/** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
+const requestsAtEqualSleep = 50
 const busyRequestsMin = 10
 /** Keeps one slow disk read from starving a session. */
-const restMsMax = 100
+const sleepMsMax = 100
 
 /**
  * The bytes and processor time that all repair on a node shares. Time counts as well as bytes,
@@ -35,7 +35,7 @@ export class Budget {
   readonly #all: TokenBucket
   readonly #acrossRegions: TokenBucket
   #rateFraction = 1
-  #restUntilMs = 0
+  #sleepUntilMs = 0
 
   constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options
@@ -55,7 +55,7 @@ export class Budget {
     this.#acrossRegions.setRate(fraction * this.#options.bytesPerSecondMaxAcrossRegions)
   }
 
-  /** Whether there are enough client requests for repair to rest. */
+  /** Whether there are enough client requests for repair to sleep. */
   get isBusy(): boolean {
     return this.#owner.requestsPerSecond() >= busyRequestsMin
   }
@@ -71,31 +71,31 @@ export class Budget {
     await this.#all.take(bytes, isWanted)
   }
 
-  /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as rest. */
-  worked(sinceMs: number, restPerWorkMax = restPerWorkDefault): void {
+  /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as sleep. */
+  worked(sinceMs: number, sleepPerWorkMax = sleepPerWorkDefault): void {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs <= sinceMs || !this.isBusy) return
-    const demand = this.#owner.requestsPerSecond() / requestsAtEqualRest
-    const restMs = (nowMs - sinceMs) * Math.min(demand, restPerWorkMax)
-    this.#restUntilMs = Math.min(Math.max(this.#restUntilMs, nowMs) + restMs, nowMs + restMsMax)
+    const demand = this.#owner.requestsPerSecond() / requestsAtEqualSleep
+    const sleepMs = (nowMs - sinceMs) * Math.min(demand, sleepPerWorkMax)
+    this.#sleepUntilMs = Math.min(Math.max(this.#sleepUntilMs, nowMs) + sleepMs, nowMs + sleepMsMax)
   }
 
-  /** Resolves in a later tick, after the rest that is due. */
-  rest(): Promise<void> {
+  /** Resolves in a later tick, after the sleep that is due. */
+  sleep(): Promise<void> {
     const { clock, timers } = this.#options
-    const restMs = this.#restUntilMs - clock.monotonic()
+    const sleepMs = this.#sleepUntilMs - clock.monotonic()
     return new Promise((resolve) => {
-      if (restMs >= 1) timers.set(resolve, restMs)
+      if (sleepMs >= 1) timers.set(resolve, sleepMs)
       else timers.atEndOfTick(resolve)
     })
   }
 
-  /** Charges the work and rests if it has filled a tick. Returns the next `sinceMs`. */
-  async giveWay(sinceMs: number, restPerWorkMax?: number): Promise<number> {
+  /** Charges the work and sleeps if it has filled a tick. Returns the next `sinceMs`. */
+  async giveWay(sinceMs: number, sleepPerWorkMax?: number): Promise<number> {
     const { clock } = this.#options
     if (clock.monotonic() < sinceMs + tickMsMax) return sinceMs
-    this.worked(sinceMs, restPerWorkMax)
-    await this.rest()
+    this.worked(sinceMs, sleepPerWorkMax)
+    await this.sleep()
     return clock.monotonic()
   }
 

@@ -75,7 +75,7 @@ export class Governor {
     const pace = this.#control.step(this.#load)
     this.budget.rateFraction = pace.bytesPerSecond / bytesPerSecondMax
     if (pace.state !== before.state) log.info({ ...pace }, `repair is ${pace.state}`)
-    if (!this.#control.isAtRest || this.#load.foregroundP99Ms !== null) this.#schedule()
+    if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 
   #sample(): Load {

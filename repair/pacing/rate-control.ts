@@ -60,7 +60,7 @@ export class RateControl {
   }
 
   /** Whether further steps without load would change nothing. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.#fraction === 1 && this.#baseline.isTargetMet
   }
 

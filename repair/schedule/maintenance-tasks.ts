@@ -12,15 +12,15 @@ interface MaintenanceParts {
   readonly acceptsWrites: () => boolean
   readonly healDamage: () => Promise<void>
   readonly pollMs: number
-  /** Sets the rest after a complete pass, which keeps a small database from being reread endlessly. */
+  /** Sets the sleep after a complete pass, which keeps a small database from being reread endlessly. */
   readonly intervalMs: number
   readonly scrubRowsPerSecond: number
 }
 
 const collectedRowsPerSecond = 1000
-/** After a pass, the scrub rests one interval for this many rows, and at most until the next full round. */
+/** After a pass, the scrub sleeps one interval for this many rows, and at most until the next full round. */
 const scrubbedRowsPerInterval = 500
-/** The time between two slices of a pass. Unlike a poll, it does not grow while the node is at rest. */
+/** The time between two slices of a pass. Unlike a poll, it does not grow while the node is idle. */
 const sliceMs = 400
 
 /** The periodic work on a node's own rows: tree checkpoints, the scrub, tombstone collection. */
@@ -29,7 +29,7 @@ export function maintenanceTasks(parts: MaintenanceParts) {
   const scrubbed = { rows: 0, leaves: 0, rounds: 0 }
   let rowsBeforePass = 0
   const seconds = sliceMs / 1000
-  const restMs = Math.max(pollMs, parts.intervalMs)
+  const sleepMs = Math.max(pollMs, parts.intervalMs)
   const isPaused = () => governor.pace.state === 'paused'
 
   const tasks: Record<string, BackgroundTask> = {
@@ -51,11 +51,11 @@ export function maintenanceTasks(parts: MaintenanceParts) {
       scrubbed.rounds++
       const intervals = (scrubbed.rows - rowsBeforePass) / scrubbedRowsPerInterval
       rowsBeforePass = scrubbed.rows
-      return Math.max(restMs, Math.min(intervals, fullRoundIntervals) * parts.intervalMs)
+      return Math.max(sleepMs, Math.min(intervals, fullRoundIntervals) * parts.intervalMs)
     },
     async collectTombstones() {
       if (isPaused()) return pollMs
-      return (await collection.collectSome(collectedRowsPerSecond * seconds)) ? restMs : sliceMs
+      return (await collection.collectSome(collectedRowsPerSecond * seconds)) ? sleepMs : sliceMs
     }
   }
   return { tasks, scrubbed }

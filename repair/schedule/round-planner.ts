@@ -19,7 +19,7 @@ export interface RoundPlannerOptions {
   /** See `Watermarks`. */
   readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
   /** See `WatermarkFacts`. */
-  readonly hasNewsFor: (peer: string, partition: number) => boolean
+  readonly hasUpdatesFor: (peer: string, partition: number) => boolean
 }
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
@@ -99,7 +99,7 @@ export class RoundPlanner {
     // Gateways get time to bring the regions together, but cannot keep the other pairs waiting for ever.
     const isHealed = upForMs(peer) >= (isRepairing ? fullRoundMs : intervalMs)
     const stage = this.stageWith(peer)
-    const { selfId, ring, isUp, awaitsProof, hasNewsFor, regionOf } = this.#options
+    const { selfId, ring, isUp, awaitsProof, hasUpdatesFor, regionOf } = this.#options
     const isFar = regionOf(peer) !== regionOf(selfId)
     return shared.filter((partition) => {
       const equalAt = this.#equalAt.get(peer)?.get(partition)
@@ -107,8 +107,8 @@ export class RoundPlanner {
       const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
       if (!this.#isRegular(peer, partition))
         return isStale && (isHealed || (stage >= 3 && !isRepairing))
-      if (isStale || equalAt !== changesIn(partition) || hasNewsFor(peer, partition)) return true
-      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as news.
+      if (isStale || equalAt !== changesIn(partition) || hasUpdatesFor(peer, partition)) return true
+      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as updates.
       const replicas = ring().replicas(partition)
       const fetches =
         (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))

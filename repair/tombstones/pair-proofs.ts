@@ -49,9 +49,9 @@ export class PairProofs {
     const list = this.#listOf(pair)
     const tables = this.#lists.get(list) ?? new Map<number, ReportTable>()
     const mergeWith = memoize((before: ReportTable) => {
-      const isNews = mergeTables(before, table, this.#archives) !== before
+      const isNewer = mergeTables(before, table, this.#archives) !== before
       // This order usually returns `table` itself, which the partitions then share.
-      return isNews ? mergeTables(table, before, this.#archives) : before
+      return isNewer ? mergeTables(table, before, this.#archives) : before
     })
     return partitions.filter((partition) => {
       const before = tables.get(partition) ?? emptyTable

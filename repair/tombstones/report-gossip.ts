@@ -46,8 +46,8 @@ export interface ReportGossipOptions extends ReporterOptions {
 
 /** The poll interval while reads wait for the first contact with a peer. */
 const startupPollMs = 200
-/** How often a node gossips with each peer while there is news, and without. */
-const gossipEveryMs = { news: 30_000, rest: 900_000 }
+/** How often a node gossips with each peer while there are updates, and while it is idle. */
+const gossipEveryMs = { updates: 30_000, idle: 900_000 }
 // Limits of one message. The receiver asks again for the rest.
 const wantedMax = 512
 const contentBytesMax = 256 * 1024
@@ -56,7 +56,7 @@ const syncRoundsMax = 32
 /**
  * Spreads reports, archives and watermarks. A node learns at its first contact that it is behind.
  *
- * News goes to a node's *partners*: its own region, and one node of each other region. The rest of that region has it
+ * Updates go to a node's *partners*: its own region, and one node of each other region. The rest of that region has them
  * from there.
  */
 export class ReportGossip {
@@ -91,13 +91,13 @@ export class ReportGossip {
 
   /**
    * Fetches new reports from the reachable members, and resolves with the members that gave none. Leaves out a member
-   * that was asked within `ageMsMax`, or within a sixth of it if there has been news since. Unless `ageMsMax` is 0, only
+   * that was asked within `ageMsMax`, or within a sixth of it if there have been updates since. Unless `ageMsMax` is 0, only
    * the partners are asked for reports. `needed` is asked in any case.
    */
   async refresh(ageMsMax = 0, needed?: string): Promise<string[]> {
     this.#reporter.report()
     const partners = ageMsMax === 0 ? new Set(this.#options.members().others) : this.#partners()
-    const due = this.#due({ news: ageMsMax / 6, rest: ageMsMax }, partners)
+    const due = this.#due({ updates: ageMsMax / 6, idle: ageMsMax }, partners)
     if (needed !== undefined) {
       partners.add(needed)
       if (!due.includes(needed)) due.push(needed)
@@ -179,16 +179,16 @@ export class ReportGossip {
   }
 
   /** The members whose last contact is too old. */
-  #due(ageMs: Record<'news' | 'rest', number>, partners: ReadonlySet<string>): string[] {
+  #due(ageMs: Record<'updates' | 'idle', number>, partners: ReadonlySet<string>): string[] {
     const { members, watermarks, clock, isUp } = this.#options
     const { awaitsAnswers } = this.#reporter
     return members().others.filter((peer) => {
       const contact = this.#contacts.get(peer)
       if (contact === undefined || !isUp(peer)) return true
       const sinceMs = clock.monotonic() - contact.atMs
-      if (awaitsAnswers) return sinceMs >= ageMs.news
-      if (!partners.has(peer)) return sinceMs >= gossipEveryMs.rest
-      return sinceMs >= ageMs[contact.table === watermarks.reports.table ? 'rest' : 'news']
+      if (awaitsAnswers) return sinceMs >= ageMs.updates
+      if (!partners.has(peer)) return sinceMs >= gossipEveryMs.idle
+      return sinceMs >= ageMs[contact.table === watermarks.reports.table ? 'idle' : 'updates']
     })
   }
 

@@ -57,7 +57,7 @@ export class WatermarkFacts {
   }
 
   /** Whether this node's statement about the regions has grown since the peer took it over. */
-  hasNewsFor(peer: string, partition: number): boolean {
+  hasUpdatesFor(peer: string, partition: number): boolean {
     const statement = this.#watermarks.statementFor(peer, partition)
     return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
   }

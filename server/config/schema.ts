@@ -185,7 +185,7 @@ export const configSchema = {
     scrubRowsPerSecond: setting(
       integer(0, 1_000_000),
       1000,
-      'How fast the scrub checks stored rows against the Merkle trees. It rests for up to 15 repair intervals after each pass. 0 turns it off.'
+      'How fast the scrub checks stored rows against the Merkle trees. It sleeps for up to 15 repair intervals after each pass. 0 turns it off.'
     )
   },
   tombstones: {

@@ -126,7 +126,7 @@ function openReports(core: NodeCore, { replica, handoff }: RepairParts) {
 
 /**
  * Counts leftover rows like hints of unknown counters. Otherwise a watermark could pass such a row before it is handed
- * over, and the replicas would quarantine it. During a membership change, watermarks rest anyway.
+ * over, and the replicas would quarantine it. During a membership change, watermarks pause anyway.
  */
 function withLeftovers(core: NodeCore, ids: ReadonlySet<Incarnation>, hinted: HintedDots | null) {
   if (hinted === null || core.cluster.ring.phase !== 'settled') return hinted
@@ -186,7 +186,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     upForMs: (peer) => peers.upForMs(peer),
     hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
     awaitsProof: (...what) => replica.watermarks.awaitsProof(...what),
-    hasNewsFor: (peer, partition) => replica.facts.hasNewsFor(peer, partition),
+    hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
     startSession: (request) =>
       initiator.start({
         ...request,

@@ -97,7 +97,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       this.#peer = outcome
       this.#sender.route = this.#options.routeTo?.(outcome) ?? null
       this.connection.trust?.()
-      this.connection.allowRest?.()
+      this.connection.allowIdle?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)

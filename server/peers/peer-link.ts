@@ -203,7 +203,7 @@ export class PeerLink {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
       sender.route = this.#options.routeTo?.(outcome) ?? null
       this.#enter({ ...outcome, connection, sender })
-      connection.allowRest?.()
+      connection.allowIdle?.()
       this.#backoffMs = backoffMsMin
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)

@@ -53,7 +53,7 @@ const clientRequests: ReadonlySet<Request['kind']> = new Set(['read', 'coordinat
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
 export class Peers {
   readonly traffic = new Traffic()
-  /** Timers that slow down while the links are at rest. */
+  /** Timers that slow down while the links are idle. */
   readonly polls: PollTimers
   readonly #options: PeersOptions
   readonly #cluster: ClusterState

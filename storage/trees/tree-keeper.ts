@@ -23,7 +23,7 @@ export interface TreeKeeperOptions {
 /** One partition per second, in groups: each batch of checkpoints is a write barrier. */
 const checkpointEveryMs = 5000
 const checkpointsPerRound = 5
-/** After this time without a change, the remaining checkpoints are written together, and the disk can rest. */
+/** After this time without a change, the remaining checkpoints are written together, and the disk can be idle. */
 const calmMs = 20_000
 /** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
 const firstCheckpointsEveryMs = 60_000

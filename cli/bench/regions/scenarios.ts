@@ -120,7 +120,7 @@ async function* heal(run: Run) {
 async function* idle(run: Run) {
   const { keys = 2000 } = run.options
   const { nodes, regions } = run.cluster
-  const usage = await measureAtRest(run, keys)
+  const usage = await measureIdle(run, keys)
   const pairs = Math.max(1, (regions.length * (regions.length - 1)) / 2)
   const figures = {
     'KB/s per pair of regions': usage.bytes / 1000 / usage.seconds / pairs,
@@ -132,7 +132,7 @@ async function* idle(run: Run) {
 
 async function* rest(run: Run) {
   const { keys = 100_000 } = run.options
-  const usage = await measureAtRest(run, keys)
+  const usage = await measureIdle(run, keys)
   const figures = { 'CPU of all nodes, % of a core': (100 * usage.cpuSeconds) / usage.seconds }
   yield { title: `3 idle nodes in one region with ${keys} keys`, figures, usage }
 }
@@ -185,7 +185,7 @@ async function updateAcross(run: Run, count: number, line: LineQuality) {
   return { title, figures, usage: await measure(cluster, () => Promise.all([watch(), update()])) }
 }
 
-async function measureAtRest(run: Run, keys: number): Promise<Usage> {
+async function measureIdle(run: Run, keys: number): Promise<Usage> {
   const { cluster, options, progress, signal } = run
   await write(run, 'bench', keys, smallValueBytes)
   progress(`waiting ${options.settleSeconds} seconds, then measuring for ${options.seconds}`)

@@ -74,8 +74,8 @@ export class GrpcConnection implements Connection {
     this.#options.widen?.()
   }
 
-  allowRest(): void {
-    this.#keepalive.mayRest = true
+  allowIdle(): void {
+    this.#keepalive.mayIdle = true
   }
 
   close(reason: string): void {

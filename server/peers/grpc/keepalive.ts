@@ -1,17 +1,17 @@
 /** Several beats, because the kernel may buffer megabytes before a write shows progress. */
 const unansweredBeatsMax = 4
 /** Often enough for NAT gateways and load balancers, which drop a connection after four idle minutes or more. */
-const restingBeats = 60
+const idleBeats = 60
 
 /**
  * Decides when a connection sends a one-way keepalive, and when its peer is gone. The keepalive of gRPC needs a round
  * trip, and so closes a slow connection on which its ping waits behind megabytes of data.
  *
- * A connection that may rest sends a keepalive only to acknowledge data, even part of a message, and rarely otherwise.
+ * A connection that may be idle sends a keepalive only to acknowledge data, even part of a message, and rarely otherwise.
  */
 export class Keepalive {
   /** If false, the peer sends a keepalive at every beat and expects one too. */
-  mayRest = false
+  mayIdle = false
   silentBeats = 0
   /** Null if the peer was heard after the last message to it. */
   #unansweredBeats: number | null = null
@@ -37,10 +37,10 @@ export class Keepalive {
     this.silentBeats = isHeard ? 0 : this.silentBeats + 1
     if (isHeard) this.#unansweredBeats = null
     else if (this.#unansweredBeats !== null) this.#unansweredBeats++
-    const waitedBeats = this.mayRest ? (this.#unansweredBeats ?? 0) : this.silentBeats
-    if (waitedBeats >= unansweredBeatsMax || this.silentBeats >= 3 * restingBeats) return 'close'
-    const isDue = ++this.#beatsSinceSend >= restingBeats || this.#owesAnswer || isPartial
-    if (this.mayRest && !isDue) return 'wait'
+    const waitedBeats = this.mayIdle ? (this.#unansweredBeats ?? 0) : this.silentBeats
+    if (waitedBeats >= unansweredBeatsMax || this.silentBeats >= 3 * idleBeats) return 'close'
+    const isDue = ++this.#beatsSinceSend >= idleBeats || this.#owesAnswer || isPartial
+    if (this.mayIdle && !isDue) return 'wait'
     this.#beatsSinceSend = 0
     this.#owesAnswer = false
     return 'send'

@@ -504,7 +504,7 @@ describe('hinted handoff', () => {
     await down(at, [third])
     await back(at, [fallback])
     await cluster.time.advance(20_000)
-    // At rest the coordinator does not know whose hint it is, and so needs the vote of the replica that is down.
+    // An idle coordinator does not know whose hint it is, and so needs the vote of the replica that is down.
     await assert.rejects(read(at, first, { r: 'all' }), { code: 'not_ready' })
     up(first).peers.noteClient()
     await cluster.time.advance(1000)

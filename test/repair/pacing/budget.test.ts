@@ -10,13 +10,13 @@ async function workFor(
     tickMs,
     requests,
     waitMs = 0,
-    restAtMost
-  }: { tickMs: number; requests: number; waitMs?: number; restAtMost?: number }
-): Promise<{ part: number; longestRestMs: number }> {
+    sleepAtMost
+  }: { tickMs: number; requests: number; waitMs?: number; sleepAtMost?: number }
+): Promise<{ part: number; longestSleepMs: number }> {
   const time = new VirtualTime()
   const { timers } = time
   let workedMs = 0
-  let longestRestMs = 0
+  let longestSleepMs = 0
   const clock = { now: () => 0, monotonic: () => time.nowMs + workedAheadMs }
   // Work takes no virtual time, so the clock runs ahead until the next tick.
   let workedAheadMs = 0
@@ -25,14 +25,14 @@ async function workFor(
     const sinceMs = clock.monotonic()
     workedAheadMs = tickMs
     workedMs += tickMs
-    budget.worked(sinceMs, restAtMost)
-    const beganRestMs = clock.monotonic()
+    budget.worked(sinceMs, sleepAtMost)
+    const beganSleepMs = clock.monotonic()
     timers.set(() => {
       workedAheadMs = 0
       timers.set(
         () =>
-          void budget.rest().then(() => {
-            longestRestMs = Math.max(longestRestMs, clock.monotonic() - beganRestMs)
+          void budget.sleep().then(() => {
+            longestSleepMs = Math.max(longestSleepMs, clock.monotonic() - beganSleepMs)
             tick()
           }),
         waitMs
@@ -41,7 +41,7 @@ async function workFor(
   }
   tick()
   await time.run(durationMs)
-  return { part: workedMs / durationMs, longestRestMs }
+  return { part: workedMs / durationMs, longestSleepMs }
 }
 
 describe('the time budget of repair', () => {
@@ -66,18 +66,18 @@ describe('the time budget of repair', () => {
     assert.ok(most > 0.75 && most < 0.86, `${most}`)
   })
 
-  it('is larger for work that asks for less rest', async () => {
-    const { part } = await workFor(10_000, { tickMs: 4, requests: 200, restAtMost: 2 })
+  it('is larger for work that asks for less sleep', async () => {
+    const { part } = await workFor(10_000, { tickMs: 4, requests: 200, sleepAtMost: 2 })
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
-  it('counts waiting for a peer as rest', async () => {
+  it('counts waiting for a peer as sleep', async () => {
     const { part } = await workFor(10_000, { tickMs: 4, requests: 100, waitMs: 8 })
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
-  it('limits a rest to 100 ms', async () => {
-    const { longestRestMs } = await workFor(20_000, { tickMs: 2000, requests: 200 })
-    assert.ok(longestRestMs <= 101, `${longestRestMs}`)
+  it('limits a sleep to 100 ms', async () => {
+    const { longestSleepMs } = await workFor(20_000, { tickMs: 2000, requests: 200 })
+    assert.ok(longestSleepMs <= 101, `${longestSleepMs}`)
   })
 })

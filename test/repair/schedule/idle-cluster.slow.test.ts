@@ -52,7 +52,7 @@ async function start(founders: number, regions: readonly string[] = [], more: st
   return { cluster, watch, sum }
 }
 
-describe('a cluster at rest', () => {
+describe('an idle cluster', () => {
   it('sends one ping a second per node, compares nothing and writes nothing', async () => {
     const { cluster, watch } = await start(8)
     await watch(2 * minuteMs)
@@ -126,7 +126,7 @@ describe('three regions', () => {
     assert.ok(messagesAcross <= 1.1 * 2 * (6 * 40 + 4 * 90), `${messagesAcross} messages`)
   })
 
-  it('notice a cut at rest, and heal it with one copy of each row for each region', async () => {
+  it('notice a cut while idle, and heal it with one copy of each row for each region', async () => {
     const { cluster, watch, sum } = await start(12, regions, ['hints.enabled=false'])
     await watch(2 * minuteMs)
     const { running, sim } = cluster

@@ -92,7 +92,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
       }
     },
     awaitsProof: () => false,
-    hasNewsFor: () => false,
+    hasUpdatesFor: () => false,
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,

@@ -74,7 +74,7 @@ test('one round of gossip fetches all watermarks of a peer, however many differ'
   assert.ok(back.asked.length < 10, `${back.asked.length} requests`)
 })
 
-test('a report that arrives during a round is news for the next, and then no longer', async () => {
+test('a report that arrives during a round is an update for the next, and then no longer', async () => {
   let nowMs = 0
   const peer: Node = openNode('n2', () => node)
   const learnAndAsk = () => {

@@ -84,7 +84,7 @@ describe('after a membership change', () => {
     return watermarks.isBehind(0)
   }
 
-  test('a replica is not behind a watermark that rests on its dropped proofs', () => {
+  test('a replica is not behind a watermark that is based on its dropped proofs', () => {
     const n1 = afterChange()
     assert.deepEqual([isBehind(n1, 9), isBehind(n1, 10)], [false, true])
   })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
-describe('heartbeats at rest', () => {
+describe('heartbeats', () => {
   it('find a fault of one link that no node watches or uses', async () => {
     // A session would use the links, as the last report gossip does after 30 s.
     const settings = ['repair.intervalMs=3600000']
@@ -14,7 +14,7 @@ describe('heartbeats at rest', () => {
     assert.equal(cluster.node('n3').peers.isUp('n1'), false)
   })
 
-  it('stay awake for a node in another region that may hold hints for local reads', async () => {
+  it('stay frequent for a node in another region that may hold hints for local reads', async () => {
     const regions = ['eu', 'eu', 'eu', 'eu', 'us']
     const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 0, regions })
     for (let second = 0; second < 40; second++) {
@@ -24,7 +24,7 @@ describe('heartbeats at rest', () => {
     }
   })
 
-  it('rest although a round trip takes longer than a beat', async () => {
+  it('become rare although a round trip takes longer than a beat', async () => {
     const { sim } = await OperatedCluster.start({
       founders: 2,
       nodes: 2,
@@ -37,7 +37,7 @@ describe('heartbeats at rest', () => {
     let messages = 0
     sim.network.onReceive = () => messages++
     await sim.time.advance(30_000)
-    // Awake, each node would ping at each of the 150 beats, and get a pong.
+    // On a link in use, each node would ping at each of the 150 beats, and get a pong.
     assert.ok(messages < 0.75 * 2 * 2 * 150, `${messages} messages`)
   })
 })

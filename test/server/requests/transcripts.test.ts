@@ -98,7 +98,7 @@ class Story {
     })
   }
 
-  /** Other clients keep the heartbeats awake. At rest, a read would first ask the other nodes for hints. */
+  /** Other clients keep the links in use. On an idle node, a read would first ask the other nodes for hints. */
   async #settle(): Promise<void> {
     for (let ms = 0; ms < settleMs; ms += 1000) {
       for (const { node } of this.#cluster.nodes) node?.peers.noteClient()

@@ -5,13 +5,13 @@ import { bucketRowKey, metaRowKey, valuesOfKey } from '../../../storage/rows/key
 import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
-  atRest,
   JournaledDatabase,
   keyWithToken,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
-  type TreeWorld
+  type TreeWorld,
+  untilIdle
 } from '../trees/tree-world.ts'
 
 const [a, b] = [keyWithToken(1, 'a'), keyWithToken(2, 'b')]
@@ -23,12 +23,12 @@ async function afterEveryPowerCut(
 ): Promise<void> {
   const disk = await JournaledDatabase.open()
   const world = await openWorld(disk, { partitions: 1 })
-  await atRest(world)
+  await untilIdle(world)
   await write(world, disk)
   for (const journal of disk.powerCuts()) {
     const left = await JournaledDatabase.open(journal)
     const restarted = await openWorld(left, { partitions: 1 })
-    await atRest(restarted)
+    await untilIdle(restarted)
     await check(restarted, left)
   }
 }
@@ -129,7 +129,7 @@ test('with durability os, ordinary puts and deletes are not synced', async () =>
   const disk = await JournaledDatabase.open()
   const world = await openWorld(disk)
   await put(world.store, a, writeOf('first')).durable
-  await atRest(world)
+  await untilIdle(world)
   await world.keeper.checkpoints.write('first')
   const { synced } = disk.durability
   for (const value of ['small', Buffer.alloc(10_000), Buffer.alloc(20_000), null]) {

@@ -7,7 +7,7 @@ import { type LeafListing, listLeaves } from '../../../storage/trees/leaf-listin
 import type { TreeSnapshot } from '../../../storage/trees/tree-snapshot.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { memoryDatabase, put, take, writeOf } from '../open-store.ts'
-import { atRest, hasher, keyWithToken, openWorld, slowSlices } from './tree-world.ts'
+import { hasher, keyWithToken, openWorld, slowSlices, untilIdle } from './tree-world.ts'
 
 const partitions = 2
 const digest = fc.uint8Array({ minLength: 16, maxLength: 16 })
@@ -160,7 +160,7 @@ describe('a listing', () => {
     const { store, trees } = world
     const { partition, leaf } = trees.leafOf(key(0))
     for (let i = 0; i < 900; i++) put(store, key(i), writeOf('before'))
-    await atRest(world)
+    await untilIdle(world)
     let listing: LeafListing | null = null
     const listed = listLeaves(store, trees, partition, [leaf]).then(([result]) => {
       listing = result ?? null

@@ -15,7 +15,6 @@ import { RowScrub } from '../../../storage/trees/row-scrub.ts'
 import { memoryDatabase, put, rowsUnder, take, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import {
-  atRest,
   invalidate,
   JournaledDatabase,
   keyWithToken,
@@ -24,7 +23,8 @@ import {
   openWorld,
   slowSlices,
   type TreeWorld,
-  trustedSnapshot
+  trustedSnapshot,
+  untilIdle
 } from './tree-world.ts'
 
 const key = (i: number) => keyWithToken(2 ** 28 * i, `key ${i}`)
@@ -36,7 +36,7 @@ const placeOf = ({ trees }: TreeWorld, i: number) => {
 async function filledWorld(database: Database): Promise<TreeWorld> {
   const world = await openWorld(database)
   for (let i = 0; i < 16; i++) put(world.store, key(i), writeOf(i === 3 ? 'x'.repeat(5000) : 'v'))
-  await atRest(world)
+  await untilIdle(world)
   return world
 }
 
@@ -56,7 +56,7 @@ async function scrubRound({ keeper }: TreeWorld, rowsMax = 3): Promise<number> {
 }
 
 async function assertExact(world: TreeWorld): Promise<void> {
-  await atRest(world)
+  await untilIdle(world)
   assert.deepEqual(leavesOfTrees(world.trees), await leavesOfRows(world.store, world.trees))
 }
 
@@ -78,7 +78,7 @@ describe('a scrub', () => {
     const world = await filledWorld(database)
     const old = Buffer.from(database.getSync(key(6).row) ?? [])
     put(world.store, key(6), writeOf('new'))
-    await atRest(world)
+    await untilIdle(world)
     await database.batch([{ type: 'put', key: key(6).row, value: old }], { sync: true })
     assert.equal(await scrubRound(world), 1)
     assert.deepEqual(world.mismatches, [placeOf(world, 6)])
@@ -114,15 +114,15 @@ describe('a scrub', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     for (const i of [5, 6, 7]) put(world.store, key(i), writeOf('y'.repeat(5000)))
-    await atRest(world)
+    await untilIdle(world)
     await database.batch([{ type: 'del', key: key(5).row }], { sync: true })
     await flip(database, key(6).row)
     const valueRows = async () => (await rowsUnder(database, 'v')).length
     await scrubRound(world)
-    await atRest(world)
+    await untilIdle(world)
     assert.equal(await valueRows(), 3, 'a damaged row keeps its values')
     put(world.store, key(6), writeOf('small'))
-    await atRest(world)
+    await untilIdle(world)
     assert.equal(await valueRows(), 2)
     for (const i of [3, 7]) {
       const { versions } = world.store.read(key(i)) ?? { versions: [] }
@@ -133,7 +133,7 @@ describe('a scrub', () => {
   test('never reports a concurrent write', async () => {
     const world = await filledWorld(slowSlices(await memoryDatabase()))
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
-    await atRest(world)
+    await untilIdle(world)
     const { incarnation } = world.store.dotGenerator
     let scrubbing = true
     const scrubbed = Promise.all([scrubRound(world, 50), world.keeper.verify(0)]).finally(() => {
@@ -155,7 +155,7 @@ describe('a scrub', () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     put(world.store, key(9), writeOf(null))
-    await atRest(world)
+    await untilIdle(world)
     await database.batch([{ type: 'del', key: tombstoneRowKey(key(9)) }], { sync: true })
     await scrubRound(world)
     assert.notEqual(world.store.readSystemRow(tombstoneRowKey(key(9))), null)
@@ -183,7 +183,7 @@ describe('a scrub', () => {
     test(`lets others have a tick as often as reading values takes time (${pace})`, async () => {
       const world = await openWorld(await memoryDatabase())
       for (let i = 0; i < 60; i++) put(world.store, key(i / 4), writeOf('x'.repeat(5000)))
-      await atRest(world)
+      await untilIdle(world)
       const { rows } = await world.store.scan(partitionRange(0, 1), 256)
       let [nowMs, looks, ticks] = [0, 0, 0]
       const monotonic = () => {
@@ -215,7 +215,7 @@ describe('a check of the rows around a key', () => {
     }
     const world = await filledWorld({ ...memory, slice })
     world.store.mutate(key(4), () => ({ next: { versions: [], localActor: null }, result: null }))
-    await atRest(world)
+    await untilIdle(world)
     slices = 0
     assert.equal(await world.keeper.check(key(4)), true)
     assert.equal(slices, 0, 'LevelDB would go past everything that was deleted')
@@ -275,7 +275,7 @@ describe('damage', () => {
     const fail = async () => {
       isFailing = true
       assert.throws(() => world.store.read(key(7)))
-      await atRest(world)
+      await untilIdle(world)
       isFailing = false
       assert.equal(world.trees.keysIn(1), 3)
     }
@@ -336,7 +336,7 @@ describe('damage', () => {
     const database = await memoryDatabase()
     const world = await openWorld(slowSlices(database))
     for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
-    await atRest(world)
+    await untilIdle(world)
     const verified = world.keeper.verify(0)
     for (let ticks = 0; ticks < 4; ticks++) await nextTick()
     await flip(database, keyWithToken(0, 'many 0').row)
@@ -354,7 +354,7 @@ describe('damage', () => {
     assert.equal((await world.keeper.verify(1)).length, 1)
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
-    await atRest(next)
+    await untilIdle(next)
     assert.deepEqual(await next.keeper.verify(1), [])
   })
 
@@ -494,7 +494,7 @@ describe('checkpoints', () => {
     const next = await openWorld(await disk.afterCrash(0))
     const { partition } = next.trees.leafOf(key(9))
     next.store.mutate(key(9), () => ({ next: { versions: [], localActor: null }, result: null }))
-    await atRest(next)
+    await untilIdle(next)
     const counted = [...leavesOfTrees(next.trees)].filter(([leaf]) =>
       leaf.startsWith(`${partition}/`)
     )
@@ -512,7 +512,7 @@ describe('checkpoints', () => {
     assert.deepEqual(other.warnings, [
       { partitions: 4, reason: 'the checkpoint was written with another cluster.secret or format' }
     ])
-    await atRest(other)
+    await untilIdle(other)
     assert.notDeepEqual(leavesOfTrees(other.trees), leavesOfTrees(world.trees))
     assert.deepEqual(await other.keeper.verify(0), [])
 
@@ -554,7 +554,7 @@ test('the trees match the rows on a real LevelDB', async (t) => {
   assert.deepEqual(world.mismatches, [])
   // Reopens the same files without a clean stop.
   const next = await openWorld(database, { partitions: 8 })
-  await atRest(next)
+  await untilIdle(next)
   assert.deepEqual(leavesOfTrees(next.trees), leavesOfTrees(world.trees))
 })
 
@@ -579,7 +579,7 @@ test('trees are recounted after a shortage of file descriptors', async () => {
     if (isDamaged) {
       await flip(memory, key(1).row)
       assert.throws(() => world.store.read(key(1)))
-      await atRest(world)
+      await untilIdle(world)
     }
     isFlooded = true
     const places = [1, 5, 9, 14].map((i) => world.trees.leafOf(key(i)))

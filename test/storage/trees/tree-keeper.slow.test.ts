@@ -9,14 +9,14 @@ import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { put, writeOf } from '../open-store.ts'
 import {
-  atRest,
   invalidate,
   JournaledDatabase,
   keyWithToken,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
-  type TreeWorld
+  type TreeWorld,
+  untilIdle
 } from './tree-world.ts'
 
 const partitions = 4
@@ -162,9 +162,9 @@ class Life {
   }
 
   /** Waits for all operations, then reads every row to find all damage. */
-  async rest(): Promise<void> {
+  async settle(): Promise<void> {
     await Promise.all(this.#running)
-    await atRest(this.world)
+    await untilIdle(this.world)
   }
 }
 
@@ -216,7 +216,7 @@ describe('hash trees match their rows', () => {
         mismatches.push(...life.world.mismatches.splice(0))
         await life.step(step)
       }
-      await life.rest()
+      await life.settle()
       await checkTrees(life)
       await checkIndex(life)
       assert.deepEqual([...mismatches, ...life.world.mismatches], [], 'no row was removed')
@@ -240,9 +240,9 @@ describe('hash trees match their rows', () => {
     const law = fc.asyncProperty(steps, async (sequence) => {
       const life = await Life.begin()
       for (const step of sequence) await life.step(step)
-      await life.rest()
+      await life.settle()
       for (let key = 0; key < keyCount; key++) await life.step({ kind: 'read', key })
-      await life.rest()
+      await life.settle()
       await checkTrees(life)
     })
     await fc.assert(law, lawRuns(150))
@@ -264,9 +264,9 @@ describe('hash trees match their rows', () => {
     const law = fc.asyncProperty(steps, async (sequence) => {
       const life = await Life.begin()
       for (const step of sequence) await life.step(step)
-      await life.rest()
+      await life.settle()
       for (let p = 0; p < partitions; p++) await life.world.keeper.verify(p)
-      await life.rest()
+      await life.settle()
       await checkTrees(life)
       life.world.mismatches.length = 0
       for (let p = 0; p < partitions; p++) assert.deepEqual(await life.world.keeper.verify(p), [])

@@ -93,7 +93,7 @@ export function leavesOfTrees(trees: HashTrees): Map<string, string> {
 }
 
 /** Resolves when no leaf is distrusted and nothing waits to be written. */
-export async function atRest({ keeper, trees, store }: TreeWorld): Promise<void> {
+export async function untilIdle({ keeper, trees, store }: TreeWorld): Promise<void> {
   for (let partition = 0; partition < trees.partitions; partition++) await keeper.ready(partition)
   await store.drained()
 }

@@ -5,7 +5,7 @@ import { Keepalive } from '../../../../server/peers/grpc/keepalive.ts'
 /** Two ends of a connection. `beats` returns the keepalives that they sent, or throws if one closes. */
 function connect() {
   const ends = [0, 1].map(() => ({ keepalive: new Keepalive(), isHeard: false }))
-  for (const { keepalive } of ends) keepalive.mayRest = true
+  for (const { keepalive } of ends) keepalive.mayIdle = true
   const line = { isCut: false }
   const deliver = (from: number, what: 'data' | 'keepalive' | 'part') => {
     const end = ends[1 - from]
@@ -31,7 +31,7 @@ function connect() {
   return { line, deliver, beats, send: () => ends[0]?.keepalive.sent() }
 }
 
-describe('a connection that may rest', () => {
+describe('a connection that may be idle', () => {
   it('stays open with one keepalive from each end in sixty beats', () => {
     assert.equal(connect().beats(600), 20)
   })
