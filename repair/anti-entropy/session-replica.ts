@@ -1,6 +1,7 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { Standing } from '../standing.ts'
 
 /** The 8-byte hash of a fact, in hexadecimal. */
 export type FactName = string
@@ -112,10 +113,7 @@ export interface SessionReplica {
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
-  /** Whether this node is a new replica that has not received the partition's rows yet. */
-  isUnfilled(partition: number): boolean
-  /** Whether this node serves no reads of the partition. */
-  isBehind(partition: number): boolean
+  standingOf(partition: number): Standing
   /** Recomputes trees from the rows, for `full` mode. */
   verify(partitions: readonly number[]): Promise<void>
 

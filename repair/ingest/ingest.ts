@@ -20,8 +20,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { Role } from '../membership/filled-partitions.ts'
-import type { StartupReadGate } from '../tombstones/startup-read-gate.ts'
+import type { Standings } from '../standing.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import {
@@ -51,9 +50,8 @@ interface IngestOptions {
   readonly graceMs: number
   readonly log: Log
   readonly partitions: number
-  readonly roleIn: (partition: number) => Role
+  readonly standings: Pick<Standings, 'may' | 'standingOf'>
   readonly watermarks: Watermarks
-  readonly startupGate: StartupReadGate
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
   readonly modeOf: (key: ObjectKey) => ConflictMode
@@ -93,7 +91,7 @@ export class Ingest {
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
-    if (this.#roleFor(key) === 'none') return Promise.resolve(this.#refuse(notReplica))
+    if (!this.#options.standings.may('store', key)) return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
     const incoming = { versions: arriving, bytes, isOutsideSession: true }
     const { result, durable } = this.#merge(key, incoming, watermark)
@@ -119,37 +117,6 @@ export class Ingest {
     return this.#askPeers(key, incoming, sender, result.suspects, watermark, isWanted)
   }
 
-  /** Whether this node must not serve reads of the key, because it is not filled or its disk may be an old copy. */
-  isBehind(key: ObjectKey, asking: string | null = null): boolean {
-    return this.isBehindIn(this.#partitionOf(key), asking)
-  }
-
-  isUnfilled(key: ObjectKey): boolean {
-    return this.#roleFor(key) === 'unfilled'
-  }
-
-  /** Whether the key's partition is damaged but not behind. */
-  isOnlyDamaged(key: ObjectKey): boolean {
-    return this.#isInDoubt(key) && !this.isBehind(key)
-  }
-
-  /** See `StartupReadGate.opened`. */
-  startupWait(key: ObjectKey, asking: string | null): Promise<void> | null {
-    return this.#options.startupGate.opened(this.#partitionOf(key), asking)
-  }
-
-  /** Waits for the startup gate, then resolves with whether the partition may be read. */
-  async answersFor(partition: number, asking: string | null): Promise<boolean> {
-    await this.#options.startupGate.opened(partition, asking)
-    return !this.isBehindIn(partition, asking)
-  }
-
-  isBehindIn(partition: number, asking: string | null): boolean {
-    const { watermarks, startupGate, roleIn } = this.#options
-    if (roleIn(partition) !== 'filled') return true
-    return watermarks.isBehind(partition) || startupGate.isClosed(partition, asking)
-  }
-
   /** The 8-byte name of the key's watermark; empty if there is none. */
   watermarkName(key: ObjectKey): Uint8Array {
     const watermark = this.#options.watermarks.vector(this.#partitionOf(key))
@@ -168,15 +135,22 @@ export class Ingest {
     return { ...checked, votes }
   }
 
+  /** Like `votes`, for a peer. It weighs a held version by this node's floor, and has to know if damage has lowered that. */
+  async votesForPeer(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
+    const { votes, floor } = await this.votes(key, dots)
+    const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
+    return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
+  }
+
   #votesNow(key: ObjectKey, dots: readonly Dot[]): Votes {
-    const { store, watermarks, modeOf } = this.#options
+    const { store, watermarks, standings, modeOf } = this.#options
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
-    if (this.isUnfilled(key)) return { floor, votes: dots.map(() => 'unfilled') }
+    if (!standings.may('witness', partition)) return { floor, votes: dots.map(() => 'unfilled') }
     const watermark = watermarks.vector(partition)
     try {
       const held = store.read(key)?.versions ?? []
-      const behind = this.isBehindIn(partition, null)
+      const behind = !standings.may('serve', partition)
       const mode = modeOf(key)
       return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode)) }
     } catch (thrown) {
@@ -231,7 +205,7 @@ export class Ingest {
         if (isUnsure) continue
       }
       if (!isWanted()) return this.#refuse('the anti-entropy session has ended')
-      if (this.#roleFor(key) === 'none') return this.#refuse(notReplica)
+      if (!this.#options.standings.may('store', key)) return this.#refuse(notReplica)
       const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
       watermark = this.#watermarkOf(key)
       // If the watermark has risen, a version that a voter held may have been deleted since.
@@ -324,10 +298,6 @@ export class Ingest {
   #watermarkOf(key: ObjectKey): WatermarkVector {
     const partition = this.#partitionOf(key)
     return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
-  }
-
-  #roleFor(key: ObjectKey): Role {
-    return this.#options.roleIn(this.#partitionOf(key))
   }
 
   #isInDoubt(key: ObjectKey): boolean {

@@ -30,7 +30,7 @@ type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
 
 export interface ReportGossipOptions extends ReporterOptions {
   readonly watermarks: Watermarks
-  readonly startupGate: StartupReadGate
+  readonly startupGate: Pick<StartupReadGate, 'heard' | 'hasHeard'>
   readonly partitions: number
   /** Whether both this node and the peer are replicas of the partition. */
   readonly isShared: (partition: number, peer: string) => boolean

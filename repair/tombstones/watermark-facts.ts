@@ -12,6 +12,7 @@ import type {
   PreparedProof,
   ProofNote
 } from '../anti-entropy/session-replica.ts'
+import type { Standings } from '../standing.ts'
 import { makePair } from './pair-proofs.ts'
 import type { RegionStatement } from './region-chain.ts'
 import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
@@ -51,14 +52,16 @@ export class WatermarkFacts {
   /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
   readonly #offered = new Map<string, string>()
   readonly #told = new Map<string, string>()
+  readonly #standings: Pick<Standings, 'may'>
 
-  constructor(watermarks: Watermarks) {
+  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>) {
+    this.#standings = standings
     this.#watermarks = watermarks
   }
 
   /** Whether this node's statement about the regions has grown since the peer took it over. */
   hasUpdatesFor(peer: string, partition: number): boolean {
-    const statement = this.#watermarks.statementFor(peer, partition)
+    const statement = this.#statementFor(peer, partition)
     return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
   }
 
@@ -196,11 +199,16 @@ export class WatermarkFacts {
     return [...equal]
   }
 
+  #statementFor(peer: string, partition: number): RegionStatement | null {
+    if (!this.#standings.may('vouch', partition)) return null
+    return this.#watermarks.statementFor(peer, partition)
+  }
+
   /** One offer for each group of partitions with the same statement. */
   #regionOffers(partitions: readonly number[], peer: string): FactOffer[] {
     const offers = new Map<string, FactOffer & { partitions: number[] }>()
     for (const partition of partitions) {
-      const statement = this.#watermarks.statementFor(peer, partition)
+      const statement = this.#statementFor(peer, partition)
       if (statement === null) continue
       const fingerprint = fingerprintOf(statement)
       this.#offered.set(`${peer} ${partition}`, fingerprint)

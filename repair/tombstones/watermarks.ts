@@ -29,11 +29,8 @@ export interface WatermarksOptions {
    * in the rows of a former replica.
    */
   readonly isChanging?: () => boolean
-  readonly isFilled?: (partition: number) => boolean
   /** Must be the same on all nodes of one ring epoch. */
   readonly regionOf?: (id: string) => string
-  /** False while a crash may have lost rows that the partition's tree cannot reveal. */
-  readonly isConfirmed?: (partition: number) => boolean
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */
@@ -181,13 +178,10 @@ export class Watermarks {
       .filter(({ pair, table }) => table !== emptyTable && !includes(pair, peer))
   }
 
-  /**
-   * This node's link in the partition's chain of proofs, or null. A node that may have lost rows states nothing: a
-   * whole region would take its word, and keep the value whose tombstone it has lost.
-   */
+  /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `Standing`. */
   statementFor(peer: string, partition: number): RegionStatement | null {
-    const { selfId, isConfirmed = () => true } = this.#options
-    if (!this.#isChained(partition) || !isConfirmed(partition)) return null
+    const { selfId } = this.#options
+    if (!this.#isChained(partition)) return null
     const statement = this.#chain.statement(partition)
     // Peers may conclude a watermark from it, which must not exceed this node's floor after a restart.
     const stated = this.#vectors.get('stated', partition)
@@ -298,14 +292,9 @@ export class Watermarks {
     return ahead !== undefined && !descendsWatermark(this.#vectors.get('doubt', partition), ahead)
   }
 
-  get isBehindAnywhere(): boolean {
-    return this.partitionsBehind > 0
-  }
-
-  /** Leaves out the partitions that are being filled, which are expected to lack writes. */
-  get partitionsBehind(): number {
-    const { isFilled = () => true } = this.#options
-    return [...this.#ahead.keys()].filter((one) => this.isBehind(one) && isFilled(one)).length
+  /** The partitions in which a peer's watermark exceeds this node's floor. */
+  get partitionsAhead(): readonly number[] {
+    return [...this.#ahead.keys()]
   }
 
   /** The pairs that keep the watermark below the reports. */

@@ -27,7 +27,7 @@ export function openBackup(node: Parts): NodeBackup {
     budget,
     hints: node.handoff.store,
     async checkReadable(partition, asking) {
-      if (!(await replica.ingest.answersFor(partition, asking))) throw behindError()
+      if (!(await replica.standings.mayServeAfterStartup(partition, asking))) throw behindError()
       await keeper.ready(partition)
     }
   })

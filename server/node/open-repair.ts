@@ -38,7 +38,7 @@ const compareTimeoutMs = 5000
 
 export type NodeRepair = ReturnType<typeof openRepair>
 
-export function createGovernor(core: NodeCore, { watermarks }: Replica): Governor {
+export function createGovernor(core: NodeCore, { standings }: Replica): Governor {
   const { repair } = core.config
   return new Governor({
     ...core,
@@ -50,7 +50,7 @@ export function createGovernor(core: NodeCore, { watermarks }: Replica): Governo
     sample: () => ({
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,
-      isUrgent: watermarks.isBehindAnywhere || core.peers.isAnyBehind
+      isUrgent: standings.isBehindAnywhere || core.peers.isAnyBehind
     })
   })
 }
@@ -177,7 +177,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     keysOf: (peer) => keysOf(core, peer),
     pace: () => governor.pace,
     hintsBetween: (peer) => {
-      if (replica.watermarks.isBehindAnywhere || peers.isBehind(peer)) return 0
+      if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
       return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(core.selfId) : 0)
     },
     createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),

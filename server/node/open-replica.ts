@@ -1,6 +1,7 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
+import { Standings } from '../../repair/standing.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
@@ -33,7 +34,15 @@ export async function openReplica(core: NodeCore) {
   const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
   const filled = new FilledPartitions(core, cluster.hasLayouts)
-  const watermarks = await openNodeWatermarks(core, filled, watermarkAges)
+  const watermarks = await openNodeWatermarks(core, watermarkAges)
+  const standings = new Standings({
+    partitions,
+    roleIn: filled.roleIn,
+    watermarks,
+    startupGate,
+    isConfirmed: (partition) =>
+      core.keeper.isReady(partition) && core.trees.of(partition).unconfirmed.size === 0
+  })
   cluster.beforeNewLayout((...next) => enterLayout(core, watermarks, filled, ...next))
   cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
@@ -53,15 +62,15 @@ export async function openReplica(core: NodeCore) {
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
   const expiryMsOf = ({ token }: ObjectKey) =>
     clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, roleIn: filled.roleIn }
+  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, standings }
   const checkRows = (key: ObjectKey) => core.keeper.check(key)
   const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
-  const facts = new WatermarkFacts(watermarks)
+  const facts = new WatermarkFacts(watermarks, standings)
   const local = new LocalReplica({ ...core, ingest })
   return { ...parts, filled, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
 }
 
-function openNodeWatermarks(core: NodeCore, filled: FilledPartitions, ages: WatermarkAges) {
+function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
   const { selfId, store, cluster } = core
   return openWatermarks({
     ...core,
@@ -71,9 +80,6 @@ function openNodeWatermarks(core: NodeCore, filled: FilledPartitions, ages: Wate
     },
     isRingProvisional: () => cluster.isProvisional,
     isChanging: () => cluster.ring.phase !== 'settled',
-    isFilled: (partition) => filled.has(partition),
-    isConfirmed: (partition) =>
-      core.keeper.isReady(partition) && core.trees.of(partition).unconfirmed.size === 0,
     store: new WatermarkStore(store, core.partitions),
     onWatermark: (partition) => ages.reset(partition),
     onInSync: (partition) => core.trees.confirm(partition),

@@ -79,7 +79,7 @@ export class OwnStatus {
       full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
       isDiskFull: node.diskRefusal !== null,
       hasUnusableTlsFiles: hasFailedReload(node.tls),
-      isBehind: replica.watermarks.isBehindAnywhere,
+      isBehind: replica.standings.isBehindAnywhere,
       isDamaged: this.#isDamaged,
       hasQuarantine: replica.quarantine.count > 0
     }
@@ -88,7 +88,7 @@ export class OwnStatus {
   get #facts(): NodeFacts {
     const node = this.#node
     const { cluster, peers, replica, repair } = node
-    const { watermarks, filled } = replica
+    const { watermarks } = replica
     const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
     return {
@@ -104,10 +104,8 @@ export class OwnStatus {
           `${node.id} and the node at ${address} refuse each other: ${detail}`
       ),
       strangers: peers.foreignRefusals,
-      behind: partitions.filter(
-        (id) => filled.roleIn(id) !== 'unfilled' && watermarks.isBehind(id)
-      ),
-      unfilled: partitions.filter((id) => filled.roleIn(id) === 'unfilled'),
+      behind: partitions.filter((id) => replica.standings.standingOf(id) === 'behind'),
+      unfilled: partitions.filter((id) => replica.standings.standingOf(id) === 'unfilled'),
       quarantined: replica.quarantine.count,
       isDamaged: this.#isDamaged,
       repairState: background.state,

@@ -51,7 +51,7 @@ export class PeerService implements PeerHandler {
     return {
       acceptsWrites: node.accepts('value'),
       fullDisk: node.fullDisk(),
-      behind: node.replica.watermarks.isBehindAnywhere,
+      behind: node.replica.standings.isBehindAnywhere,
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),

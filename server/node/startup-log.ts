@@ -29,7 +29,7 @@ async function logShortage(node: Node): Promise<void> {
 async function logCatchUp(node: Node): Promise<void> {
   let wasBehind = false
   while (!node.isStopping) {
-    const partitions = node.replica.watermarks.partitionsBehind
+    const partitions = node.replica.standings.partitionsBehind
     if (partitions > 0 && !wasBehind) {
       node.log.warn(
         { partitions },

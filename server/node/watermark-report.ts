@@ -6,7 +6,7 @@ export type WatermarkReport = ReturnType<typeof watermarkReport>
 
 /** Summarizes what keeps the watermarks from rising. `watermarksSchema` describes the fields. */
 export function watermarkReport({ repair, replica, cluster }: WatermarkSources) {
-  const { watermarks, watermarkAges } = replica
+  const { watermarks, standings, watermarkAges } = replica
   const { partitions } = repair.trees
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
   const entryOf = ({ a, b }: Pair) => {
@@ -34,7 +34,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
     partitions: partitions.length,
     unproven,
     lagging,
-    behind: watermarks.partitionsBehind,
+    behind: standings.partitionsBehind,
     oldestSeconds: oldestSeconds === null ? null : Math.round(oldestSeconds),
     pairs: [...pairs.values()].sort((a, b) => (a.nodes.join() < b.nodes.join() ? -1 : 1)),
     membersUnreported: [...watermarks.withoutReport(cluster.ring.memberIds)]

@@ -19,7 +19,7 @@ import type {
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
-import type { Role } from '../../repair/membership/filled-partitions.ts'
+import type { Standing, Standings } from '../../repair/standing.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
@@ -41,7 +41,7 @@ export interface AntiEntropyReplicaOptions {
   readonly ingest: Ingest
   readonly facts: WatermarkFacts
   readonly clocks: PeerClocks
-  readonly roleIn: (partition: number) => Role
+  readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
   /** Null if disk space is not monitored. */
@@ -71,18 +71,16 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {
-    const { roleIn, keeper, trees } = this.#options
+    const { standings, keeper, trees } = this.#options
     return partitions.map((partition) =>
-      roleIn(partition) !== 'none' && keeper.isReady(partition) ? trees.snapshot(partition) : null
+      standings.may('store', partition) && keeper.isReady(partition)
+        ? trees.snapshot(partition)
+        : null
     )
   }
 
-  isUnfilled(partition: number): boolean {
-    return this.#options.roleIn(partition) === 'unfilled'
-  }
-
-  isBehind(partition: number): boolean {
-    return this.#options.ingest.isBehindIn(partition, null)
+  standingOf(partition: number): Standing {
+    return this.#options.standings.standingOf(partition)
   }
 
   async verify(partitions: readonly number[]): Promise<void> {

@@ -3,6 +3,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
 import { voteCodes } from '../../repair/ingest/peer-check.ts'
+import type { Standings } from '../../repair/standing.ts'
 import { encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -29,6 +30,7 @@ interface ReplicaParts {
   readonly store: Store
   readonly local: LocalReplica
   readonly ingest: Ingest
+  readonly standings: Standings
   readonly handoff: { readonly local: LocalHints | null; readonly store: HintStore }
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
 }
@@ -54,7 +56,7 @@ export class ReplicaService {
   read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
     const key = keyOf(request.bucket, request.key)
     if (request.fallback) return this.#readHints(key, request, origin)
-    const startup = this.#parts.ingest.startupWait(key, origin.nodeId)
+    const startup = this.#parts.standings.startupWait(key, origin.nodeId)
     if (startup === null) return this.#readRow(key, request, origin)
     return startup.then(() => this.#readRow(key, request, origin))
   }
@@ -82,15 +84,14 @@ export class ReplicaService {
   async vote(request: PeerCheckRequest): Promise<Response> {
     const { ingest } = this.#parts
     const key = keyOf(request.bucket, request.key)
-    const { votes, floor } = await ingest.votes(key, decodeDots(request.dots))
-    const has = ingest.isOnlyDamaged(key) ? 'damaged' : 'has'
-    const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote === 'has' ? has : vote))
+    const { votes, floor } = await ingest.votesForPeer(key, decodeDots(request.dots))
+    const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
     return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
   }
 
   #readRow(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
-    const { store, ingest } = this.#parts
-    if (ingest.isBehind(key, origin.nodeId)) throw behindError()
+    const { store, ingest, standings } = this.#parts
+    if (!standings.may('serve', key, origin.nodeId)) throw behindError()
     try {
       const row = store.read(key)
       if (row !== null && equalBytes(row.objectHash, objectHash)) return { ...notFound, same: true }

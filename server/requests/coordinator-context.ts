@@ -2,6 +2,7 @@ import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
+import type { Standings } from '../../repair/standing.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -31,6 +32,7 @@ export interface RequestParts {
   readonly trees: { keysIn(partition: number): number }
   readonly local: LocalReplica
   readonly ingest: Ingest
+  readonly standings: Standings
   readonly peerCheck: PeerCheck
   readonly watermarks: Watermarks
   /** Null if hinted handoff is off, which also turns off fallbacks. */

@@ -24,7 +24,7 @@ import {
   type Incarnation,
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
-import { openGate } from '../repair/open-replica.ts'
+import { standingsOf } from '../repair/open-replica.ts'
 import { newRow } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
@@ -273,10 +273,9 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const ingest = new Ingest({
-    roleIn: () => 'filled',
     ...common,
     watermarks: life.rules.checkWatermarkOnIngest ? watermarks : unwatched(watermarks),
-    startupGate: openGate,
+    standings: standingsOf(watermarks),
     quarantine,
     peerCheck: peerCheckOf(id, life, watermarks),
     checkRows: async () => true
@@ -306,7 +305,7 @@ function gossipOf(
     selfId: id,
     dotGenerator: store.dotGenerator,
     watermarks,
-    startupGate: openGate,
+    startupGate: { heard() {}, hasHeard: () => true },
     partitions: 1,
     hinted: () => life.nodeOf(id).hinted(),
     remoteHints: new RemoteHints(),

@@ -2,6 +2,7 @@ import type { FactOffer } from '../../repair/anti-entropy/session-replica.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { counterOf, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
 import { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import { standingsOf } from '../repair/open-replica.ts'
 import { type SeededRandom, seededRandom } from './seeded-random.ts'
 
 /** The rules of a chain of proofs. Each can be dropped, to show what it prevents. */
@@ -44,10 +45,10 @@ class Replica {
       partitions: 1,
       replicasOf: () => ids,
       regionOf,
-      isConfirmed: () => this.isConfirmed || !rules.silentUntilConfirmed,
       onChange: () => {}
     })
-    this.facts = new WatermarkFacts(this.watermarks)
+    const isConfirmed = () => this.isConfirmed || !rules.silentUntilConfirmed
+    this.facts = new WatermarkFacts(this.watermarks, standingsOf(this.watermarks, isConfirmed))
   }
 
   take(writes: Iterable<number>): void {

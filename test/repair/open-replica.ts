@@ -1,10 +1,10 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Vote } from '../../repair/ingest/ingest-rule.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
+import { Standings } from '../../repair/standing.ts'
 import { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { encodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { Database } from '../../storage/rows/database.ts'
@@ -28,13 +28,16 @@ export interface OpenedReplica {
   readonly settle: () => Promise<void>
 }
 
-/** A gate that never delays reads. */
-export const openGate = new StartupReadGate({
-  selfId: 'n1',
-  replicasOf: () => [],
-  isReachable: () => false,
-  timers: { set: () => ({}), clear() {}, atEndOfTick: queueMicrotask }
-})
+/** The standings of a filled replica that has heard its peers. */
+export function standingsOf(watermarks: Watermarks, isConfirmed = () => true): Standings {
+  return new Standings({
+    partitions: 1,
+    roleIn: () => 'filled',
+    watermarks,
+    startupGate: { isClosed: () => false, opened: () => null },
+    isConfirmed
+  })
+}
 
 export const noReports = () => new KnownReports(new IncarnationArchives(() => {}), () => {})
 
@@ -94,8 +97,7 @@ export async function openReplica(
     log: silent,
     partitions: 1,
     watermarks,
-    roleIn: () => 'filled',
-    startupGate: openGate,
+    standings: standingsOf(watermarks),
     quarantine,
     peerCheck,
     modeOf: () => 'siblings',

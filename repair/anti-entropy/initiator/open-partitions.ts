@@ -1,5 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { allows } from '../../standing.ts'
 import { encodeRanges } from '../columns.ts'
 import { check, rootBytes } from '../messages.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
@@ -36,7 +37,7 @@ export async function openPartitions(
   for (const partition of partitions) {
     const [progress, tree] = [context.progressOf(partition), trees.get(partition)]
     if (tree === undefined) progress.end('later', 'the tree of this node is not loaded yet')
-    else if (replica.isUnfilled(partition) && !spec.catchesUp) {
+    else if (!allows(replica.standingOf(partition), 'compare') && !spec.catchesUp) {
       trees.delete(partition)
       progress.end('later', 'this node is still being filled')
     } else progress.startPass(tree.keys)
@@ -46,7 +47,8 @@ export async function openPartitions(
   const mayStream = (partition: number) => !spec.dryRun && context.progressOf(partition).mayStream
   // A new replica gets the writes of clients from the start, so it is never quite empty.
   const isEmpty = ({ partition, keys }: PartitionSnapshot) =>
-    keys === 0 || (replica.isUnfilled(partition) && !context.progressOf(partition).hasHadWholePass)
+    keys === 0 ||
+    (replica.standingOf(partition) === 'unfilled' && !context.progressOf(partition).hasHadWholePass)
   const table = { kind: 'table', name: spec.table, partitions: [] } as const
   const value = {
     nowMs: BigInt(Math.floor(nowMs)),

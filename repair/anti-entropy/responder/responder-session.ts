@@ -11,6 +11,7 @@ import {
   type TreeNodes
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../../ring/token.ts'
+import { allows } from '../../standing.ts'
 import {
   decodeDeltas,
   decodeDotLists,
@@ -273,10 +274,11 @@ export class ResponderSession {
   }
 }
 
-/** A replica that may hold deleted values fills no other. Two such replicas would confirm those values to each other. */
+/** The answer of a replica whose standing keeps it out of this session, or null. */
 function abstention(replica: SessionReplica, partition: number, catchesUp: boolean) {
-  if (replica.isUnfilled(partition)) return RootStatus.UNFILLED
-  return catchesUp && replica.isBehind(partition) ? RootStatus.BEHIND : null
+  const standing = replica.standingOf(partition)
+  if (allows(standing, catchesUp ? 'fill' : 'compare')) return null
+  return standing === 'unfilled' ? RootStatus.UNFILLED : RootStatus.BEHIND
 }
 
 function compareRoots(tree: PartitionSnapshot, theirs: Uint8Array, mayStream: boolean): RootStatus {

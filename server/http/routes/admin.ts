@@ -104,7 +104,7 @@ function describeStatus(node: Node) {
       state: node.state,
       reason: node.unreadiness === '' ? null : node.unreadiness,
       uptimeSeconds: Math.floor(node.uptimeMs / 1000),
-      behind: node.replica.watermarks.partitionsBehind,
+      behind: node.replica.standings.partitionsBehind,
       diskFull: node.diskRefusal,
       tls: describeTls(node.tls)
     },

@@ -54,7 +54,7 @@ export function watermarkMetrics(node: Node): MetricTable {
     ],
     anneal_watermark_partitions_behind: [
       'Partitions for which this node serves no reads until it is repaired',
-      () => node.replica.watermarks.partitionsBehind
+      () => node.replica.standings.partitionsBehind
     ]
   }
 }

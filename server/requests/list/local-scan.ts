@@ -22,10 +22,11 @@ export async function scanLocal(
   { bucket, prefix, partition, from, limit, nowMs, hintsFor }: ListKeysRequest,
   peer: string | null
 ): Promise<KeysListed> {
-  const { cluster, ingest, modeOf } = context
+  const { cluster, standings, modeOf } = context
   const { partitions } = cluster.ring
   if (partition >= partitions) throw new DecodeError(`partition ${partition} of ${partitions}`)
-  if (hintsFor === '' && !(await ingest.answersFor(partition, peer))) throw behindError()
+  if (hintsFor === '' && !(await standings.mayServeAfterStartup(partition, peer)))
+    throw behindError()
   const range = partitionRange(partition, partitions)
   const keys: ListedKey[] = []
   let next: Buffer | null = from.length === 0 ? range.from : Buffer.from(from)

@@ -168,11 +168,11 @@ export class ReadOperation {
   }
 
   #readReplica(replica: string): void {
-    const { selfId, ingest } = this.#context
+    const { selfId, standings } = this.#context
     const node = this.#plan.nodeFor(replica)
     const onAnswer = (answer: ReadAnswer) => this.#onAnswer(replica, answer)
     // A node that has just started first learns from its peers whether its rows are behind.
-    const startup = replica === selfId ? ingest.startupWait(this.#key, null) : null
+    const startup = replica === selfId ? standings.startupWait(this.#key, null) : null
     if (startup === null) return this.#readNode(node, node !== replica, onAnswer)
     this.#startTimer()
     this.#after(startup, () => this.#readNode(node, false, onAnswer))

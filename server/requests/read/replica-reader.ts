@@ -75,13 +75,13 @@ export class ReplicaReader {
   }
 
   #readLocal({ key, fallback }: NodeRead): ReadAnswer {
-    const { store, hintStore, ingest } = this.#context
+    const { store, hintStore, standings } = this.#context
     try {
       if (fallback) {
         const versions = hintStore.heldFor(key)
         return { kind: 'versions', versions, objectHash: hashObject(versions) }
       }
-      if (ingest.isBehind(key, null)) return { kind: 'not_ready' }
+      if (!standings.may('serve', key)) return { kind: 'not_ready' }
       const row = store.read(key)
       if (row === null) return absent
       const versions = store.withValues(key, row.versions)

@@ -35,13 +35,13 @@ const ageAfterPauseMsMax = 1000
  * coordinates nothing.
  */
 export function mayCoordinate(
-  { accepts, ingest }: CoordinatorContext,
+  { accepts, standings }: CoordinatorContext,
   key: ObjectKey,
   write: Write,
   { returnObject }: WriteOptions
 ): boolean {
-  if (!accepts(kindOfWrite(write)) || ingest.isUnfilled(key)) return false
-  return !(returnObject && ingest.isBehind(key, null))
+  if (!accepts(kindOfWrite(write)) || !standings.may('coordinate', key)) return false
+  return !returnObject || standings.may('serve', key)
 }
 
 /**

@@ -41,7 +41,7 @@ export class WriteCoordinator {
    */
   write(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
     this.#context.peers.noteClient()
-    const startup = options.returnObject ? this.#context.ingest.startupWait(key, null) : null
+    const startup = options.returnObject ? this.#context.standings.startupWait(key, null) : null
     if (startup === null) return this.#route(key, write, options)
     return startup.then(() => this.#route(key, write, options))
   }

@@ -232,12 +232,8 @@ export class BulkReplica implements SessionReplica {
 
   heardClock(): void {}
 
-  isUnfilled(): boolean {
-    return false
-  }
-
-  isBehind(): boolean {
-    return false
+  standingOf() {
+    return 'trusted' as const
   }
   entryDigest(): Uint8Array {
     throw new Error('no version is absent here')

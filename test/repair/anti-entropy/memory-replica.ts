@@ -211,12 +211,8 @@ export class MemoryReplica implements SessionReplica {
 
   heardClock(): void {}
 
-  isUnfilled(): boolean {
-    return false
-  }
-
-  isBehind(): boolean {
-    return false
+  standingOf() {
+    return 'trusted' as const
   }
 
   async receive(

@@ -22,7 +22,7 @@ import {
   writeOf
 } from '../../storage/open-store.ts'
 import { causalHistories, statesOf } from '../../storage/versions/causal-history.ts'
-import { type OpenedReplica, openReplica } from '../open-replica.ts'
+import { type OpenedReplica, openReplica, standingsOf } from '../open-replica.ts'
 
 const key = keyOf('k')
 
@@ -50,7 +50,7 @@ test('a session proves nothing if an empty replica takes an old version from els
   const { watermarks, ingest } = await openReplica(await memoryDatabase())
   const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
   watermarks.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
-  const facts = new WatermarkFacts(watermarks)
+  const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const provenAround = async (arriving: Versions) => {
     const table = facts.offers([0], 'n2')[0]?.name ?? ''
     await ingest.receive(key, arriving, 'n9')

@@ -16,7 +16,7 @@ import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { keyOf } from '../../storage/open-store.ts'
-import { noReports, scriptedPeerCheck } from '../open-replica.ts'
+import { noReports, scriptedPeerCheck, standingsOf } from '../open-replica.ts'
 
 const reports = noReports()
 const { archives } = reports
@@ -58,7 +58,7 @@ test('join, meet and descends treat an archive like its entries', () => {
 test('a node neither accepts nor proves an archive until it has all of it', () => {
   const replicasOf = () => ['n1', 'n2']
   const watermarks = new Watermarks({ selfId: 'n1', partitions: 1, replicasOf, onChange() {} })
-  const facts = new WatermarkFacts(watermarks)
+  const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const table = new Map([[nested, { member: '#2', upTo: ended, lower: new Map() }]])
   const proof = { peer: 'n2', partitions: [0], table: nameOfTable(table) }
   for (const id of [nested, first]) {

@@ -122,7 +122,7 @@ describe('tombstones in a simulated cluster', () => {
     void third.start()
     assert.equal(await cluster.untilReady(60_000), true)
     await cluster.time.advance(20_000)
-    assert.equal(cluster.nodeAt(2).replica.watermarks.partitionsBehind, 0)
+    assert.equal(cluster.nodeAt(2).replica.standings.partitionsBehind, 0)
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
@@ -253,7 +253,7 @@ describe('tombstones in a simulated cluster', () => {
     const quarantined = await cluster.settle(cluster.nodeAt(2).quarantine.list(100))
     assert.deepEqual(quarantined.map(({ key }) => key).sort(), keys)
     for (const { key, etag } of quarantined) assert.equal(etag, etags.get(key), 'as it was read')
-    assert.equal(cluster.nodeAt(2).replica.watermarks.partitionsBehind, 0)
+    assert.equal(cluster.nodeAt(2).replica.standings.partitionsBehind, 0)
 
     const [one] = quarantined
     assert.ok(one)

@@ -8,6 +8,7 @@ import { nameOfTable, packTable } from '../../../repair/tombstones/report-table-
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
+import { standingsOf } from '../open-replica.ts'
 
 const partitions = [0, 1, 2]
 const actor = makeActor('incarn.1', 1)
@@ -21,7 +22,7 @@ function node(selfId: string) {
     replicasOf: () => ['n1', 'n2', 'n3'],
     onChange: () => {}
   })
-  return { watermarks, facts: new WatermarkFacts(watermarks) }
+  return { watermarks, facts: new WatermarkFacts(watermarks, standingsOf(watermarks)) }
 }
 
 /** Offers the facts of `from` to `to`, and transfers the unknown ones. */

@@ -14,8 +14,8 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
     cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
     replica: {
       watermarkAges: new WatermarkAges(clock),
+      standings: { partitionsBehind: 1 },
       watermarks: {
-        partitionsBehind: 1,
         withoutReport: () => ['n3'],
         lag: (partition: number) => {
           if (partition === 5 || !isHeldUp()) return { partition, ...nothing }

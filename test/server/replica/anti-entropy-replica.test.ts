@@ -12,8 +12,7 @@ import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
-
-import { type OpenedReplica, openReplica } from '../../repair/open-replica.ts'
+import { type OpenedReplica, openReplica, standingsOf } from '../../repair/open-replica.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
 
 const notAsked = () => {
@@ -36,8 +35,8 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
       beforeWrite: () => {}
     }),
     ingest,
-    facts: new WatermarkFacts(replica.watermarks),
-    roleIn: () => 'filled',
+    facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),
+    standings: standingsOf(replica.watermarks),
     writesRefused: () => null,
     disk: null,
     modeOf,

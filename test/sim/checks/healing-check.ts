@@ -126,7 +126,7 @@ export class HealingCheck {
       const [backlog] = node.handoff.store.backlog()
       if (backlog !== undefined)
         return `${id} still keeps ${backlog.count} hints for ${backlog.target}`
-      const behind = node.replica.watermarks.partitionsBehind
+      const behind = node.replica.standings.partitionsBehind
       if (behind > 0) return `${id} is behind in ${behind} partitions`
       const run = node.repair.service.runs.list().find(({ state }) => state === 'running')
       if (run !== undefined) return `${id} is still running repair ${run.id}: ${run.reason}`

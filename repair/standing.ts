@@ -1,0 +1,116 @@
+import { partitionOf } from '../ring/token.ts'
+import type { ObjectKey } from '../storage/rows/keys.ts'
+import type { Role } from './membership/filled-partitions.ts'
+import type { StartupReadGate } from './tombstones/startup-read-gate.ts'
+import type { Watermarks } from './tombstones/watermarks.ts'
+
+/**
+ * How far this node's copy of a partition can be trusted. If several standings apply, the first of this list counts.
+ *
+ * - `outside`: the node is no replica of the partition.
+ * - `unfilled`: it is a new replica, and lacks the rows from before it became one.
+ * - `behind`: a peer's watermark shows that its disk is new or an old copy. It may hold deleted values.
+ * - `starting`: it has not yet heard the watermarks of a reachable replica, so it may turn out to be behind.
+ * - `damaged`: it has found rows that are damaged or missing, and has not been equal with all replicas since.
+ * - `unconfirmed`: a crash may have lost rows that its tree cannot reveal.
+ * - `trusted`: none of these applies.
+ */
+export type Standing =
+  | 'outside'
+  | 'unfilled'
+  | 'behind'
+  | 'starting'
+  | 'damaged'
+  | 'unconfirmed'
+  | 'trusted'
+
+/**
+ * What a node may do with a partition.
+ *
+ * - `store`: accept rows from peers.
+ * - `coordinate`: create versions. A node outside the partition does so as a fallback.
+ * - `compare`: take part in a session other than the one that fills it.
+ * - `witness`: confirm in a peer check that it holds a version. A new replica may have that version from an old disk,
+ *   which would then have two votes.
+ * - `serve`: answer reads, listings and backups, and vote that it lacks a version.
+ * - `fill`: be the source of a new replica. Two replicas with a deleted value would confirm it to each other.
+ * - `vouch`: state in the chain of proofs which writes it has. The other replicas would take its word, and keep the
+ *   value whose tombstone it has lost.
+ */
+export type Right = 'store' | 'coordinate' | 'compare' | 'witness' | 'serve' | 'fill' | 'vouch'
+
+const rights: Readonly<Record<Standing, ReadonlySet<Right>>> = {
+  outside: new Set(['coordinate', 'witness']),
+  unfilled: new Set(['store']),
+  behind: new Set(['store', 'coordinate', 'compare', 'witness']),
+  starting: new Set(['store', 'coordinate', 'compare', 'witness']),
+  damaged: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill']),
+  unconfirmed: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill']),
+  trusted: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill', 'vouch'])
+}
+
+export function allows(standing: Standing, right: Right): boolean {
+  return rights[standing].has(right)
+}
+
+interface StandingsOptions {
+  readonly partitions: number
+  readonly roleIn: (partition: number) => Role
+  readonly watermarks: Pick<Watermarks, 'isBehind' | 'doubt' | 'partitionsAhead'>
+  readonly startupGate: Pick<StartupReadGate, 'isClosed' | 'opened'>
+  /** False while a crash may have lost rows that the partition's tree cannot reveal. */
+  readonly isConfirmed: (partition: number) => boolean
+}
+
+/**
+ * Derives the standing of each partition from the evidence against it. The standing is not stored, because each kind of
+ * evidence ends with another event. `asking` is the peer whose request is being answered, which is evidently reachable.
+ */
+export class Standings {
+  readonly #options: StandingsOptions
+
+  constructor(options: StandingsOptions) {
+    this.#options = options
+  }
+
+  standingOf(partition: number, asking: string | null = null): Standing {
+    const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
+    const role = roleIn(partition)
+    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
+    if (watermarks.isBehind(partition)) return 'behind'
+    if (startupGate.isClosed(partition, asking)) return 'starting'
+    if (watermarks.doubt(partition) !== null) return 'damaged'
+    return isConfirmed(partition) ? 'trusted' : 'unconfirmed'
+  }
+
+  /** Whether the standing of the partition, or of the key's partition, includes the right. */
+  may(right: Right, subject: number | ObjectKey, asking: string | null = null): boolean {
+    return allows(this.standingOf(this.#partitionOf(subject), asking), right)
+  }
+
+  /** Resolves when the partition is no longer `starting`, or after a second. Null if there is nothing to wait for. */
+  startupWait(subject: number | ObjectKey, asking: string | null): Promise<void> | null {
+    return this.#options.startupGate.opened(this.#partitionOf(subject), asking)
+  }
+
+  /** Like `may('serve')`, after the `startupWait`. */
+  async mayServeAfterStartup(partition: number, asking: string | null): Promise<boolean> {
+    await this.startupWait(partition, asking)
+    return this.may('serve', partition, asking)
+  }
+
+  get partitionsBehind(): number {
+    const { partitionsAhead } = this.#options.watermarks
+    return partitionsAhead.filter((partition) => this.standingOf(partition) === 'behind').length
+  }
+
+  get isBehindAnywhere(): boolean {
+    return this.partitionsBehind > 0
+  }
+
+  #partitionOf(subject: number | ObjectKey): number {
+    return typeof subject === 'number'
+      ? subject
+      : partitionOf(subject.token, this.#options.partitions)
+  }
+}
