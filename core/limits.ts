@@ -96,7 +96,7 @@ export const vectorEntriesMax = 65536
 export const contextEntriesMax = 36
 
 /** The length of a `Causal-Context` with that many entries. */
-export const contextCharactersMax = 1056
+export const contextCharactersMax = 1060
 
 /** All other headers, with a node id and a request id of 64 characters each. */
 const otherAnswerBytesMax = 700

@@ -1,4 +1,5 @@
 import type { CompareResponse } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
+import { stepsPerMs } from '../../storage/versions/timestamp.ts'
 import { type Dot, emptyVector, type VersionVector } from '../../storage/versions/version-vector.ts'
 import {
   decodeDigests,
@@ -34,7 +35,7 @@ export function encodeHeaders(leaves: readonly (readonly RowHeader[])[]) {
   const versions = rows.flatMap((row) => row.versions)
   const keyDigests = rows.map((row) => row.keyDigest)
   const youngMs = rows.map((row) => row.youngMs)
-  const timesMs = versions.map((version) => version.timeMs ?? noTime)
+  const times = versions.map(({ timeMs }) => (timeMs === null ? noTime : timeMs * stepsPerMs))
   const dots = versions.map(({ dot, causalContext }) => [
     dot,
     ...Array.from(causalContext, ([actor, counter]) => ({ actor, counter }))
@@ -45,18 +46,18 @@ export function encodeHeaders(leaves: readonly (readonly RowHeader[])[]) {
     versionCounts: rows.map((row) => row.versions.length),
     youngMs: trimEnd(youngMs, 0),
     versions: encodeDotLists(dots),
-    timesMs: trimEnd(timesMs, noTime).map(BigInt)
+    times: trimEnd(times, noTime).map(BigInt)
   }
 }
 
 /** Returns the rows of each leaf. Errors: DecodeError. */
 export function decodeHeaders(response: CompareResponse): RowHeader[][] {
-  const { keyDigests, versionCounts, youngMs, timesMs } = response
+  const { keyDigests, versionCounts, youngMs, times } = response
   const versions = decodeDotLists(response.versions).map(([dot, ...seen], i): VersionHeader => {
     check(dot !== undefined, 'a version has no dot')
     const entries = seen.map(({ actor, counter }) => [actor, counter] as const)
     const causalContext = seen.length === 0 ? emptyVector : new Map(entries)
-    const timeMs = Number(timesMs[i] ?? noTime)
+    const timeMs = Number(times[i] ?? noTime) / stepsPerMs
     return { dot, causalContext, timeMs: timeMs < 0 ? null : timeMs }
   })
   const byRow = split(versions, versionCounts)

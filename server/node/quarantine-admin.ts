@@ -2,6 +2,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
+import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashContent, isLive, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { etagOf } from '../requests/data-service.ts'
@@ -31,7 +32,8 @@ export class QuarantineAdmin {
   ): Promise<readonly QuarantineEntry[]> {
     const isWanted = ({ key }: Quarantined) => isVisible(Buffer.from(key.bucket).toString())
     const entries = await this.#options.quarantine.list(limit, after, isWanted)
-    return entries.map((entry) => describe(entry, this.#options.selfId))
+    const { selfId, clock } = this.#options
+    return entries.map((entry) => describe(entry, selfId, clock.now()))
   }
 
   /**
@@ -128,7 +130,11 @@ function writeOf({ version }: Quarantined, nowMs: number): Write {
   }
 }
 
-function describe({ id, key, version, reason, from, sinceMs }: Quarantined, node: string) {
+function describe(
+  { id, key, version, reason, from, sinceMs }: Quarantined,
+  node: string,
+  nowMs: number
+) {
   return {
     id,
     bucket: Buffer.from(key.bucket).toString(),
@@ -140,6 +146,6 @@ function describe({ id, key, version, reason, from, sinceMs }: Quarantined, node
     etag: etagOf(version),
     tombstone: version.tombstone,
     bytes: version.size,
-    lastModified: new Date(version.timeMs).toISOString()
+    lastModified: new Date(lastModifiedMs(version.timeMs, nowMs)).toISOString()
   }
 }

@@ -6,6 +6,7 @@ import { contextCharactersMax, contextEntriesMax } from '../../core/limits.ts'
 import { acceptedKeys, type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CausalContext } from '../../storage/versions/causal-context.ts'
+import { decodeTimestamp, encodeTimestamp } from '../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
 
 /** The versions of a key that a client has seen. */
@@ -25,7 +26,7 @@ const twoMacsBytes = 2 * shortMacBytes + checkBytes
 export const tokenCharactersMax = 32 * 1024
 
 // Format, time, number of entries and MACs; then an actor and its counter for each entry.
-const tokenBytesMax = 1 + 8 + 1 + twoMacsBytes + contextEntriesMax * 21
+const tokenBytesMax = 1 + 10 + 1 + twoMacsBytes + contextEntriesMax * 21
 assert(Math.ceil((tokenBytesMax * 4) / 3) <= contextCharactersMax, 'a token has room for a context')
 
 /**
@@ -41,7 +42,8 @@ export function encodeContext(
 ): string {
   const writer = written.clear()
   const format = headsOnly ? headsFormat : wholeFormat
-  writer.uint8(keys.previous === null ? format : format | twoMacsFlag).varint(timeMs)
+  writer.uint8(keys.previous === null ? format : format | twoMacsFlag)
+  encodeTimestamp(writer, timeMs)
   encodeVector(writer, context)
   const content = writer.finish()
   if (keys.previous === null) {
@@ -72,7 +74,7 @@ export function decodeContext(keys: ClusterKeys, key: ObjectKey, token: string):
     const reader = new ByteReader(content)
     const format = reader.uint8() & ~twoMacsFlag
     if (format !== wholeFormat && format !== headsFormat) throw new DecodeError(`format ${format}`)
-    const timeMs = reader.varint()
+    const timeMs = decodeTimestamp(reader)
     const context = decodeVector(reader)
     reader.finish()
     return { context, headsOnly: format === headsFormat, timeMs }

@@ -4,6 +4,7 @@ import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
+import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
   isLive,
   latestTimeOf,
@@ -78,7 +79,7 @@ export interface SetRequest
 export interface KeyView extends ReplicaCounts {
   /** `deleted`: only tombstones and expired values remain. */
   readonly state: 'found' | 'deleted' | 'none'
-  /** The live values; more than one after concurrent writes. */
+  /** The live values; more than one after concurrent writes. Their `timeMs` is that of `Last-Modified`. */
   readonly siblings: Versions
   /** Null if the state is `none`. */
   readonly context: string | null
@@ -290,7 +291,7 @@ export class DataService {
   #viewOf(key: ObjectKey, { versions, answered, asked, hinted }: ReadResult): KeyView {
     const { keys, clock, contextEntries } = this.#context
     const nowMs = clock.now()
-    const siblings = versions.filter((version) => isLive(version, nowMs))
+    const siblings = versions.filter((version) => isLive(version, nowMs)).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntries())
@@ -309,6 +310,13 @@ export class DataService {
     if (!versions.some(hasExpired)) return versions
     const expiryMs = this.#context.expiryMsOf(key)
     return versions.filter((version) => !hasExpired(version) || !isLive(version, expiryMs))
+  }
+}
+
+function asShownAt(nowMs: number): (version: Version) => Version {
+  return (version) => {
+    const timeMs = lastModifiedMs(version.timeMs, nowMs)
+    return timeMs === version.timeMs ? version : { ...version, timeMs }
   }
 }
 

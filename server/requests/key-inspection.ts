@@ -3,6 +3,7 @@ import { DecodeError } from '../../core/errors.ts'
 import { leafOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
+import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
 import type { Outcome } from '../peers/peer-link.ts'
@@ -21,7 +22,7 @@ export async function inspectKey(context: CoordinatorContext, key: ObjectKey, lo
       if (node === selfId) done(local.inspect(key))
       else peers.request(node, 'small', request, timeoutMs, done)
     })
-    return { node, digest: null, versions: [], ...describeRow(outcome) }
+    return { node, digest: null, versions: [], ...describeRow(outcome, context.clock.now()) }
   }
   const partition = context.partitionOf(key)
   const { ring } = cluster
@@ -33,27 +34,31 @@ export async function inspectKey(context: CoordinatorContext, key: ObjectKey, lo
   }
 }
 
-function describeRow(outcome: Outcome) {
+function describeRow(outcome: Outcome, nowMs: number) {
   if (outcome.kind !== 'inspected') return { state: 'unreachable' } as const
   if (outcome.state === 'missing') return { state: 'missing' } as const
   if (outcome.state !== 'ok') return { state: 'damaged' } as const
   try {
     const versions = decodeObject(outcome.object)
     const digest = toHex(hashObject(versions))
-    return { state: 'ok', digest, versions: versions.map(describeVersion) } as const
+    return {
+      state: 'ok',
+      digest,
+      versions: versions.map((one) => describeVersion(one, nowMs))
+    } as const
   } catch (thrown) {
     if (thrown instanceof DecodeError) return { state: 'damaged' } as const
     throw thrown
   }
 }
 
-function describeVersion(version: Version) {
+function describeVersion(version: Version, nowMs: number) {
   const { tombstone, timeMs, expiresAtMs, size, dot } = version
   return {
     etag: etagOf(version),
     dot: formatDot(dot),
     tombstone,
-    lastModified: new Date(timeMs).toISOString(),
+    lastModified: new Date(lastModifiedMs(timeMs, nowMs)).toISOString(),
     expires: expiresAtMs === 0 ? null : new Date(expiresAtMs).toISOString(),
     bytes: size
   }

@@ -3,6 +3,7 @@ import type { ObjectKey } from '../rows/keys.ts'
 import { type CausalContext, contextOfShown } from './causal-context.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { merge } from './merge.ts'
+import { nextTimestamp, timeMsMax } from './timestamp.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -11,7 +12,6 @@ import {
   latestTimeOf,
   type Meta,
   type Payload,
-  timeMsMax,
   type Version,
   type Versions
 } from './version.ts'
@@ -143,7 +143,7 @@ function addVersion(
     condensed(known),
     unseen.map((version) => version.dot)
   )
-  const timeMs = Math.max(rules.nowMs, write.contextTimeMs + 1, rowTimeMs + 1)
+  const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
   const payload = payloadOf(write, timeMs, rules.nowMs)
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
     throw new AnnealError('bad_request', 'the time or expiry of the write is out of range')

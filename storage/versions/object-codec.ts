@@ -7,21 +7,15 @@ import {
   metaEntriesMax,
   storedMetaBytesMax
 } from '../../core/limits.ts'
-import {
-  hashContent,
-  lacksValue,
-  type Meta,
-  timeMsMax,
-  type Version,
-  type Versions
-} from './version.ts'
+import { logicalPartOf, timestampOf } from './timestamp.ts'
+import { hashContent, lacksValue, type Meta, type Version, type Versions } from './version.ts'
 import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /**
  * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
- *   format 1 | count | version*           a version: flags | dot | causal context | time | [expiry] | [content type]
- *                                                     | [meta] | content hash | [size | value, unless omitted]
+ *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
+ *                                                     | [content type] | [meta] | content hash | [size | value, unless omitted]
  */
 export type ObjectForm = 'row' | 'whole'
 
@@ -31,7 +25,9 @@ const omittedFlag = 2
 const expiryFlag = 4
 const contentTypeFlag = 8
 const metaFlag = 16
-const knownFlags = 31
+const logicalFlag = 32
+const contentFlags = omittedFlag | expiryFlag | contentTypeFlag | metaFlag
+const knownFlags = 63
 
 export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
@@ -57,8 +53,10 @@ export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
 
 function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): void {
   const omitted = form === 'row' && isLargeValue(version)
+  const logical = logicalPartOf(version.timeMs)
   writer.uint8(
-    (version.tombstone ? tombstoneFlag : 0) |
+    (logical > 0 ? logicalFlag : 0) |
+      (version.tombstone ? tombstoneFlag : 0) |
       (omitted ? omittedFlag : 0) |
       (version.expiresAtMs > 0 ? expiryFlag : 0) |
       (version.contentType !== '' ? contentTypeFlag : 0) |
@@ -66,7 +64,8 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   )
   encodeDot(writer, version.dot)
   encodeVector(writer, version.causalContext)
-  writer.varint(version.timeMs)
+  writer.varint(Math.floor(version.timeMs))
+  if (logical > 0) writer.varint(logical)
   if (version.expiresAtMs > 0) writer.varint(version.expiresAtMs)
   if (version.contentType !== '') writer.string(version.contentType)
   if (version.meta.length > 0) encodeMeta(writer, version.meta)
@@ -144,10 +143,10 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   if (flags > knownFlags) throw new DecodeError(`unknown version flags ${flags}`)
   const tombstone = (flags & tombstoneFlag) !== 0
   const omitted = (flags & omittedFlag) !== 0
-  if (tombstone && flags !== tombstoneFlag) throw new DecodeError('a tombstone with content')
+  if (tombstone && (flags & contentFlags) !== 0) throw new DecodeError('a tombstone with content')
   const dot = decodeDot(reader)
   const causalContext = decodeVector(reader)
-  const timeMs = decodeTime(reader)
+  const timeMs = timestampOf(reader.varint(), flags & logicalFlag ? decodeLogical(reader) : 0)
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
   const meta = flags & metaFlag ? decodeMeta(reader) : noMeta
@@ -172,14 +171,14 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
 
 const noMeta: Meta = []
 
-function decodeTime(reader: ByteReader): number {
-  const timeMs = reader.varint()
-  if (timeMs > timeMsMax) throw new DecodeError(`a time of ${timeMs} is out of range`)
-  return timeMs
+function decodeLogical(reader: ByteReader): number {
+  const logical = reader.varint()
+  if (logical === 0) throw new DecodeError('a logical time of zero')
+  return logical
 }
 
 function decodeExpiry(reader: ByteReader): number {
-  const expiresAtMs = decodeTime(reader)
+  const expiresAtMs = timestampOf(reader.varint(), 0)
   if (expiresAtMs === 0) throw new DecodeError('an expiry of zero')
   return expiresAtMs
 }

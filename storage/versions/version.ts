@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { ByteWriter } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
+import { logicalPartOf } from './timestamp.ts'
 import {
   type Actor,
   addDot,
@@ -17,15 +18,12 @@ export type ConflictMode = 'siblings' | 'lww'
 /** Names in lower case, ordered by name, each name once. */
 export type Meta = readonly (readonly [name: string, value: string])[]
 
-/** The latest time that a Date can represent. */
-export const timeMsMax = 8.64e15
-
 /** The content of a write. A tombstone has no content type, meta or value. */
 export interface Payload {
   readonly tombstone: boolean
   readonly contentType: string
   readonly meta: Meta
-  /** Milliseconds since 1970. Later than every version that the client had seen. */
+  /** Later than every version that the client had seen. `timestamp.ts` explains its fraction. */
   readonly timeMs: number
   /** 0: never. */
   readonly expiresAtMs: number
@@ -50,10 +48,11 @@ export type Versions = readonly Version[]
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
-  writer
-    .uint8(payload.tombstone ? 1 : 0)
-    .varint(payload.timeMs)
-    .varint(payload.expiresAtMs)
+  const logical = logicalPartOf(payload.timeMs)
+  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0))
+  writer.varint(Math.floor(payload.timeMs))
+  if (logical > 0) writer.varint(logical)
+  writer.varint(payload.expiresAtMs)
   writer.string(payload.contentType).varint(payload.meta.length)
   for (const [name, value] of payload.meta) writer.string(name).string(value)
   writer.varint(payload.size)
@@ -101,7 +100,7 @@ export function isLive(version: Version, nowMs: number): boolean {
  */
 export function deadForMs({ tombstone, timeMs, expiresAtMs }: Version, nowMs: number): number {
   if (!tombstone && expiresAtMs === 0) return Number.NEGATIVE_INFINITY
-  return nowMs - Math.max(timeMs, expiresAtMs)
+  return nowMs - Math.max(Math.floor(timeMs), expiresAtMs)
 }
 
 export function hasDot(versions: Versions, dot: Dot): boolean {

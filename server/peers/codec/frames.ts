@@ -83,11 +83,10 @@ export type CoordinateRequest = Body<
     ttlMs: number
     expiresAtMs: number
     siblings: readonly Sibling[]
-    contextTimeMs: number
     notAfterMs: number
   }
 >
-export type Coordinated = Body<'coordinated', { contextTimeMs: number; expiresAtMs: number }>
+export type Coordinated = Body<'coordinated', { expiresAtMs: number }>
 export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>

@@ -7,7 +7,7 @@ import {
   HelloSchema,
   LinkMessageSchema
 } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { timeMsMax } from '../../../storage/versions/version.ts'
+import { timeMsMax } from '../../../storage/versions/timestamp.ts'
 import { validateClusterIds } from '../../cluster/cluster-identity.ts'
 
 const handshakeBytesMax = 16 * 1024

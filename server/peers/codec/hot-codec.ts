@@ -190,7 +190,6 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeMeta(writer, 6, body.meta)
   writeUint(writer, 7, body.ttlMs)
   writeBytes(writer, 8, body.context)
-  writeUint(writer, 9, body.contextTimeMs)
   writeBool(writer, 10, body.coversAllHeld)
   writeString(writer, 11, body.writeQuorum)
   writeUint(writer, 12, body.timeoutMs)
@@ -236,7 +235,6 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     meta,
     ttlMs: 0,
     context: noBytes,
-    contextTimeMs: 0,
     coversAllHeld: false,
     writeQuorum: '',
     timeoutMs: 0,
@@ -258,7 +256,6 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 6) meta.push(decodeMeta(fields.message()))
     else if (field === 7) body.ttlMs = fields.uint()
     else if (field === 8) body.context = fields.bytes()
-    else if (field === 9) body.contextTimeMs = fields.uint()
     else if (field === 10) body.coversAllHeld = fields.bool()
     else if (field === 11) body.writeQuorum = fields.string()
     else if (field === 12) body.timeoutMs = fields.uint()
@@ -299,7 +296,6 @@ function decodeMeta(fields: FieldReader): readonly [string, string] {
 function encodeCoordinated(body: Coordinated): Buffer {
   const writer = new ByteWriter(128 + body.context.length + body.object.length)
   writeBytes(writer, 1, body.context)
-  writeUint(writer, 2, body.contextTimeMs)
   writeBytes(writer, 3, body.contentHash)
   writeUint(writer, 4, body.answered)
   writeUint(writer, 5, body.asked)
@@ -314,7 +310,6 @@ function decodeCoordinated(fields: FieldReader): Coordinated {
   const body = {
     kind: 'coordinated' as const,
     context: noBytes,
-    contextTimeMs: 0,
     contentHash: noBytes,
     answered: 0,
     asked: 0,
@@ -325,7 +320,6 @@ function decodeCoordinated(fields: FieldReader): Coordinated {
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.context = fields.bytes()
-    else if (field === 2) body.contextTimeMs = fields.uint()
     else if (field === 3) body.contentHash = fields.bytes()
     else if (field === 4) body.answered = fields.uint()
     else if (field === 5) body.asked = fields.uint()

@@ -1,4 +1,5 @@
 /** Forwards a write to the node that coordinates it. This file has both ends of that request. */
+
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
@@ -9,11 +10,8 @@ import {
   decodeForeignObject,
   encodeObject
 } from '../../../storage/versions/object-codec.ts'
-import {
-  decodeVector,
-  encodeVector,
-  type VersionVector
-} from '../../../storage/versions/version-vector.ts'
+import { decodeTimestamp, encodeTimestamp } from '../../../storage/versions/timestamp.ts'
+import { decodeVector, encodeVector } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
@@ -130,9 +128,8 @@ function send(
     ttlMs: write.ttlMs,
     expiresAtMs: write.expiresAtMs ?? 0,
     siblings: write.siblings ?? [],
-    context: vectorToBytes(write.context),
+    context: contextToBytes(write),
     headsOnly: write.headsOnly === true,
-    contextTimeMs: write.contextTimeMs,
     coversAllHeld: write.coversAllHeld,
     writeQuorum: String(w),
     returnObject,
@@ -168,7 +165,7 @@ export function acceptForwarded(
   }
   for (const sibling of request.siblings) checkForeignContent(sibling)
   const value = request.tombstone ? null : request.value
-  const write: Write = { ...request, value, context: vectorFromBytes(request.context) }
+  const write: Write = { ...request, value, ...contextFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum
   if (!isQuorumSpec(w)) throw new AnnealError('bad_parameter', `"${writeQuorum}" is not a quorum`)
   const options: WriteOptions = {
@@ -187,12 +184,12 @@ export function acceptForwarded(
 
 export function toResponse(result: WriteResult): Coordinated {
   const object = result.versions === null ? noBytes : encodeObject(result.versions, 'whole')
-  return { ...result, kind: 'coordinated', context: vectorToBytes(result.context), object }
+  return { ...result, kind: 'coordinated', context: contextToBytes(result), object }
 }
 
 function toResult(reply: Coordinated, coordinator: string, options: WriteOptions) {
   const versions = options.returnObject ? decodeForeignObject(reply.object) : null
-  return { ...reply, context: vectorFromBytes(reply.context), coordinator, versions }
+  return { ...reply, ...contextFromBytes(reply.context), coordinator, versions }
 }
 
 function toError(outcome: Outcome, target: string, { timeoutMs }: WriteOptions): AnnealError {
@@ -206,15 +203,19 @@ function toError(outcome: Outcome, target: string, { timeoutMs }: WriteOptions):
   return new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${unknownOutcome}`)
 }
 
-function vectorToBytes(vector: VersionVector): Uint8Array {
+type TimedContext = Pick<Write, 'context' | 'contextTimeMs'>
+
+function contextToBytes({ context, contextTimeMs }: TimedContext): Uint8Array {
   const writer = new ByteWriter()
-  encodeVector(writer, vector)
+  encodeTimestamp(writer, contextTimeMs)
+  encodeVector(writer, context)
   return writer.finish()
 }
 
-function vectorFromBytes(bytes: Uint8Array): VersionVector {
+function contextFromBytes(bytes: Uint8Array): TimedContext {
   const reader = new ByteReader(bytes)
-  const vector = decodeVector(reader)
+  const contextTimeMs = decodeTimestamp(reader)
+  const context = decodeVector(reader)
   reader.finish()
-  return vector
+  return { context, contextTimeMs }
 }

@@ -340,7 +340,7 @@ export class WriteOperation {
     this.#context.timers.clear(this.#timer)
     if (decision !== 'acknowledged') return this.#result.reject(this.#explain(decision))
     const { context, headsOnly, contextTimeMs, version, versions } = this.#staged.result
-    this.#result.resolve({
+    const result = {
       context,
       headsOnly,
       contextTimeMs,
@@ -351,7 +351,16 @@ export class WriteOperation {
       asked: this.#tally.replicas.length,
       hinted: this.#tally.hinted,
       versions: this.#plan.options.returnObject ? versions : null
-    })
+    }
+    // The client's next write may go through a node that has not seen this one. Only a later clock reading lets it win.
+    const { clock, timers, modeOf } = this.#context
+    const resolveWhenPast = () => {
+      const isPresent = clock.now() === Math.floor(version.timeMs)
+      if (isPresent && this.#leftMs() > 0) timers.set(resolveWhenPast, 1)
+      else this.#result.resolve(result)
+    }
+    if (modeOf(this.#plan.key) === 'lww') resolveWhenPast()
+    else this.#result.resolve(result)
   }
 
   #explain(decision: 'failed' | 'timeout'): AnnealError {

@@ -27,7 +27,12 @@ const versionHeaders = fc.record(
   {
     dot: dots,
     causalContext: list(dots).map((seen) => new Map(seen.map((dot) => [dot.actor, dot.counter]))),
-    timeMs: fc.option(fc.oneof(fc.constant(0), fc.maxSafeNat()))
+    timeMs: fc.option(
+      fc.oneof(
+        fc.constant(0),
+        fc.maxSafeNat().map((steps) => steps / 1024)
+      )
+    )
   },
   plain
 )

@@ -102,7 +102,7 @@ export function versionsOf(rowKey: Buffer, bytes: Buffer): readonly Version[] {
 
 /** Returns when the version was deleted or expires, or null if it is permanent. */
 export function diesAtMs({ tombstone, timeMs, expiresAtMs }: Version): number | null {
-  return tombstone || expiresAtMs > 0 ? Math.max(timeMs, expiresAtMs) : null
+  return tombstone || expiresAtMs > 0 ? Math.max(Math.floor(timeMs), expiresAtMs) : null
 }
 
 /** Whether the row exists and its key or contents are damaged. */

@@ -210,8 +210,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/context-token.ts',
-        find: 'varint(timeMs)',
-        replace: 'varint(0 * timeMs)'
+        find: 'encodeTimestamp(writer, timeMs)',
+        replace: 'encodeTimestamp(writer, 0 * timeMs)'
       }
     ]
   },

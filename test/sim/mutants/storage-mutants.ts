@@ -107,8 +107,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: applyWrite,
-        find: 'const timeMs = Math.max(rules.nowMs, write.contextTimeMs + 1, rowTimeMs + 1)',
-        replace: 'const timeMs = rules.nowMs || rowTimeMs'
+        find: 'nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))',
+        replace: 'nextTimestamp(rules.nowMs, 0 * rowTimeMs)'
       }
     ]
   },

@@ -345,9 +345,30 @@ describe('the time of a version', () => {
     const first = timeOf(put(store, key, writeOf('one')).result.version)
     const second = timeOf(put(store, key, writeOf('two')).result.version)
     assert.ok(second > first, 'within one millisecond')
-    const third = put(store, key, writeOf('three', { contextTimeMs: first + 99_000 })).result
-    assert.equal(timeOf(third.version), first + 99_001, 'although the clock here is behind')
+    const third = put(
+      store,
+      key,
+      writeOf('three', { contextTimeMs: Math.floor(first) + 99_000 })
+    ).result
+    assert.equal(
+      timeOf(third.version),
+      Math.floor(first) + 99_000 + 1 / 1024,
+      'although the clock here is behind'
+    )
     assert.equal(third.contextTimeMs, timeOf(third.version))
+  })
+
+  test('stays in the present on a hot key', async () => {
+    const store = await open()
+    let latestMs = 0
+    for (let i = 0; i < 1000; i++) {
+      const write = writeOf('hot', { coversAllHeld: true })
+      const { versions, version } = put(store, key, write, 64, 5000).result
+      assert.ok(version.timeMs > latestMs)
+      latestMs = version.timeMs
+      assert.equal(decodeForeignObject(encodeObject(versions, 'whole'))[0]?.timeMs, latestMs)
+    }
+    assert.equal(Math.floor(latestMs), 5000)
   })
 
   test('starts the ttl: live before, and not at its end', async () => {

@@ -89,7 +89,6 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       meta,
       ttlMs: uint64,
       context: bytes,
-      contextTimeMs: uint64,
       coversAllHeld: bool,
       writeQuorum: text,
       timeoutMs: uint32,
@@ -111,7 +110,6 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     {
       kind: kind('coordinated'),
       context: bytes,
-      contextTimeMs: uint64,
       contentHash: bytes,
       answered: uint32,
       asked: uint32,
@@ -291,7 +289,6 @@ function bodyToGenerated(
       const siblings = body.siblings.map((sibling) => ({ ...sibling, ...contentOf(sibling) }))
       const times = {
         ttlMs: BigInt(body.ttlMs),
-        contextTimeMs: BigInt(body.contextTimeMs),
         notAfterMs: BigInt(body.notAfterMs)
       }
       return { case: 'coordinate', value: { ...body, ...times, ...contentOf(body), siblings } }
@@ -301,7 +298,6 @@ function bodyToGenerated(
         case: 'coordinated',
         value: {
           ...body,
-          contextTimeMs: BigInt(body.contextTimeMs),
           expiresAtMs: BigInt(body.expiresAtMs)
         }
       }

@@ -262,7 +262,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
     const { bucket, key } = objectKey
     const body: CoordinateRequest = {
       ...{ kind: 'coordinate', bucket, key, tombstone: false, value: Buffer.from('y'), ttlMs: 0 },
-      ...{ context: Buffer.of(0), contextTimeMs: 0, coversAllHeld: true, writeQuorum: 'one' },
+      ...{ context: Buffer.of(0, 0, 0), coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
       ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
       ...{ expiresAtMs: 0, siblings: [], ...content }
