@@ -129,7 +129,7 @@ export class KeyWriter {
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
     return withRetries(async () => {
       const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
-      if (read.status >= 500) throw errorOf(read, this.#client)
+      if (![200, 300, 404].includes(read.status)) throw errorOf(read, this.#client)
       const held = read.siblings?.map(({ value }) => value) ?? (read.value ? [read.value] : [])
       return held.some((value) => !siblings.some((given) => equalBytes(value, given.value)))
     })

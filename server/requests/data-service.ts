@@ -129,7 +129,7 @@ export class DataService {
     return await this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
 
-  /** Without a context, deletes what a read finds and what the coordinator holds. Errors: as `put`. */
+  /** Without a context, deletes what a read finds and what the coordinator holds. Errors: as `put` and `get`. */
   async delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
     const key = this.checkKey(bucket, name)
     const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
@@ -208,14 +208,12 @@ export class DataService {
   }
 
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
-    const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs } = request
-    const startedMs = clock.monotonic()
+    const startedMs = this.#context.clock.monotonic()
     let write = given
     if (request.precondition !== undefined) {
       write = await this.#checkPrecondition(bucket, key, given, request)
     } else if (given.coversAllHeld) {
-      const found = await this.#readForDelete(bucket, key, { ...request, timeoutMs: timeoutMs / 2 })
+      const found = await this.#readForDelete(bucket, key, request)
       write = { ...superseding(given, found), coversAllHeld: true }
     }
     return this.#receiptOf(key, await this.#coordinate(bucket, key, write, request, startedMs))
@@ -267,16 +265,20 @@ export class DataService {
   }
 
   /**
-   * Finds the versions for a delete without a context, since a coordinator that was down may not
-   * hold them. If the read fails, the delete covers only what the coordinator holds.
+   * Finds the versions for a delete without a context, since a coordinator that was down may not hold them. A tombstone
+   * removes only the versions that it names, so the delete fails if this read does.
    */
   async #readForDelete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<Versions> {
-    try {
-      return (await this.#read(bucket, key, request, null)).versions
-    } catch (thrown) {
-      if (thrown instanceof AnnealError && thrown.code !== 'bad_parameter') return []
-      throw thrown
-    }
+    const { versions, isSloppy, answered, hinted, asked } = await this.#readBeforeWrite(
+      bucket,
+      key,
+      request
+    )
+    if (versions.length > 0 || !isSloppy || this.#context.modeOf(key) === 'lww') return versions
+    const message =
+      'the reachable nodes do not know this key, but the replicas that are down may: nothing was deleted; retry when they are back'
+    const details = { answered: answered - hinted, asked, stored: false }
+    throw new AnnealError('quorum_unavailable', message, details)
   }
 
   #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
@@ -288,7 +290,10 @@ export class DataService {
     return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
   }
 
-  #viewOf(key: ObjectKey, { versions, answered, asked, hinted }: ReadResult): KeyView {
+  #viewOf(
+    key: ObjectKey,
+    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
+  ): KeyView {
     const { keys, clock, contextEntries } = this.#context
     const nowMs = clock.now()
     const siblings = versions.filter((version) => isLive(version, nowMs)).map(asShownAt(nowMs))

@@ -44,6 +44,8 @@ export interface ReadOptions {
 export interface ReadResult extends ReplicaCounts {
   /** The merge of all answers, including tombstones. */
   readonly versions: Versions
+  /** The quorum was met only with fallbacks, which lack the writes from before the outage. */
+  readonly isSloppy: boolean
 }
 
 export interface ReadContext extends CoordinatorContext {
@@ -308,10 +310,10 @@ export class ReadOperation {
 
   #respond(versions: Versions): void {
     const { policy, timers } = this.#context
-    const { answered, asked, hinted, isComplete } = this.#tally
+    const { answered, asked, hinted, isComplete, isSloppy } = this.#tally
     const deliver = () => {
       this.#finish('answered')
-      this.#result.resolve({ versions, answered, asked, hinted })
+      this.#result.resolve({ versions, answered, asked, hinted, isSloppy })
     }
     if (policy.mode !== 'sync') return deliver()
     // A slow replica delays the result only if the others agree and this read set out to ask all.

@@ -88,6 +88,11 @@ export class ReadTally {
     return this.#replaced.filter((id) => this.#answers.get(id)?.kind === 'versions').length
   }
 
+  /** Whether the replicas' own answers fall short of the quorum, so that it needs those of fallbacks. */
+  get isSloppy(): boolean {
+    return this.#replaced.length > 0 && !isMetBy(this.#quorum, this.#countsItself)
+  }
+
   /** Whether no answer is outstanding. */
   get isComplete(): boolean {
     return this.#answers.size === this.#asked.size
@@ -219,7 +224,7 @@ export class ReadTally {
    * a replica. Otherwise: A and B confirm a write, A dies, and C and a fallback answer before B.
    */
   #answer(): ReadDecision {
-    const needsFallbacks = this.#replaced.length > 0 && !isMetBy(this.#quorum, this.#countsItself)
+    const needsFallbacks = this.isSloppy
     const pending = needsFallbacks ? this.#askOrWait(this.#unaskedInQuorum()) : null
     if (pending !== null) return pending
     const versions = this.merged()
