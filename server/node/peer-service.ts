@@ -2,15 +2,9 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
-import type {
-  ExchangeTokensRequest,
-  GossipRequest,
-  NodeCondition,
-  OverviewRequest,
-  Request,
-  Response
-} from '../peers/codec/frames.ts'
-import { digestsFor, isRemoved, metadataFor } from '../peers/metadata-gossip.ts'
+import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
+import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
+import { answerGossip, digestsFor, isRemoved } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { passOn } from '../peers/regions/pass-on.ts'
@@ -19,21 +13,85 @@ import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
 
 type Respond = (response: Response) => void
-type DataRequest = Exclude<
-  Request,
-  | { kind: 'ping' | 'gossip' | 'fetchBuckets' | 'exchangeTokens' | 'antiEntropy' }
-  | { kind: 'tellBackupTimes' }
-  | OverviewRequest
->
+
+/** A handler may throw or reject. The sender then gets a failure. */
+type Handler<Kind extends RequestKind> = (
+  request: Body<Kind>,
+  origin: RequestOrigin
+) => Response | Promise<Response>
+
+type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
+
+/** Names the part of the node that answers each request of the request table. */
+function handlersOf(node: Node, service: PeerService): Handlers {
+  const replica = new ReplicaService({ ...node, ...node.replica })
+  return {
+    ping(request, { nodeId }) {
+      node.peers.receivePing(nodeId, request)
+      return {
+        kind: 'pong',
+        ...digestsFor(node.cluster),
+        tokensDigest: node.cluster.tokens.digest,
+        clockMs: node.clock.monotonic(),
+        ...service.condition()
+      }
+    },
+    gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
+    fetchBuckets: ({ groupDigests, from }) => ({
+      kind: 'bucketsFetched',
+      ...node.cluster.metadata.buckets.differing(groupDigests, from, smallMessageBytesMax)
+    }),
+    async exchangeTokens(request, { nodeId }) {
+      if (isRemoved(node.cluster, nodeId)) throw removedError(nodeId)
+      const { tokens } = node.cluster
+      tokens.merge(request.tokens)
+      await tokens.persisted
+      return { kind: 'tokensExchanged', ...tokens.differing(request.digest, request.after) }
+    },
+    tellBackupTimes: (request) => node.backup.schedule.answer(request),
+    shareHistory: (request) => node.overview.answer(request),
+    askStatus: (request) => node.overview.answer(request),
+    askLoad: (request) => node.overview.answer(request),
+    read(request, origin) {
+      node.foreground.served()
+      return replica.read(request, origin)
+    },
+    replicate(request, { nodeId }) {
+      node.foreground.served()
+      return replica.replicate(request, request.sender || nodeId)
+    },
+    relay: (request, origin) => passOn(node, request, origin, service.handle),
+    coordinate(request) {
+      if (node.isReady) return node.requests.writes.answerForwarded(request)
+      throw new AnnealError('not_ready', 'this node is starting or stopping')
+    },
+    storeHint: (request) => replica.storeHint(request),
+    inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
+    listKeys: (request, { nodeId }) => node.requests.keyScan.answer(request, nodeId),
+    countBuckets: ({ partitions }) => node.requests.countBuckets(partitions),
+    antiEntropy: (request, origin) =>
+      new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
+    peerCheck: (request) => replica.vote(request),
+    report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
+    askProgress: ({ wantsSizes }) => node.repair.topology.progress(wantsSizes),
+    async compareLeaves({ partition, digests }) {
+      if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
+      return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }
+    },
+    sumLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
+    readLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
+    listHints: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId)
+  }
+}
 
 /** Answers the requests of peers by passing each to the responsible part of the node. */
 export class PeerService implements PeerHandler {
   readonly #node: Node
-  readonly #replica: ReplicaService
+  readonly #handlers: Handlers
 
   constructor(node: Node) {
     this.#node = node
-    this.#replica = new ReplicaService({ ...node, ...node.replica })
+    this.#handlers = handlersOf(node, this)
   }
 
   readonly onUp = (id: string): void => {
@@ -71,50 +129,14 @@ export class PeerService implements PeerHandler {
 
   #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#node
-    if (request.kind === 'ping') {
-      this.#node.peers.receivePing(origin.nodeId, request)
-      return respond({
-        kind: 'pong',
-        ...digestsFor(cluster),
-        tokensDigest: cluster.tokens.digest,
-        clockMs: this.#node.clock.monotonic(),
-        ...this.condition()
-      })
+    const { epoch } = requestTable[request.kind]
+    if (epoch !== 'any') {
+      if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
+      if (cluster.hasLayouts && isRemoved(cluster, origin.nodeId)) throw removedError(origin.nodeId)
     }
-    if (request.kind === 'gossip') {
-      return this.#gossip(request, origin, respond)
-    }
-    if (request.kind === 'fetchBuckets') {
-      const { groupDigests, from } = request
-      const { buckets } = cluster.metadata
-      const found = buckets.differing(groupDigests, from, smallMessageBytesMax)
-      return respond({ kind: 'bucketsFetched', ...found })
-    }
-    // These work across ring epochs, so that an operator sees a mismatch.
-    if (
-      request.kind === 'askStatus' ||
-      request.kind === 'shareHistory' ||
-      request.kind === 'askLoad'
-    ) {
-      const fail = (error: unknown) => respond(this.#failure(request, origin, error))
-      return void this.#node.overview.answer(request).then(respond, fail)
-    }
-    if (request.kind === 'exchangeTokens') return this.#exchangeTokens(request, origin, respond)
-    if (request.kind === 'tellBackupTimes')
-      return respond(this.#node.backup.schedule.answer(request))
-    // A peer with another ring may choose other replicas for a key: a write that {A, B}
-    // acknowledged could then be read from {C, D}.
-    if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-    if (cluster.hasLayouts && isRemoved(cluster, origin.nodeId)) {
-      throw new AnnealError('not_ready', `node ${origin.nodeId} was removed from the cluster`)
-    }
-    if (request.kind === 'antiEntropy') {
-      return this.#node.repair.service.incoming.handle(request, origin, respond)
-    }
-    const response = this.#answer(request, origin)
+    const response = callHandler(this.#handlers, request.kind, request, origin)
     if (!(response instanceof Promise)) return respond(response)
-    // The sender must learn of a write or a hint that was stored, whatever the epoch is now.
-    const isFenced = request.kind !== 'coordinate' && request.kind !== 'storeHint'
+    const isFenced = epoch === 'throughout'
     response.then(
       (answer) =>
         respond(
@@ -130,80 +152,6 @@ export class PeerService implements PeerHandler {
     return { kind: 'failure', code: 'epoch', message, details: '' }
   }
 
-  #answer(request: DataRequest, origin: RequestOrigin): Response | Promise<Response> {
-    const { foreground, requests, repair, replica } = this.#node
-    switch (request.kind) {
-      case 'read':
-        foreground.served()
-        return this.#replica.read(request, origin)
-      case 'replicate':
-        foreground.served()
-        return this.#replica.replicate(request, request.sender || origin.nodeId)
-      case 'relay':
-        return passOn(this.#node, request, origin, this.handle)
-      case 'storeHint':
-        return this.#replica.storeHint(request)
-      case 'peerCheck':
-        return this.#replica.vote(request)
-      case 'coordinate':
-        if (this.#node.isReady) return requests.writes.answerForwarded(request)
-        throw new AnnealError('not_ready', 'this node is starting or stopping')
-      case 'report':
-        return repair.reports.answer(request, origin.nodeId)
-      case 'inspect':
-        return replica.local.inspect(keyOf(request.bucket, request.key))
-      case 'listKeys':
-        return requests.keyScan.answer(request, origin.nodeId)
-      case 'sumLeaves':
-      case 'readLeaves':
-      case 'listHints':
-        return this.#node.backup.leaves.answer(request, origin.nodeId)
-      case 'countBuckets':
-        return requests.countBuckets(request.partitions)
-      case 'askProgress':
-        return repair.topology.progress(request.wantsSizes)
-      case 'compareLeaves':
-        if (!this.#node.isReplica(request.partition))
-          throw new DecodeError('not a replica of the partition')
-        return compareLeaves(this.#node, request.partition, request.digests).then((equal) => ({
-          kind: 'leavesCompared',
-          equal
-        }))
-    }
-  }
-
-  /** Answers once the merged metadata is durable. */
-  #gossip(request: GossipRequest, origin: RequestOrigin, respond: Respond): void {
-    const { cluster } = this.#node
-    const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
-    const answer = () => {
-      const isKnown = request.knownDigest === cluster.digest
-      const metadata = isKnown ? null : metadataFor(cluster, names)
-      respond({ kind: 'gossiped', metadata, bucketsDigest: cluster.metadata.buckets.digest })
-    }
-    if (request.metadata === null || isRemoved(cluster, origin.nodeId)) return answer()
-    // Wait even if the merge changes nothing: the same change may still be on its way to disk.
-    cluster.merge(request.metadata)
-    cluster.persisted.then(answer, (error: unknown) =>
-      respond(this.#failure(request, origin, error))
-    )
-  }
-
-  /** Answers once the merged tokens are durable. */
-  #exchangeTokens(request: ExchangeTokensRequest, origin: RequestOrigin, respond: Respond): void {
-    const { cluster } = this.#node
-    if (isRemoved(cluster, origin.nodeId)) {
-      throw new AnnealError('not_ready', `node ${origin.nodeId} was removed from the cluster`)
-    }
-    const { tokens } = cluster
-    tokens.merge(request.tokens)
-    tokens.persisted.then(
-      () =>
-        respond({ kind: 'tokensExchanged', ...tokens.differing(request.digest, request.after) }),
-      (error: unknown) => respond(this.#failure(request, origin, error))
-    )
-  }
-
   #failure(request: Request, origin: RequestOrigin, thrown: unknown): Response {
     const { log } = this.#node
     const error = AnnealError.from(thrown)
@@ -216,4 +164,18 @@ export class PeerService implements PeerHandler {
     if (code === 'internal') log.error(fields, 'a peer request failed')
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
   }
+}
+
+/** The type parameter ties the handler to the request. */
+function callHandler<Kind extends RequestKind>(
+  handlers: Handlers,
+  kind: Kind,
+  request: Body<Kind>,
+  origin: RequestOrigin
+) {
+  return handlers[kind](request, origin)
+}
+
+function removedError(id: string): AnnealError {
+  return new AnnealError('not_ready', `node ${id} was removed from the cluster`)
 }

@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { type ClusterMetadata, metadataDigest } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { Pong } from './codec/frames.ts'
+import type { GossipRequest, Pong, Response } from './codec/frames.ts'
 import type { RemoteNode } from './remote-node.ts'
 import { exchangeTokens } from './token-gossip.ts'
 
@@ -13,7 +13,7 @@ export function digestsFor(cluster: ClusterState) {
 }
 
 /** The metadata to send to a peer, with the named buckets. */
-export function metadataFor({ metadata }: ClusterState, buckets: string[] = []): ClusterMetadata {
+function metadataFor({ metadata }: ClusterState, buckets: string[] = []): ClusterMetadata {
   return { ...metadata, buckets: metadata.buckets.pick(buckets) }
 }
 
@@ -54,6 +54,22 @@ function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void
       }
     )
   })
+}
+
+/** Answers once the merged metadata is durable. */
+export async function answerGossip(
+  cluster: ClusterState,
+  request: GossipRequest,
+  sender: string
+): Promise<Response> {
+  if (request.metadata !== null && !isRemoved(cluster, sender)) {
+    // Wait even if the merge changes nothing: the same change may still be on its way to disk.
+    cluster.merge(request.metadata)
+    await cluster.persisted
+  }
+  const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
+  const metadata = request.knownDigest === cluster.digest ? null : metadataFor(cluster, names)
+  return { kind: 'gossiped', metadata, bucketsDigest: cluster.metadata.buckets.digest }
 }
 
 /** Gossips if the digests in a heartbeat reply differ from ours. */

@@ -2,7 +2,7 @@ import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
 import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
-import type { Frame, Request, Response } from './codec/frames.ts'
+import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
 import {
@@ -12,7 +12,6 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { isRequest } from './peer-link.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
@@ -41,8 +40,6 @@ export interface PeerAcceptorOptions {
   readonly onGone: (acceptor: PeerAcceptor) => void
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
-
-const unknownRequest = 'unknown request: this node runs another release'
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ports.ConnectionEvents {
@@ -107,26 +104,31 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   }
 
   #receiveFrames(peer: AgreedPeer, message: Uint8Array): void {
+    const unknown: number[] = []
     let frames: Frame[]
     try {
-      frames = decodeLinkMessage(message, (id) => {
-        this.#fail(id, 'internal', unknownRequest)
-      })
+      frames = decodeLinkMessage(message, (id) => unknown.push(id))
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.connection.close(`malformed message: ${thrown.message}`)
     }
     this.#sender.batch(() => {
+      for (const id of unknown) this.#handle(peer, id, '', null)
       for (const { id, epoch, body } of frames) {
-        if (isRequest(body)) this.#handle(peer, id, epoch, body)
+        this.#handle(peer, id, epoch, isRequest(body) ? body : null)
       }
     })
   }
 
-  #handle({ peer }: AgreedPeer, id: number, epoch: string, request: Request): void {
+  /** `request` is null for a frame that holds no request of this release. */
+  #handle({ peer }: AgreedPeer, id: number, epoch: string, request: Request | null): void {
     // Twice the sender's limit, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
+    }
+    if (request === null) {
+      const problem = `node ${this.#options.handshake.self.nodeId} does not know this request`
+      return this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
     }
     if (this.#sender.isOverfull) return this.#fail(id, 'overloaded', 'too many unsent responses')
     this.#inFlight++
@@ -141,7 +143,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     })
   }
 
-  #fail(id: number, code: 'internal' | 'overloaded', message: string): void {
+  #fail(id: number, code: 'bad_request' | 'overloaded', message: string): void {
     this.#respond(id, { kind: 'failure', code, message, details: '' })
   }
 

@@ -2,8 +2,9 @@ import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
 import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
-import type { Frame, Request, Response } from './codec/frames.ts'
+import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
+import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
 import {
   type AgreedPeer,
@@ -12,7 +13,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { type Cause, causeOf, type RequestCounts } from './traffic.ts'
+import type { RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =
@@ -148,7 +149,7 @@ export class PeerLink {
     const deadlineMs = sentMs + timeoutMs
     const frame = encodeFrame({ id, epoch: this.#options.epoch(), body })
     const counts = state.sender.route?.traffic.countRequest(
-      options?.cause ?? causeOf(body),
+      options?.cause ?? requestTable[body.kind].cause,
       frame.bytes
     )
     // A long-lived Map rehashes into the old generation, where only a full collection frees its tables.
@@ -281,35 +282,4 @@ export class PeerLink {
     this.#sweepTimer = null
     this.#sweepAtMs = Number.POSITIVE_INFINITY
   }
-}
-
-const requestKinds: ReadonlySet<string> = new Set<Request['kind']>([
-  'ping',
-  'read',
-  'replicate',
-  'relay',
-  'storeHint',
-  'antiEntropy',
-  'coordinate',
-  'inspect',
-  'listKeys',
-  'gossip',
-  'peerCheck',
-  'report',
-  'askStatus',
-  'shareHistory',
-  'askLoad',
-  'countBuckets',
-  'fetchBuckets',
-  'exchangeTokens',
-  'askProgress',
-  'sumLeaves',
-  'readLeaves',
-  'listHints',
-  'tellBackupTimes',
-  'compareLeaves'
-])
-
-export function isRequest(body: Request | Response): body is Request {
-  return requestKinds.has(body.kind)
 }

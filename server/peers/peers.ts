@@ -7,6 +7,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import type { FullDisk, NodeCondition, Ping, Request } from './codec/frames.ts'
+import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery } from './discovery.ts'
 import { identityOf, idsMustBeCompared, isNowForeign } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
@@ -143,10 +144,10 @@ export class Peers {
   }
 
   /** A request to another region gets a round trip on top of `timeoutMs`, unless that is a client's deadline. */
-  request(
+  request<Body extends Request>(
     id: string,
-    channel: ports.Channel,
-    body: Request,
+    channel: ChannelOf<Body['kind']>,
+    body: Body,
     timeoutMs: number,
     callback: (outcome: Outcome) => void,
     options?: SendOptions
@@ -164,7 +165,12 @@ export class Peers {
   }
 
   /** Like `request`, for callers that await the outcome. Never rejects. */
-  ask(id: string, channel: ports.Channel, body: Request, timeoutMs: number): Promise<Outcome> {
+  ask<Body extends Request>(
+    id: string,
+    channel: ChannelOf<Body['kind']>,
+    body: Body,
+    timeoutMs: number
+  ): Promise<Outcome> {
     return new Promise((resolve) => this.request(id, channel, body, timeoutMs, resolve))
   }
 

@@ -1,34 +1,5 @@
-import type { Request } from './codec/frames.ts'
+import type { Cause } from './codec/request-table.ts'
 import { RoundTrip } from './round-trip.ts'
-
-/** The usual cause of each kind of request. A caller may name another. */
-const causes = {
-  ping: 'heartbeat',
-  read: 'read',
-  listKeys: 'read',
-  replicate: 'write',
-  relay: 'write',
-  coordinate: 'write',
-  storeHint: 'hint',
-  antiEntropy: 'anti_entropy',
-  peerCheck: 'peer_check',
-  report: 'watermark',
-  gossip: 'metadata',
-  fetchBuckets: 'metadata',
-  sumLeaves: 'backup',
-  readLeaves: 'backup',
-  listHints: 'backup',
-  askProgress: 'topology',
-  compareLeaves: 'topology'
-} as const satisfies Partial<Record<Request['kind'], string>>
-
-/** Why a request is sent. A metric label. */
-export type Cause = (typeof causes)[keyof typeof causes] | 'read_repair' | 'relay' | 'admin'
-
-export function causeOf({ kind }: Request): Cause {
-  const known: Partial<Record<string, Cause>> = causes
-  return known[kind] ?? 'admin'
-}
 
 /** The requests of one cause and their responses. Bytes are those of the frames. */
 export interface RequestCounts {

@@ -7,8 +7,9 @@ import {
   encodeLinkMessage
 } from '../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../server/peers/codec/frames.ts'
+import { isRequest } from '../../server/peers/codec/frames.ts'
 import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
-import { isRequest, type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
+import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
@@ -137,7 +138,7 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
 }
 
 /**
- * A malformed message must close the connection. Every other request gets one response.
+ * A malformed message must close the connection. Every other frame gets one response.
  */
 function checkAnswers(connection: RecordedConnection, message: Buffer): Verdict {
   const unknown: number[] = []
@@ -149,16 +150,15 @@ function checkAnswers(connection: RecordedConnection, message: Buffer): Verdict 
     mustHold((closedBecause ?? '').length <= closeCharactersMax, 'a reason to close is short')
     return 'refused'
   }
-  const requests = frames.value.flatMap(({ id, body }) => (isRequest(body) ? [id] : []))
-  const wanted = [...unknown, ...requests]
+  const wanted = [...unknown, ...frames.value.map(({ id }) => id)]
   for (const answer of connection.taken()) {
     for (const { id, body } of decodeLinkMessage(answer)) {
       mustHold(!isRequest(body), 'requests are answered by responses')
-      mustHold(wanted.includes(id), 'only requests are answered, and once')
+      mustHold(wanted.includes(id), 'a frame is answered once')
       wanted.splice(wanted.indexOf(id), 1)
     }
   }
-  mustHold(wanted.length === 0, 'every request is answered')
+  mustHold(wanted.length === 0, 'every frame is answered')
   return 'accepted'
 }
 

@@ -7,6 +7,12 @@ import type { Meta } from '../../../storage/versions/version.ts'
 import type { TokenRecord } from '../../cluster/access/token-record.ts'
 import type { BucketTable } from '../../cluster/buckets/bucket-table.ts'
 import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts'
+import {
+  type BodyKind,
+  type RequestKind,
+  type ResponseKind,
+  requestTable
+} from './request-table.ts'
 
 /** One request or response on a peer link. peer.proto documents every field. */
 export interface Frame<Body extends Request | Response = Request | Response> {
@@ -15,83 +21,62 @@ export interface Frame<Body extends Request | Response = Request | Response> {
   readonly body: Body
 }
 
-export type Request =
-  | Ping
-  | ReadRequest
-  | ReplicateRequest
-  | RelayRequest
-  | RequestFrame
-  | StoreHintRequest
-  | CoordinateRequest
-  | Body<'inspect'>
-  | ListKeysRequest
-  | GossipRequest
-  | PeerCheckRequest
-  | ReportRequest
-  | OverviewRequest
-  | Body<'countBuckets'>
-  | Body<'fetchBuckets'>
-  | ExchangeTokensRequest
-  | Body<'askProgress'>
-  | Body<'compareLeaves'>
-  | SourceRequest
-  | Body<'tellBackupTimes'>
+export type Request = Body<RequestKind>
+export type Response = Body<ResponseKind>
 
-export type Response =
-  | Pong
-  | ReadReply
-  | Acknowledged
-  | Relayed
-  | Coordinated
-  | Inspected
-  | KeysListed
-  | Body<'gossiped', { metadata: ClusterMetadata | null }>
-  | ResponseFrame
-  | Body<'peerCheckReply'>
-  | Reported
-  | NodeStatusReply
-  | HistoryShared
-  | Body<'load'>
-  | BucketsCounted
-  | Progress
-  | Body<'leavesCompared'>
-  | SourceResponse
-  | BackupTimes
-  | Body<'bucketsFetched', { buckets: BucketTable }>
-  | Body<'tokensExchanged', { tokens: readonly TokenRecord[] }>
-  | Failure
+export function isRequest(body: Request | Response): body is Request {
+  return Object.hasOwn(requestTable, body.kind)
+}
 
-type Bodies = schema.Frame['body']
-
-/** The generated message of one kind. The codecs convert the fields named in `Converted` to the types given there. */
-type Body<Kind extends Bodies['case'], Converted = unknown> = Readonly<{ kind: Kind } & Converted> &
-  Omit<Plain<Extract<Bodies, { case: Kind }>['value']>, keyof Converted>
-
-export type Ping = Body<'ping', { fullDisk: FullDisk | null }>
-export type Pong = Body<'pong', { fullDisk: FullDisk | null }>
-export type ReadRequest = Body<'read'>
-export type ReadReply = Body<'readReply'>
-export type ReplicateRequest = Body<'replicate'>
-export type RelayRequest = Body<'relay', { receivers: readonly Receiver[] }>
-export type Relayed = Body<'relayed'>
-export type StoreHintRequest = Body<'storeHint'>
-export type Acknowledged = Body<'acknowledged'>
-export type CoordinateRequest = Body<
-  'coordinate',
-  {
+/** The fields that a codec converts. All other fields have the types of the generated code. */
+interface Converted {
+  ping: { fullDisk: FullDisk | null }
+  pong: { fullDisk: FullDisk | null }
+  relay: { receivers: readonly Receiver[] }
+  coordinate: {
     meta: Meta
     ttlMs: number
     expiresAtMs: number
     siblings: readonly Sibling[]
     notAfterMs: number
   }
->
-export type Coordinated = Body<'coordinated', { expiresAtMs: number }>
+  coordinated: { expiresAtMs: number }
+  gossip: { metadata: ClusterMetadata | null }
+  gossiped: { metadata: ClusterMetadata | null }
+  bucketsFetched: { buckets: BucketTable }
+  exchangeTokens: { tokens: readonly TokenRecord[] }
+  tokensExchanged: { tokens: readonly TokenRecord[] }
+  failure: { code: ErrorCode | 'epoch' }
+}
+
+type Generated<Kind> = Plain<Extract<schema.Frame['body'], { case: Kind }>['value']>
+type Fields<Kind> = Kind extends keyof Converted
+  ? Readonly<Converted[Kind]> & Omit<Generated<Kind>, keyof Converted[Kind]>
+  : Generated<Kind>
+
+/** The body of one kind. Anti-entropy decodes its own messages. */
+export type Body<Kind extends BodyKind> = Kind extends 'antiEntropy'
+  ? RequestFrame
+  : Kind extends 'antiEntropyReply'
+    ? ResponseFrame
+    : { readonly kind: Kind } & Fields<Kind>
+
+export type Ping = Body<'ping'>
+export type Pong = Body<'pong'>
+export type ReadRequest = Body<'read'>
+export type ReadReply = Body<'readReply'>
+export type ReplicateRequest = Body<'replicate'>
+export type RelayRequest = Body<'relay'>
+export type Relayed = Body<'relayed'>
+export type StoreHintRequest = Body<'storeHint'>
+export type Acknowledged = Body<'acknowledged'>
+export type CoordinateRequest = Body<'coordinate'>
+export type Coordinated = Body<'coordinated'>
 export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
-export type GossipRequest = Body<'gossip', { metadata: ClusterMetadata | null }>
-export type ExchangeTokensRequest = Body<'exchangeTokens', { tokens: readonly TokenRecord[] }>
+export type GossipRequest = Body<'gossip'>
+export type ExchangeTokensRequest = Body<'exchangeTokens'>
 export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
@@ -105,7 +90,7 @@ export type SourceRequest = Body<'sumLeaves'> | Body<'readLeaves'> | Body<'listH
 export type SourceResponse = Body<'leavesSummed'> | LeavesRead | Body<'hintsListed'>
 export type LeavesRead = Body<'leavesRead'>
 export type BackupTimes = Body<'backupTimes'>
-export type Failure = Body<'failure', { code: ErrorCode | 'epoch' }>
+export type Failure = Body<'failure'>
 
 export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>

@@ -4,9 +4,9 @@ import type { Channel, Clock, Timers } from '../../../core/ports.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
+import type { Cause } from '../codec/request-table.ts'
 import type { Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
-import type { Cause } from '../traffic.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
 interface RelaysOptions {

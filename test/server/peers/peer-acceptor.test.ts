@@ -68,6 +68,12 @@ class Stalled implements Connection {
     }
   }
 
+  askWith(body: Request | Response): void {
+    this.#acceptor.onMessage(
+      encodeLinkMessage([encodeFrame({ id: this.#nextId++, epoch: '', body })])
+    )
+  }
+
   /** Sends an unknown request between two known ones. */
   askForNews(): void {
     const known = () => encodeFrame({ id: this.#nextId++, epoch: '', body: request })
@@ -115,4 +121,13 @@ test('an unknown request fails without affecting the others in its message', () 
     [2, 'failure'],
     [3, 'readReply']
   ])
+})
+
+test('a response in the place of a request is answered with an error', () => {
+  const peer = new Stalled(1)
+  peer.takeAll()
+  peer.askWith({ kind: 'relayed', stored: 0 })
+  const body = peer.responses[0]?.body
+  assert.ok(body?.kind === 'failure' && body.code === 'bad_request')
+  assert.match(body.message, /does not know this request/)
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { partitionOf } from '../../../../ring/token.ts'
-import type { Cause } from '../../../../server/peers/traffic.ts'
+import type { Cause } from '../../../../server/peers/codec/request-table.ts'
 import type { PutRequest } from '../../../../server/requests/data-service.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 

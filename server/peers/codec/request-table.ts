@@ -1,0 +1,72 @@
+import type { Channel } from '../../../core/ports.ts'
+import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+
+/** The name of a field in `Frame.body` of peer.proto. */
+export type BodyKind = NonNullable<Frame['body']['case']>
+
+interface RequestRule {
+  /** The response, unless it is a failure. */
+  readonly response: BodyKind
+  /** The stream that carries the request. With `either`, the sender chooses, usually by the size of the object. */
+  readonly channel: Channel | 'either'
+  /**
+   * When sender and receiver must have the same ring epoch. A peer with another ring may choose other replicas for a key:
+   * a write that {A, B} acknowledged could then be read from {C, D}.
+   *
+   * - `throughout`: on arrival, and again when the response is ready.
+   * - `onArrival`: only then. The sender must learn what was stored, whatever the epoch has become.
+   * - `any`: never. These requests end a mismatch, or show it to an operator.
+   */
+  readonly epoch: 'throughout' | 'onArrival' | 'any'
+  /** The label in the traffic metrics, unless the sender names another. */
+  readonly cause: string
+}
+
+/**
+ * Every request between nodes. The types of the frames follow from this table and the schema. The compiler demands a row
+ * for each request in the schema, and a handler in server/node/peer-service.ts for each row.
+ */
+// biome-ignore format: a table
+export const requestTable = {
+  ping:            { response: 'pong',             channel: 'small',  epoch: 'any',        cause: 'heartbeat' },
+  gossip:          { response: 'gossiped',         channel: 'small',  epoch: 'any',        cause: 'metadata' },
+  fetchBuckets:    { response: 'bucketsFetched',   channel: 'small',  epoch: 'any',        cause: 'metadata' },
+  exchangeTokens:  { response: 'tokensExchanged',  channel: 'small',  epoch: 'any',        cause: 'admin' },
+  tellBackupTimes: { response: 'backupTimes',      channel: 'small',  epoch: 'any',        cause: 'admin' },
+  shareHistory:    { response: 'historyShared',    channel: 'small',  epoch: 'any',        cause: 'admin' },
+  askStatus:       { response: 'nodeStatus',       channel: 'small',  epoch: 'any',        cause: 'admin' },
+  askLoad:         { response: 'load',             channel: 'small',  epoch: 'any',        cause: 'admin' },
+  read:            { response: 'readReply',        channel: 'either', epoch: 'throughout', cause: 'read' },
+  replicate:       { response: 'acknowledged',     channel: 'either', epoch: 'throughout', cause: 'write' },
+  relay:           { response: 'relayed',          channel: 'either', epoch: 'throughout', cause: 'write' },
+  coordinate:      { response: 'coordinated',      channel: 'either', epoch: 'onArrival',  cause: 'write' },
+  storeHint:       { response: 'acknowledged',     channel: 'either', epoch: 'onArrival',  cause: 'hint' },
+  inspect:         { response: 'inspected',        channel: 'small',  epoch: 'throughout', cause: 'admin' },
+  listKeys:        { response: 'keysListed',       channel: 'bulk',   epoch: 'throughout', cause: 'read' },
+  countBuckets:    { response: 'bucketsCounted',   channel: 'bulk',   epoch: 'throughout', cause: 'admin' },
+  antiEntropy:     { response: 'antiEntropyReply', channel: 'either', epoch: 'onArrival',  cause: 'anti_entropy' },
+  peerCheck:       { response: 'peerCheckReply',   channel: 'small',  epoch: 'throughout', cause: 'peer_check' },
+  report:          { response: 'reported',         channel: 'bulk',   epoch: 'throughout', cause: 'watermark' },
+  askProgress:     { response: 'progress',         channel: 'small',  epoch: 'throughout', cause: 'topology' },
+  compareLeaves:   { response: 'leavesCompared',   channel: 'bulk',   epoch: 'throughout', cause: 'topology' },
+  sumLeaves:       { response: 'leavesSummed',     channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
+  readLeaves:      { response: 'leavesRead',       channel: 'bulk',   epoch: 'throughout', cause: 'backup' },
+  listHints:       { response: 'hintsListed',      channel: 'bulk',   epoch: 'throughout', cause: 'backup' }
+} as const satisfies { readonly [Kind in BodyKind]?: RequestRule }
+
+type Table = typeof requestTable
+export type RequestKind = keyof Table
+export type ResponseKind = Table[RequestKind]['response'] | 'failure'
+
+/** The streams on which a request of this kind may be sent. */
+export type ChannelOf<Kind extends RequestKind> = {
+  small: 'small'
+  bulk: 'bulk'
+  either: Channel
+}[Table[Kind]['channel']]
+
+/** Why a request is sent. A metric label. */
+export type Cause = Table[RequestKind]['cause'] | 'read_repair' | 'relay'
+
+// A body in the schema that has no place in the table is a compile error here.
+undefined as Exclude<BodyKind, RequestKind | ResponseKind> | undefined satisfies undefined
