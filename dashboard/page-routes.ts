@@ -44,7 +44,8 @@ function serve(app: FastifyInstance, path: string, file: string): void {
     reply.headers({
       'content-security-policy': policy,
       'x-content-type-options': 'nosniff',
-      'referrer-policy': 'no-referrer',
+      // With `no-referrer`, some browsers send `Origin: null`, which the node refuses.
+      'referrer-policy': 'same-origin',
       'cache-control': 'no-cache',
       etag
     })

@@ -14,6 +14,7 @@ import {
   durationMs,
   flag,
   fraction,
+  hostList,
   integer,
   keepRule,
   listenAddress,
@@ -253,6 +254,11 @@ export const configSchema = {
     defaultTimeoutMs: setting(durationMs(1), 5000, 'The default `timeout` of data requests.'),
     drainMs: setting(durationMs(), 5000, 'How long a stopping node lets requests finish.'),
     fastPath: setting(flag, true, 'Serve plain gets and small puts without the HTTP framework.'),
+    allowedHosts: setting(
+      hostList,
+      [],
+      'Further names under which clients reach this node, such as that of a proxy. A node without a root token refuses other public names.'
+    ),
     auth: {
       rootTokenFile: optional(
         text,

@@ -82,6 +82,17 @@ export const addressList: ValueType<readonly string[]> = {
   jsonSchema: { type: 'array', items: address.jsonSchema, maxItems: 1024 }
 }
 
+export const hostList: ValueType<readonly string[]> = {
+  kind: 'list',
+  allowed:
+    'a list of names such as db.example.com, db.example.com:8443 or *.example.com (comma-separated in variables and flags)',
+  jsonSchema: {
+    type: 'array',
+    items: { type: 'string', pattern: `^(\\*|(\\*\\.)?${host}(:${port})?)$` },
+    maxItems: 1024
+  }
+}
+
 export const backupTarget = string('an absolute path or s3://bucket/prefix', {
   pattern: '^(/|s3://\\w[\\w.-]*(/[^?#@]*)?$)'
 })

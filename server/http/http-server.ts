@@ -40,6 +40,7 @@ import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
 import { registerTokenRoutes } from './routes/tokens.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
+import { hostCheck } from './web-pages.ts'
 
 export interface HttpServer {
   /** The bound address, with the actual port. */
@@ -73,6 +74,7 @@ export async function startHttpServer(node: Node, extraRoutes?: ExtraRoutes): Pr
     node,
     admission,
     server,
+    checkHost: hostCheck(node),
     authenticator: new Authenticator(node),
     audit: new AuditLog(node.auditLog ?? node.log, node.clock, node.timers),
     requestMetrics: new RequestMetrics(node, admission)
@@ -133,7 +135,7 @@ function addHooks(app: App, http: HttpContext): void {
   guardRoutes(app, http)
   app.addHook('preClose', async () => http.audit.summarize())
   app.addHook('onRequest', (request, _reply, done) => {
-    checkRequest(request.raw)
+    checkRequest(http, request.raw)
     done()
   })
   refuseUnknownRoutes(app)

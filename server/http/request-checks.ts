@@ -2,10 +2,13 @@ import type { IncomingMessage } from 'node:http'
 import type { onRequestHookHandler } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
 import type { Node } from '../node/node.ts'
+import type { HttpContext } from './response.ts'
+import { checkOrigin } from './web-pages.ts'
 
 /** The checks that every request passes, on the routes and on the fast path. Throws the error to respond with. */
-export function checkRequest({ headers, httpVersion, method, url = '' }: IncomingMessage): void {
-  const { host, expect, 'transfer-encoding': encoding, 'sec-fetch-site': site = 'none' } = headers
+export function checkRequest({ node, checkHost }: HttpContext, request: IncomingMessage): void {
+  const { headers, httpVersion, url = '' } = request
+  const { host, expect, 'transfer-encoding': encoding } = headers
   if (host === undefined && httpVersion === '1.1') {
     throw new AnnealError('bad_request', 'the request has no Host header, which HTTP/1.1 requires')
   }
@@ -22,11 +25,8 @@ export function checkRequest({ headers, httpVersion, method, url = '' }: Incomin
   } catch {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }
-  // Prevents cross-site request forgery: browsers send simple requests to any site without a preflight.
-  const isCrossSite = site !== 'none' && site !== 'same-origin'
-  if (isCrossSite && method !== 'GET' && method !== 'HEAD') {
-    throw new AnnealError('forbidden', 'a page of another site may not change anything here')
-  }
+  checkHost(request)
+  checkOrigin(request, node.config.http.allowedHosts)
 }
 
 /** A hook that refuses data requests until the node is ready. */

@@ -17,6 +17,7 @@ export interface HttpContext {
   readonly authenticator: Authenticator
   readonly audit: AuditLog
   readonly requestMetrics: RequestMetrics
+  readonly checkHost: (request: IncomingMessage) => void
   readonly server: { readonly listening: boolean }
 }
 

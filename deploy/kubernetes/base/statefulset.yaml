@@ -98,6 +98,9 @@ spec:
             # No tokens: every client that the network policy admits may do anything.
             - name: ANNEAL_HTTP__AUTH__OPEN
               value: 'true'
+            # Without tokens, a node answers only to names that no web site can own, and to these: SERVICE.NAMESPACE.
+            - name: ANNEAL_HTTP__ALLOWED_HOSTS
+              value: anneal.anneal,*.anneal-peers,*.anneal-peers.anneal
             - name: ANNEAL_HTTP__DRAIN_MS
               value: '15000'
           # No CPU limit: a throttled node misses heartbeats, and its peers consider it down.

@@ -38,7 +38,7 @@ export function fastPath(
       if (!request.complete) return void setImmediate(route, request, response)
       // The client has disconnected, and the body may no longer be readable.
       if (request.readableAborted) return
-      checkRequest(request)
+      checkRequest(http, request)
       if (request.method === 'GET') {
         const view = await node.data.get(bucket, key, optionsOf(request, noQuery))
         send(http, call, readResponse(http, call, view, undefined))

@@ -67,6 +67,7 @@ test('every setting can be given by every one of its variables', () => {
     ['replication.regionBatchMs', '50'],
     ['backup.target', '/backups'],
     ['backup.at', '03:30'],
+    ['http.allowedHosts', 'db.example.com,*.example.org'],
     ['backup.keep', '7d'],
     ['backup.key', 'k'.repeat(44)],
     ['durability', 'os'],

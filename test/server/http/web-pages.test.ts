@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import type { IncomingMessage } from 'node:http'
+import { test } from 'node:test'
+import { checkOrigin, hostCheck } from '../../../server/http/web-pages.ts'
+import type { Node } from '../../../server/node/node.ts'
+
+const refused = { code: 'forbidden', message: /http\.allowedHosts/ }
+
+function nodeWith(rootTokenFile: string | null): Node {
+  const http = { auth: { rootTokenFile }, allowedHosts: ['db.example.com:8443', '*.shop.example'] }
+  const config = { http, node: { http: '0.0.0.0:8801', advertiseHttp: 'n1.example.org:8801' } }
+  return { config, cluster: { members: [{ http: 'n2.example.org:8801' }] } } as unknown as Node
+}
+
+const to = (host: string, url = '/kv/b/k') => ({ url, headers: { host } }) as IncomingMessage
+
+test('a node without tokens answers to no name that a web site can own', () => {
+  const check = hostCheck(nodeWith(null))
+  const known =
+    '127.0.0.1:1 [::1]:8801 localhost n1:8801 anneal.a.svc anneal.a.svc.cluster.local. N1.example.org n2.example.org db.example.com a.shop.example'
+  for (const host of known.split(' ')) check(to(host))
+  const foreign =
+    'evil.example:8801 127.0.0.1.evil.example localhost.evil.example evilshop.example xdb.example.com evil.example.'
+  for (const host of foreign.split(' ')) {
+    assert.throws(() => check(to(host)), refused, host)
+    for (const url of ['/livez', '/readyz?verbose', '/metrics']) check(to(host, url))
+    hostCheck(nodeWith('root-token'))(to(host))
+  }
+})
+
+test('only a page of the node itself changes something', () => {
+  const send = (method: string, headers: object) => () => {
+    const request = { method, headers: { host: 'n1:8801', ...headers } }
+    checkOrigin(request as IncomingMessage, ['proxy.example'])
+  }
+  const own = [
+    {},
+    { origin: 'http://n1:8801' },
+    { origin: 'http://proxy.example' },
+    { origin: 'http://front.example', 'x-forwarded-host': 'front.example' },
+    { origin: 'https://front.example', 'sec-fetch-site': 'same-origin' }
+  ]
+  for (const headers of own) send('POST', headers)()
+  const origins = ['null', '', 'http://evil.example', 'http://n1:3000', 'http://proxy.example:3000']
+  const foreign = [
+    ...origins.map((origin) => ({ origin })),
+    { 'sec-fetch-site': 'same-site' },
+    { 'sec-fetch-site': 'cross-site', origin: 'http://n1:8801' }
+  ]
+  for (const headers of foreign) {
+    for (const method of ['POST', 'PUT', 'DELETE']) assert.throws(send(method, headers), refused)
+    send('GET', headers)()
+  }
+})
