@@ -1,5 +1,6 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
+import { redact } from '../core/redaction.ts'
 import { CliExit, type ExitCode, exitCodes, exitFor } from './common/exit.ts'
 import { json, processTerminal, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
@@ -26,7 +27,9 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     const exit = exitFor(thrown)
     // Commander has written its message already.
     const isReported = thrown instanceof CommanderError || exit.message === ''
-    if (!isReported) terminal.err(`anneal: ${exit.message}\n`)
+    // What a node prints ends up in its log.
+    if (!isReported)
+      terminal.err(`anneal: ${args[0] === 'start' ? redact(exit.message) : exit.message}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
       await terminal.out(json({ error: problemOf(thrown, exit) }))

@@ -5,6 +5,7 @@ import type { Metric } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
 import { messageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
+import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
@@ -44,6 +45,7 @@ interface ProcessParts {
  */
 export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
   keepObjectShapes()
+  registerSecrets(config)
   const { id, data } = config.node
   const lines = createLog({ ...config.log, node: id })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
@@ -120,6 +122,13 @@ async function serve(
   await drainAndStop(node, http, config.http.drainMs)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
+}
+
+/** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */
+function registerSecrets({ cluster, backup }: Config): void {
+  const { AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN } = process.env
+  const own = [cluster.secret, cluster.previousSecret, backup.key]
+  for (const secret of [...own, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN]) registerSecret(secret)
 }
 
 function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {

@@ -1,4 +1,5 @@
 import { LineCounter, parseDocument } from 'yaml'
+import { redact, shownSecretFile } from '../../core/redaction.ts'
 import type { ConfigProblem } from './config-error.ts'
 import { nearestName } from './nearest-name.ts'
 import {
@@ -72,7 +73,9 @@ export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
     } else if (setting.variables.includes(name)) {
       layer.set(setting, parseText(setting, text), source)
     } else {
-      const secret = tryRead(text, readFile, (why) => layer.report(setting.path, source, why))
+      const secret = tryRead(text, readFile, (why) =>
+        layer.report(setting.path, source, why.replace(text, shownSecretFile(text)))
+      )
       // The newline that editors and `echo` append is not part of the secret.
       if (secret !== null) layer.set(setting, secret.replace(/\r?\n$/, ''), source)
     }
@@ -211,7 +214,7 @@ class Layer {
 
 /** Formats a value as one short line without control characters. */
 function show(value: unknown): string {
-  return truncate(JSON.stringify(value) ?? String(value))
+  return truncate(redact(JSON.stringify(value) ?? String(value)))
 }
 
 function truncate(text: string): string {

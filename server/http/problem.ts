@@ -53,8 +53,9 @@ export function sendError(http: HttpContext, call: Call, thrown: unknown): void 
     http.audit.refusal(call, http.authenticator.identify(call.request).name, error)
   } else log.debug({ requestId: call.id, code: error.code }, 'a request was refused')
   if (error.code === 'internal') {
-    const { method, url } = call.request
-    log.error({ requestId: call.id, method, url, error: thrown }, 'a request failed')
+    const { method, url = '' } = call.request
+    const [path] = url.split('?', 1)
+    log.error({ requestId: call.id, method, path, error: thrown }, 'a request failed')
   }
   if (call.response.headersSent) call.response.destroy()
   else send(http, call, problemResponse(http, error, ['x-coordinator', id]))

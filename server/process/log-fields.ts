@@ -3,22 +3,26 @@
  * escapes. Credentials are redacted.
  */
 
+import { redact, redacted } from '../../core/redaction.ts'
+
 const logStringCharsMax = 512
+const secretCharsMax = 4096
 const stackFramesMax = 12
 const entriesMax = 64
 const depthMax = 4
-const redacted = '[redacted]'
 
-const secretName = /(secret|token|authorization|password)s?$/i
+const secretName = /(secret|token|authorization|password|accessKey|credential|cookie)s?$/i
 // biome-ignore lint/suspicious/noControlCharactersInRegex: finding control characters is the point.
 const controlCharacter = /[\u0000-\u001f\u007f-\u009f\u2028\u2029]/g
 
-/** Truncates a text and escapes its control characters. */
-export function logText(text: string): string {
+/** Redacts and truncates a text, and escapes its control characters. */
+export function logText(given: string): string {
+  // The margin covers a secret that begins before the cut.
+  const text = redact(given.slice(0, logStringCharsMax + secretCharsMax))
   const cut =
     text.length <= logStringCharsMax
       ? text
-      : `${text.slice(0, logStringCharsMax)}… (${text.length} characters)`
+      : `${text.slice(0, logStringCharsMax)}… (${given.length} characters)`
   return cut.replace(controlCharacter, escaped).toWellFormed()
 }
 

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { AnnealError } from '../../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../../core/ports.ts'
+import { redact } from '../../../core/redaction.ts'
 
 interface Call {
   readonly id: string
@@ -21,9 +22,7 @@ const summaryMs = 10_000
 const summarySourcesMax = 16
 /** The budgets count lines, so a client must not choose their length. */
 const pathCharsMax = 256
-/** A token that a user has put into a path by mistake. */
-const tokenInText = /([0-9a-f]{16})\.[\w-]{20,}/g
-/** A name that is long enough to be the root token, which has no form to know it by. */
+/** A name that is long enough to be a mistyped root token. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /**
@@ -113,7 +112,7 @@ function addressOf({ request }: Call): string {
 function describe(call: Call, tokenName: string | null) {
   const { method, url = '' } = call.request
   const [given = ''] = url.split('?', 1)
-  const redacted = given.replace(longTokenName, '[redacted]').replace(tokenInText, '$1.[redacted]')
+  const redacted = redact(given.slice(0, pathCharsMax * 16).replace(longTokenName, '[redacted]'))
   const path = redacted.length > pathCharsMax ? `${redacted.slice(0, pathCharsMax)}...` : redacted
   return { tokenName, address: addressOf(call), requestId: call.id, method, path }
 }

@@ -2,6 +2,7 @@ import { timingSafeEqual } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../../core/errors.ts'
 import type { Clock, Log } from '../../../core/ports.ts'
+import { registerSecret, shownSecretFile } from '../../../core/redaction.ts'
 import { hashOfToken } from './token-hash.ts'
 
 const rereadMs = 250
@@ -29,7 +30,7 @@ export class RootTokens {
     try {
       this.#hashes = readHashes(path)
     } catch (thrown) {
-      const problem = `cannot use http.auth.rootTokenFile: ${messageOf(thrown)}`
+      const problem = `cannot use http.auth.rootTokenFile: ${messageOf(thrown).replaceAll(path, shownSecretFile(path))}`
       throw new AnnealError('internal', `${problem}; create it with: openssl rand -hex 32 > FILE`)
     }
   }
@@ -74,6 +75,7 @@ function readHashes(path: string): Buffer[] {
   const lines = readFileSync(path, 'utf8').split('\n')
   const tokens = lines.map((line) => line.trim()).filter((line) => line !== '')
   if (tokens.length > 0 && tokens.every((token) => tokenPattern.test(token))) {
+    for (const token of tokens) registerSecret(token)
     return tokens.map(hashOfToken)
   }
   throw new Error(`${path} must hold a token of at least 16 ASCII characters without spaces`)
