@@ -9,6 +9,8 @@ const resourceLimits = { maxYoungGenerationSizeMb: 48, maxOldGenerationSizeMb: 1
  * `server/process/signals.ts` receives.
  */
 export function startNodeThread(argv) {
+  // Makes all files of the node private, LevelDB's too. A worker thread cannot set the mask.
+  process.umask(0o077)
   const worker = new Worker(new URL('./anneal.js', import.meta.url), { argv, resourceLimits })
   worker.on('exit', (code) => {
     process.exitCode = code

@@ -1,4 +1,4 @@
-import { stat } from 'node:fs/promises'
+import { chmod, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import { isLocked, openFiles } from '../../storage/leveldb/level.ts'
@@ -20,6 +20,7 @@ const smallest = { cacheBytes: 64 * 1024, writeBufferBytes: 64 * 1024, maxOpenTa
  */
 export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const path = join(directory, 'lock')
+  await makePrivate(directory)
   try {
     const level = await openFiles(path, smallest)
     return { mark: await markOf(path), release: () => level.close() }
@@ -38,4 +39,18 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
 async function markOf(path: string): Promise<string> {
   const { ino, birthtimeNs } = await stat(path, { bigint: true })
   return `${ino}:${birthtimeNs}`
+}
+
+/**
+ * Closes an existing data directory to other users, such as one that was copied. A directory that is not empty may hold
+ * the files of other programs, so then only the node's own folders are closed. A mounted volume may refuse the change.
+ */
+async function makePrivate(directory: string): Promise<void> {
+  const isEmpty = (await readdir(directory).catch(() => null))?.length === 0
+  for (const name of isEmpty ? ['.'] : ['db', 'lock']) {
+    const path = join(directory, name)
+    await stat(path)
+      .then(({ mode }) => ((mode & 0o077) === 0 ? undefined : chmod(path, mode & 0o700)))
+      .catch(() => {})
+  }
 }
