@@ -10,6 +10,8 @@ export interface SecretKeys {
   readonly handshake: Hasher
   /** Authenticates the causal contexts that clients carry. */
   readonly context: Hasher
+  /** Authenticates and hides the position in a listing's cursor. */
+  readonly cursor: Hasher
   /** Keys the hash trees, so that a client cannot craft rows that cancel out in a sum. */
   readonly tree: Hasher
 }
@@ -38,6 +40,7 @@ export async function deriveKeys(
     greeting: await createHasher(digestBytes, derive('anneal peer greeting', '')),
     handshake: await createHasher(handshakeProofBytes, derive('anneal peer handshake')),
     context: await createHasher(digestBytes, derive('anneal causal context')),
+    cursor: await createHasher(digestBytes, derive('anneal listing cursor')),
     tree: await createHasher(digestBytes, derive('anneal hash tree')),
     previous: hasPrevious ? await deriveKeys(clusterName, previousSecret) : null
   }

@@ -19,8 +19,16 @@ interface EventFeedOptions {
   readonly listenersMax: number
 }
 
+/** What a listener may receive. */
+export interface ListenerAccess {
+  /** The stream ends once this is false. */
+  isAllowed(): boolean
+  /** Returns the part of an event's data that the listener may see. */
+  visible(name: string, data: string): string
+}
+
 interface Listener {
-  readonly isAllowed: () => boolean
+  readonly access: ListenerAccess
   sent: EventTexts
   skipped: number
 }
@@ -59,8 +67,8 @@ export class EventFeed {
     )
   }
 
-  /** Sends all events at once and then their changes, for as long as `isAllowed`. Throws like `checkRoom`. */
-  add(sink: EventSink, isAllowed = () => true): void {
+  /** Sends all events at once and then their changes. Throws like `checkRoom`. */
+  add(sink: EventSink, access: ListenerAccess): void {
     this.checkRoom()
     if (this.listenerCount === 0) {
       const read = this.#options.open((events) => this.#publish(events, 0))
@@ -69,7 +77,7 @@ export class EventFeed {
     }
     sink.once('close', () => this.#remove(sink))
     sink.write(`retry: ${intervalMs}\n\n`)
-    const listener = { isAllowed, sent: new Map(), skipped: 0 }
+    const listener = { access, sent: new Map(), skipped: 0 }
     this.#listeners.set(sink, listener)
     this.#send(sink, listener)
   }
@@ -84,7 +92,7 @@ export class EventFeed {
   #publish(events: EventTexts, intervals = 1): void {
     this.#latest = events
     for (const [sink, listener] of this.#listeners) {
-      if (!listener.isAllowed()) {
+      if (!listener.access.isAllowed()) {
         sink.end()
         this.#remove(sink)
       } else if (sink.writableLength === 0) this.#send(sink, listener)
@@ -98,12 +106,12 @@ export class EventFeed {
   }
 
   #send(sink: EventSink, listener: Listener): void {
-    const { sent } = listener
+    const { sent, access } = listener
     listener.sent = this.#latest
     listener.skipped = 0
     let text = ''
     for (const [name, data] of this.#latest) {
-      if (sent.get(name) !== data) text += `event: ${name}\ndata: ${data}\n\n`
+      if (sent.get(name) !== data) text += `event: ${name}\ndata: ${access.visible(name, data)}\n\n`
     }
     if (text !== '') sink.write(text)
   }

@@ -1,5 +1,7 @@
+import { hasAllBuckets } from '../server/cluster/access/grant.ts'
 import { isRejection } from '../server/http/auth/authenticator.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
+import { visibleHistory } from '../server/status/history/history.ts'
 import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
@@ -37,7 +39,12 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
       'x-coordinator': node.id,
       'request-id': request.id
     })
-    feed.add(reply.raw, () => !isRejection(authenticator.identify(request.raw)))
+    const seesAllBuckets = hasAllBuckets(request.grant)
+    feed.add(reply.raw, {
+      isAllowed: () => !isRejection(authenticator.identify(request.raw)),
+      visible: (name, data) =>
+        name === 'history' ? JSON.stringify(visibleHistory(JSON.parse(data), seesAllBuckets)) : data
+    })
   })
   registerPageRoutes(app)
 }

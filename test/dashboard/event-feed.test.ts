@@ -5,6 +5,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { EventFeed, type EventSink } from '../../dashboard/event-feed.ts'
 
 const intervalMs = 1000
+const everything = { isAllowed: () => true, visible: (_name: string, data: string) => data }
 
 class FakeClient extends EventEmitter implements EventSink {
   writableLength = 0
@@ -57,7 +58,7 @@ test('a listener receives all events at once, and then the changes', (context) =
   const { feed, world, tick } = openFeed(context)
   world.events.set('b', '1')
   const client = new FakeClient()
-  feed.add(client)
+  feed.add(client, everything)
   assert.deepEqual(client.take(), ['a 1', 'b 1'])
   tick()
   assert.deepEqual(client.take(), [])
@@ -70,7 +71,7 @@ test('a slow listener skips updates and then receives the latest of each event',
   const { feed, world, tick } = openFeed(context)
   const slow = new FakeClient()
   slow.isSlow = true
-  feed.add(slow)
+  feed.add(slow, everything)
   slow.take()
   for (const value of ['2', '3', '4']) {
     world.events.set('a', value).set('b', value)
@@ -86,7 +87,7 @@ test('a listener that reads nothing is disconnected', (context) => {
   const { feed, tick } = openFeed(context)
   const stuck = new FakeClient()
   stuck.isSlow = true
-  feed.add(stuck)
+  feed.add(stuck, everything)
   tick(29)
   assert.equal(stuck.isDestroyed, false)
   tick()
@@ -97,13 +98,13 @@ test('a listener that reads nothing is disconnected', (context) => {
 test('listeners beyond the limit are refused until one leaves', (context) => {
   const { feed } = openFeed(context)
   const first = new FakeClient()
-  feed.add(first)
-  feed.add(new FakeClient())
+  feed.add(first, everything)
+  feed.add(new FakeClient(), everything)
   const isOverloaded = (error: unknown) =>
     error instanceof AnnealError && error.code === 'overloaded'
-  assert.throws(() => feed.add(new FakeClient()), isOverloaded)
+  assert.throws(() => feed.add(new FakeClient(), everything), isOverloaded)
   first.emit('close')
-  feed.add(new FakeClient())
+  feed.add(new FakeClient(), everything)
   assert.equal(feed.listenerCount, 2)
 })
 
@@ -112,13 +113,13 @@ test('the feed reads nothing while it has no listeners', (context) => {
   tick(5)
   assert.equal(world.reads, 0)
   const client = new FakeClient()
-  feed.add(client)
+  feed.add(client, everything)
   client.emit('close')
   const { reads } = world
   tick(5)
   assert.equal(world.reads, reads)
   const next = new FakeClient()
-  feed.add(next)
+  feed.add(next, everything)
   assert.equal(world.awakenings, 2)
   assert.deepEqual(next.take(), ['a 1'], 'a late subscriber gets the full state')
 })
@@ -126,11 +127,11 @@ test('the feed reads nothing while it has no listeners', (context) => {
 test('a stopping node ends all streams and refuses new ones', (context) => {
   const { feed, world, tick } = openFeed(context)
   const client = new FakeClient()
-  feed.add(client)
+  feed.add(client, everything)
   world.isStopping = true
   tick()
   assert.equal(client.isEnded, true)
   assert.equal(feed.listenerCount, 0)
   const isNotReady = (error: unknown) => error instanceof AnnealError && error.code === 'not_ready'
-  assert.throws(() => feed.add(new FakeClient()), isNotReady)
+  assert.throws(() => feed.add(new FakeClient(), everything), isNotReady)
 })

@@ -69,13 +69,13 @@ export function cursorTarget(seed: string): FuzzTarget {
   const listing = { bucket: random.bytes(5), prefix: random.bytes(2) }
   const corpus = Array.from({ length: 60 }, (_, index) => {
     const from = index % 3 === 0 ? Buffer.alloc(0) : keyOf(random.bytes(3), random.bytes(9)).row
-    return Buffer.from(encodeCursor({ partition: random.int(256), from }, listing))
+    return Buffer.from(encodeCursor(keys, { partition: random.int(256), from }, listing))
   })
   const run = (input: Buffer): Verdict => {
     const text = input.toString()
-    const cursor = attempt(() => decodeCursor(text, listing), 'bad_parameter')
+    const cursor = attempt(() => decodeCursor(keys, text, listing), 'bad_parameter')
     if (!cursor.ok) return 'refused'
-    mustHold(encodeCursor(cursor.value, listing) === text, 'a cursor has one encoding')
+    mustHold(encodeCursor(keys, cursor.value, listing) === text, 'a cursor has one encoding')
     return 'accepted'
   }
   return { name: 'cursor', corpus, donors: corpus, mutate: mutateBase64, run }

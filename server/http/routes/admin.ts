@@ -1,13 +1,14 @@
 import { Type } from 'typebox'
 import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
-import { hasBucket } from '../../cluster/access/grant.ts'
+import { hasAllBuckets, hasBucket } from '../../cluster/access/grant.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
 import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
 import { sharedResult } from '../../status/collect/shared-result.ts'
+import { visibleHistory } from '../../status/history/history.ts'
 import { loadSchema } from '../../status/schemas.ts'
 import { describeTls } from '../../tls/node-tls.ts'
 import type { App } from '../response.ts'
@@ -51,9 +52,11 @@ const repairKey = {
 
 /** `/admin/status`, `/admin/load`, `/admin/buckets`, `/admin/ring` and `/admin/keys`. */
 export function registerAdminRoutes(app: App, node: Node): void {
-  app.get('/admin/status', { schema: status }, async ({ query }) => {
+  app.get('/admin/status', { schema: status }, async ({ query, grant }) => {
     const collected = query.local === true ? null : await node.overview.collect()
-    return { ...describeStatus(node), ...(collected && { overview: collected.overview }) }
+    if (collected === null) return describeStatus(node)
+    const history = visibleHistory(collected.overview.history, hasAllBuckets(grant))
+    return { ...describeStatus(node), overview: { ...collected.overview, history } }
   })
 
   app.get('/admin/load', { schema: load }, ({ query: { seconds = 3600, step = 60 } }) =>

@@ -41,12 +41,15 @@ async function listKeys(node: Node, bucket: string, query: ListQuery, reply: Fas
   const { keys, next } = await node.requests.keyScan.page({
     ...listing,
     limit: query.limit ?? listLimitDefault,
-    cursor: query.cursor ? decodeCursor(query.cursor, listing) : { partition: 0, from: noBytes },
+    cursor: query.cursor
+      ? decodeCursor(node.keys, query.cursor, listing)
+      : { partition: 0, from: noBytes },
     r: node.data.readQuorum(bucket, options),
     sloppy: options.sloppy ?? node.config.replication.sloppy,
     timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
   })
-  const cursor = next === null ? null : encodeCursor(withoutForeignKey(next, listing), listing)
+  const cursor =
+    next === null ? null : encodeCursor(node.keys, withoutForeignKey(next, listing), listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   if (!prefersOverJson(raw.headers.accept, ndjson)) return reply.send({ keys, cursor })
   const lines = keys.map((key) => `${JSON.stringify({ key })}\n`)

@@ -50,8 +50,8 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /admin/whoami': 'read'
 }
 
-/** Routes below `admin` whose responses may name any bucket. */
-const namingAnyBucket = new Set(['GET /admin/topology/plan'])
+/** Routes below `admin` that tell about any bucket. A plan names buckets, and the root of a tree shows each write. */
+const namingAnyBucket = new Set(['GET /admin/topology/plan', 'GET /admin/trees'])
 
 /** `path` is in Fastify's or OpenAPI's notation. */
 export function accessOfRoute(method: string, path: string): RouteAccess {

@@ -1,5 +1,10 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { checksum64 } from '../../../core/hash.ts'
+import {
+  acceptedKeys,
+  type ClusterKeys,
+  equalDigests,
+  type SecretKeys
+} from '../../../core/secrets.ts'
 import { namesBucket, partitionRange, withoutNames } from '../../../storage/rows/keys.ts'
 
 /** A position in a key scan. An empty `from` is the start of the partition. */
@@ -13,13 +18,22 @@ export interface Listing {
   readonly prefix: Uint8Array
 }
 
-const checksumBytes = 8
-const headBytes = checksumBytes + 4
+const tagBytes = 12
+const partitionBytes = 4
 
-/** The checksum binds a cursor to its listing. In any other listing it would skip keys. */
-export function encodeCursor({ partition, from }: Cursor, { bucket, prefix }: Listing): string {
-  const checksum = checksum64(uint32(bucket.length), bucket, prefix)
-  return Buffer.concat([checksum, uint32(partition), from]).toString('base64url')
+/**
+ * Encodes a cursor as a tag, then the partition and the row with their start masked. The tag binds the cursor to its
+ * listing; in any other listing it would skip keys. The mask hides the ring position, which may be the hash of a key in
+ * another bucket: a client could test guesses of that key against it.
+ */
+export function encodeCursor(
+  keys: SecretKeys,
+  { partition, from }: Cursor,
+  listing: Listing
+): string {
+  const plain = Buffer.concat([uint32(partition), from])
+  const tag = tagOf(keys, plain, listing)
+  return Buffer.concat([tag, masked(keys, tag, plain)]).toString('base64url')
 }
 
 /** A scan may stop at a row of another bucket, whose name and key the client must not learn. */
@@ -28,12 +42,29 @@ export function withoutForeignKey(cursor: Cursor, { bucket }: Listing): Cursor {
 }
 
 /** Errors: `bad_parameter` for a cursor that this listing did not return. */
-export function decodeCursor(text: string, listing: Listing): Cursor {
+export function decodeCursor(keys: ClusterKeys, text: string, listing: Listing): Cursor {
   const bytes = Buffer.from(text, 'base64url')
-  if (bytes.length < headBytes) throw badCursor()
-  const cursor = { partition: bytes.readUInt32BE(checksumBytes), from: bytes.subarray(headBytes) }
-  if (encodeCursor(cursor, listing) !== text) throw badCursor()
-  return cursor
+  if (bytes.length < tagBytes + partitionBytes || bytes.toString('base64url') !== text) {
+    throw badCursor()
+  }
+  const tag = bytes.subarray(0, tagBytes)
+  for (const accepted of acceptedKeys(keys)) {
+    const plain = masked(accepted, tag, bytes.subarray(tagBytes))
+    if (!equalDigests(tag, tagOf(accepted, plain, listing))) continue
+    return { partition: plain.readUInt32BE(), from: plain.subarray(partitionBytes) }
+  }
+  throw badCursor()
+}
+
+function tagOf(keys: SecretKeys, plain: Buffer, { bucket, prefix }: Listing): Uint8Array {
+  const lengths = [uint32(bucket.length), uint32(prefix.length)]
+  return keys.cursor(...lengths, bucket, prefix, plain).subarray(0, tagBytes)
+}
+
+/** Masks or unmasks the first 16 bytes, which include the ring position. The rest names only the client's own keys. */
+function masked(keys: SecretKeys, tag: Uint8Array, bytes: Buffer): Buffer {
+  const mask = keys.cursor(uint32(0), tag)
+  return Buffer.from(bytes.map((byte, index) => byte ^ (mask[index] ?? 0)))
 }
 
 /** Rejects a forged cursor that points outside the rows of its partition. */

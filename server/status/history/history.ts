@@ -148,3 +148,11 @@ function supersedes(a: HistoryEntry, b: HistoryEntry): boolean {
     a.finishedMs - b.finishedMs || Number(b.outcome === 'running') - Number(a.outcome === 'running')
   return order === 0 ? JSON.stringify(a) > JSON.stringify(b) : order > 0
 }
+
+/** Leaves out the backups for a client that is limited to some buckets: their targets and errors may name any bucket. */
+export function visibleHistory<Entry extends { readonly kind: string }>(
+  entries: readonly Entry[],
+  seesAllBuckets: boolean
+): Entry[] {
+  return entries.filter(({ kind }) => seesAllBuckets || kind !== 'backup')
+}

@@ -134,7 +134,10 @@ export class Lister {
       const page = { keys, next, reachesAll: hasReachedAll(), layouts: layouts() }
       if (next === null) return page
       if (!isBehind(next, cursor)) violation('listing', `the cursor of ${node.id} does not advance`)
-      return { ...page, next: decodeCursor(encodeCursor(next, listing), listing) }
+      return {
+        ...page,
+        next: decodeCursor(node.keys, encodeCursor(node.keys, next, listing), listing)
+      }
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)
       if (code === 'internal') violation('error', `${node.id}: listing: ${message}`)

@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
-import { checkCursor, withoutForeignKey } from '../../../../server/requests/list/cursor.ts'
+import { deriveKeys } from '../../../../core/secrets.ts'
+import {
+  checkCursor,
+  decodeCursor,
+  encodeCursor,
+  withoutForeignKey
+} from '../../../../server/requests/list/cursor.ts'
 import { makeObjectKey } from '../../../../storage/rows/keys.ts'
 
 const listing = { bucket: Buffer.from('cart'), prefix: noBytes }
@@ -18,4 +24,13 @@ test('a cursor names no row of another bucket, and skips none', () => {
   for (const from of [rowIn('cart'), noBytes]) {
     assert.deepEqual(withoutForeignKey({ partition: 0, from }, listing).from, from)
   }
+})
+
+test('a cursor hides the ring position of the row at which the scan stopped', async () => {
+  const cursor = withoutForeignKey({ partition: 0, from: rowIn('orders') }, listing)
+  const text = encodeCursor(await deriveKeys('c', 'old'), cursor, listing)
+  assert.ok(!Buffer.from(text, 'base64url').includes(Buffer.alloc(4, 1)))
+  assert.deepEqual(decodeCursor(await deriveKeys('c', 'new', 'old'), text, listing), cursor)
+  const foreignKeys = await deriveKeys('c', 'new')
+  assert.throws(() => decodeCursor(foreignKeys, text, listing), { code: 'bad_parameter' })
 })
