@@ -49,6 +49,7 @@ export interface PeerHandler {
 const silentHeartbeats = 3.5
 /** How long a starting node waits for the other members. */
 const awaitedMsMax = 30_000
+const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set(['read', 'coordinate', 'listKeys'])
 
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
@@ -203,7 +204,9 @@ export class Peers {
     const announcements = [...this.#linked].map(async ([id, remote]) => {
       while (this.#ifUp(id) === remote) {
         const outcome = await new Promise<Outcome>((done) => this.#heartbeats.ping(remote, done))
-        if (outcome.kind !== 'noResponse' || outcome.reason !== 'timeout') return
+        if (outcome.kind === 'pong') return
+        // An overloaded link refuses the ping at once, and the peer has learned nothing.
+        await new Promise<void>((resume) => this.#options.timers.set(resume, announceRetryMs))
       }
     })
     await Promise.all(announcements)
