@@ -5,6 +5,8 @@ const quietMs = 60_000
 /** A refused node retries within two seconds, so an older refusal no longer applies. */
 const lastsMs = 10_000
 const rememberedMax = 256
+/** The refusals that a dialer without the secret can cause. */
+const strangerCodes: readonly RefusalCode[] = ['secret', 'malformed', 'protocol']
 
 interface Refusal {
   readonly code: RefusalCode
@@ -33,7 +35,7 @@ export class RefusalLog {
   ): void {
     if (code === 'itself') return
     // A stranger chooses its port and its node id, and must not get a line for each.
-    const isStranger = direction === 'incoming' && (code === 'secret' || code === 'malformed')
+    const isStranger = direction === 'incoming' && strangerCodes.includes(code)
     const key = `${code} ${isStranger ? remote.replace(/:\d+$/, '') : detail}`
     const nowMs = this.#clock.monotonic()
     const known = this.#remembered.get(key)

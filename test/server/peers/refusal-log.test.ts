@@ -22,3 +22,13 @@ test('strangers at many addresses neither fill the log nor hide the refusal of a
   refusals.refused('10.0.0.2:1', 'partitions', 'peer', 'incoming')
   assert.deepEqual(details.slice(255), ['stranger', 'peer'])
 })
+
+test('a stranger with another protocol version gets one line, whatever it calls itself', () => {
+  let lines = 0
+  const log = { debug() {}, info() {}, warn() {}, error: () => void lines++ }
+  const refusals = new RefusalLog(log, { now: () => 0, monotonic: () => 0 })
+  for (let i = 0; i < 1000; i++) {
+    refusals.refused(`10.0.0.9:${2000 + i}`, 'protocol', `node x${i} speaks version 3`, 'incoming')
+  }
+  assert.equal(lines, 1)
+})
