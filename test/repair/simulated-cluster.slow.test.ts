@@ -308,7 +308,7 @@ describe('repair in a simulated cluster', () => {
     const holders = () => cluster.nodes.filter(({ disk }) => disk.rowsOf('o').length > 0)
     const isLast = () => holders().length === 1
     assert.equal(await cluster.time.runUntil(isLast, 120_000), true, 'two have collected it')
-    assert.equal(await holders()[0]?.disk.tamper('flip'), true)
+    assert.equal(holders()[0]?.disk.tamper('flip'), true)
     const areGone = () => holders().length === 0
     assert.equal(await cluster.time.runUntil(areGone, 120_000), true, 'the third gives it up')
     const { state, answered } = await cluster.settle(

@@ -55,9 +55,9 @@ export interface LifeParameters {
   readonly partitions: number
   /** How long faults and clients run. */
   readonly durationMs: number
-  /** The minimum length of the life. Healing may extend it. */
-  readonly lifeMs: number
+  /** The number of keys that get most requests at a time. */
   readonly hotKeys: number
+  /** The number of other keys. Hot and cold keys take turns. */
   readonly coldKeys: number
   readonly clients: number
   /** The mean pause between a client's operations. */
@@ -72,7 +72,7 @@ export interface LifeParameters {
   /** The fraction of writes with a time to live. */
   readonly expiring: number
   readonly ttlSecondsMax: number
-  /** The probability of concurrent writes to one key through different nodes. */
+  /** The probability of a burst: several writes to one key in the same millisecond. */
   readonly burstProbability: number
   readonly heartbeatMs: number
   /** A factor that stretches `heartbeatMs` and `healing.intervalMs`. */
@@ -131,6 +131,9 @@ export interface LifeParameters {
   readonly healing: HealingParameters
 }
 
+/** No hint gets this old in a life. */
+const lastingHintAgeMs = 600_000
+
 export function drawParameters(seed: number): LifeParameters {
   const random = new SeededRandom(seed).fork('parameters')
   const lossyFault = random.chance(0.5) ? 'none' : random.pick(lossyFaults)
@@ -142,12 +145,9 @@ export function drawParameters(seed: number): LifeParameters {
     nodes: drawNodes(new SeededRandom(seed).fork('nodes'), nodesAtMost),
     replicas: drawReplicas(new SeededRandom(seed).fork('replicas')),
     partitions: new SeededRandom(seed).fork('partitions').pick([8, 8, 8, 8, 8, 16]),
-    durationMs: drawDuration(new SeededRandom(seed).fork('duration')),
-    lifeMs: 300_000,
+    ...drawLoad(new SeededRandom(seed).fork('load')),
     hotKeys: 1 + random.int(4),
-    coldKeys: random.int(40),
-    clients: 2 + random.int(4),
-    pauseMs: random.between(1000, 5000),
+    coldKeys: 8 + random.int(32),
     mode: random.chance(0.2) ? 'lww' : 'siblings',
     modeChangesPerMinute: drawModeChanges(new SeededRandom(seed).fork('modes')),
     durability: random.chance(0.1) ? 'os' : 'fsync',
@@ -155,7 +155,6 @@ export function drawParameters(seed: number): LifeParameters {
     largeValues: random.chance(0.2),
     expiring: new SeededRandom(seed).fork('expiring').pick([0, 0, 0, 0.1, 0.5]),
     ttlSecondsMax: new SeededRandom(seed).fork('ttl').pick([2, 20, 100]),
-    burstProbability: random.pick([0, 0.05, 0.2]),
     heartbeatMs: random.pick([1000, 2000, 5000]),
     calm: new SeededRandom(seed).fork('calm').pick([1, 2, 4, 4]),
     latencyMaxMs: random.pick([2, 10, 50, 200]),
@@ -231,8 +230,13 @@ function drawReplicas(random: SeededRandom): readonly number[] {
 }
 
 /** Faults interact within a minute or two, so many short lives find more bugs than a few long ones. */
-function drawDuration(random: SeededRandom): number {
-  return random.pick([30_000, 30_000, 60_000, 60_000, 60_000, 120_000])
+function drawLoad(random: SeededRandom) {
+  const durationMs = random.pick([30_000, 30_000, 60_000, 60_000, 60_000, 120_000])
+  const clients = 8 + random.int(25)
+  // Links and repair become idle only in lives with few requests.
+  const requests = random.chance(0.1) ? 100 : random.between(2000, 5000)
+  const pauseMs = (clients * durationMs) / requests
+  return { durationMs, clients, pauseMs, burstProbability: random.pick([0.02, 0.05, 0.1]) }
 }
 
 /** Half of all lives have changes. */
@@ -270,7 +274,7 @@ function drawHealing(random: SeededRandom, nodes: number): HealingParameters {
     scrubRowsPerSecond: random.pick([2, 20, 1000]),
     hints: random.chance(0.85),
     hintBytesMax: random.pick([2048, 16_384, 1_048_576]),
-    hintAgeMs: random.pick([10_000, 60_000, 600_000]),
+    hintAgeMs: random.pick([10_000, 60_000, lastingHintAgeMs]),
     strictProbability: random.pick([0, 0.2, 0.2, 1]),
     graceMs: random.pick([0, 1000, 10_000, 60_000]),
     readRepair: random.pick<HealingParameters['readRepair']>(['off', 'async', 'async', 'sync'])
@@ -290,6 +294,11 @@ export function withCalm(parameters: LifeParameters): LifeParameters {
     heartbeatMs: slower(heartbeatMs, calmHeartbeatMsMax),
     healing: { ...healing, intervalMs: slower(healing.intervalMs, calmIntervalMsMax) }
   }
+}
+
+/** Whether hints can expire within the life. */
+export function hintsExpire({ healing }: LifeParameters): boolean {
+  return healing.hintAgeMs < lastingHintAgeMs
 }
 
 /** Returns `lww` if the bucket may be in that mode at any time. */

@@ -22,6 +22,7 @@ import {
   clusterOptionsOf,
   describeParameters,
   drawParameters,
+  hintsExpire,
   type LifeParameters,
   loosestMode,
   withCalm
@@ -30,7 +31,7 @@ import { BucketChanges } from './workload/bucket-changes.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
-import { Workload } from './workload/workload.ts'
+import { faultlessMs, Workload } from './workload/workload.ts'
 import { bucket, idOf } from './workload/written-values.ts'
 import { SimCluster } from './world/sim-cluster.ts'
 import type { SimNode } from './world/sim-node.ts'
@@ -191,14 +192,14 @@ class Life {
     await this.#setMode()
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
+    await this.#workload.start()
     this.#faults.start()
-    this.#workload.start()
     this.#operators.start()
     this.#buckets.start()
     this.#members.start()
     this.#watchBounds()
     this.#watchWatermarks()
-    await time.run(this.#parameters.durationMs)
+    await time.run(this.#parameters.durationMs + faultlessMs)
     this.#workload.stop()
     this.#buckets.stop()
     this.#members.stop()
@@ -277,8 +278,7 @@ class Life {
   /** Checks that replicas converge and go quiet without client traffic. */
   async #heal(): Promise<void> {
     const { forgotten: hasForgotten, clocksSet } = this.#faults
-    const ended = { untilMs: this.#parameters.lifeMs, hasForgotten, clocksSet }
-    const wrong = await this.#healing.judge(ended)
+    const wrong = await this.#healing.judge({ hasForgotten, clocksSet })
     for (const { invariant, detail } of wrong) this.#violate(invariant, detail)
     if (wrong.length === 0 && !hasForgotten) await this.#checkQuarantine()
   }
@@ -436,13 +436,11 @@ class Life {
   /** Checks that a deleted hint is safe elsewhere, unless a disk has lost data. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
-    const { healing, lifeMs } = this.#parameters
     const mode = loosestMode(this.#parameters)
-    const hintsExpire = healing.hintAgeMs < lifeMs
     for (const detail of lostWithHint(
       this.#cluster.nodes,
       { row, bytes },
-      { mode, hintsExpire, layouts: this.#layouts }
+      { mode, hintsExpire: hintsExpire(this.#parameters), layouts: this.#layouts }
     )) {
       const name = Buffer.from(parseHintRowKey(row).key.key).toString()
       this.#violate('hints', `at ${id} ${detail}`, this.#workload.histories.get(name))

@@ -28,8 +28,8 @@ describe('lives of whole clusters', () => {
       const lives = [1, 2].map(() => pool.run({ seed, override: {} }))
       const [one, other] = await Promise.all(lives)
       assert.ok(one && other)
-      assert.equal(one.report.traceDigest, other.report.traceDigest, `seed ${seed}`)
-      assert.deepEqual(one.report, other.report)
+      assert.equal(one.traceDigest, other.traceDigest, `seed ${seed}`)
+      assert.deepEqual(one, other)
     }
   })
 })
@@ -38,7 +38,7 @@ test('an endless life is aborted and reported, and the next one runs', async () 
   const impatient = new LifePool({ workers: 1, lifeCpuMsMax: 1, pollMs: 10 })
   try {
     const lives = [1, 2].map((seed) => impatient.run({ seed, override: {} }))
-    for (const { report } of await Promise.all(lives)) {
+    for (const report of await Promise.all(lives)) {
       assert.deepEqual(
         report.violations.map(({ invariant }) => invariant),
         ['endless']

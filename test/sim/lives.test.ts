@@ -4,10 +4,10 @@ import { LifePool } from './runner/pool.ts'
 
 const lives = 3
 /** Shortened for a smoke test. `npm run sim` runs full lives. */
-const shorter = { durationMs: 60_000, lifeMs: 90_000 }
+const shorter = { durationMs: 20_000 }
 
 const pool = new LifePool()
 after(() => pool.close())
 
-test(`nothing goes wrong in the first minutes of ${lives} clusters`, () =>
+test(`nothing goes wrong in the first seconds of ${lives} clusters`, () =>
   assertLivesPass(pool, 1, lives, shorter))

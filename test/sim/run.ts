@@ -1,28 +1,25 @@
-import { writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { LifeReport } from './life.ts'
 import { drawParameters, type LifeParameters } from './life-parameters.ts'
 import { runCommand, UsageError, wholeNumber } from './runner/command.ts'
-import type { LifeTask } from './runner/messages.ts'
+import type { LifeTask } from './runner/pool.ts'
 import { LifePool } from './runner/pool.ts'
-import { RunnerProgress } from './runner/progress.ts'
+import { type RunLimit, RunnerProgress } from './runner/progress.ts'
 import { describeFailure, describeLife, replayCommand } from './runner/report.ts'
 import { type Shrunk, shrink as shrinkLife } from './runner/shrink.ts'
 import { type Situation, situations } from './situations.ts'
 
 const usage = `Runs many lives of a simulated cluster and reports invariant violations.
 
-  npm run sim -- [--seeds 1000] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
+  npm run sim -- [--seeds 1000 | --minutes N] [--from 1] [--workers N] [--override JSON] [--situation NAME] [--no-shrink] [--json]
   npm run sim -- --seed N [--override JSON]      replays one life and prints its report
-  npm run sim:nightly -- [--from N]              runs 20,000 new seeds
+
+--minutes runs lives for that long. Without --from, it derives fresh seeds from the clock.
 
 A situation biases the lives towards a rare condition: ${Object.keys(situations).join(', ')}.
 
 Exit codes: 0 no violation, 1 a violation, 2 invalid arguments.`
 
-const nightlySeeds = 20_000
 const seedsDefault = 1000
 /** Further failures are only listed, because they usually have the same cause. */
 const failuresShownMax = 3
@@ -43,7 +40,7 @@ async function main(): Promise<number> {
       override: { type: 'string', default: '{}' },
       situation: { type: 'string' },
       workers: { type: 'string' },
-      nightly: { type: 'boolean', default: false },
+      minutes: { type: 'string' },
       shrink: { type: 'boolean', default: true },
       json: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false }
@@ -63,15 +60,13 @@ async function main(): Promise<number> {
     if (values.seed !== undefined) {
       return await replay(pool, { seed: wholeNumber('seed', values.seed), override }, values.json)
     }
-    const total = wholeNumber(
-      'seeds',
-      values.seeds ?? String(values.nightly ? nightlySeeds : seedsDefault)
-    )
-    const from =
-      values.from === undefined ? firstSeed(values.nightly) : wholeNumber('from', values.from)
-    const { shrink, json } = values
-    const failures = await lives(pool, { from, total, override, situation, shrink, json })
-    if (values.nightly && failures.length > 0) keep(from, failures)
+    const { seeds = String(seedsDefault), minutes, shrink, json } = values
+    const limit =
+      minutes === undefined
+        ? { lives: wholeNumber('seeds', seeds) }
+        : { ms: wholeNumber('minutes', minutes) * 60_000 }
+    const from = wholeNumber('from', values.from ?? String(minutes === undefined ? 1 : Date.now()))
+    const failures = await lives(pool, { from, limit, override, situation, shrink, json })
     return failures.length === 0 ? 0 : 1
   } finally {
     await pool.close()
@@ -79,14 +74,14 @@ async function main(): Promise<number> {
 }
 
 async function replay(pool: LifePool, task: LifeTask, json: boolean): Promise<number> {
-  const { report } = await pool.run(task)
+  const report = await pool.run(task)
   console.log(json ? JSON.stringify(report, null, 2) : describeLife(task, report))
   return report.violations.length === 0 ? 0 : 1
 }
 
 interface LivesOptions {
   readonly from: number
-  readonly total: number
+  readonly limit: RunLimit
   readonly override: Partial<LifeParameters>
   readonly situation: Situation
   readonly shrink: boolean
@@ -94,20 +89,20 @@ interface LivesOptions {
 }
 
 async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> {
-  const { from, total, override, situation, json } = options
-  const progress = new RunnerProgress(total, process.stderr)
-  process.stderr.write(`seeds ${from} to ${from + total - 1} on ${pool.workers} threads\n`)
+  const { from, limit, override, situation, json } = options
+  const progress = new RunnerProgress(limit, process.stderr)
+  process.stderr.write(`seeds from ${from} on ${pool.workers} threads\n`)
   const failed: { readonly task: LifeTask; readonly report: LifeReport }[] = []
   const tasks = function* (): Generator<LifeTask> {
-    for (let seed = from; seed < from + total; seed++) {
+    for (let seed = from; !progress.isOver(seed - from); seed++) {
       yield { seed, override: { ...situation(drawParameters(seed)), ...override } }
     }
   }
   const left = tasks()
   const liveOn = async () => {
     for (const task of left) {
-      const { report, cpuMs } = await pool.run(task)
-      progress.add(report, cpuMs)
+      const report = await pool.run(task)
+      progress.add(report)
       if (report.violations.length === 0) continue
       failed.push({ task, report })
       progress.clear()
@@ -126,27 +121,14 @@ async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> 
     if (!json)
       console.log(isShown ? `\n${describeFailure(task, report, shrunk)}` : replayCommand(task))
   }
-  if (json) console.log(JSON.stringify({ from, lives: total, failures }, null, 2))
+  if (json) console.log(JSON.stringify({ from, lives: progress.lives, failures }, null, 2))
   return failures
 }
 
 function shrinkOn(pool: LifePool, task: LifeTask, report: LifeReport): Promise<Shrunk> {
   process.stderr.write(`shrinking seed ${task.seed} in at most ${shrinkLivesMax} lives\n`)
-  const live = async (simpler: LifeTask) => (await pool.run(simpler)).report
+  const live = (simpler: LifeTask) => pool.run(simpler)
   return shrinkLife(task, report, { live, livesMax: shrinkLivesMax })
-}
-
-function keep(from: number, failures: readonly Failure[]): void {
-  const file = join(tmpdir(), `anneal-sim-failures-from-${from}.json`)
-  writeFileSync(file, `${JSON.stringify(failures, null, 2)}\n`)
-  process.stderr.write(`the failing seeds are in ${file}\n`)
-}
-
-/** Gives each nightly run a fresh range of seeds. */
-function firstSeed(nightly: boolean): number {
-  if (!nightly) return 1
-  const today = new Date().toISOString().slice(0, 10).replaceAll('-', '')
-  return Number(today) * nightlySeeds * 10
 }
 
 function parseOverride(text: string): Partial<LifeParameters> {

@@ -24,8 +24,6 @@ export interface HealingCheckOptions {
 }
 
 interface Ended {
-  /** The minimum length of the life. */
-  readonly untilMs: number
   /** A disk has lost data. */
   readonly hasForgotten: boolean
   /** A clock has jumped, so a value collected as expired may be live again. One more round resolves this. */
@@ -48,8 +46,8 @@ export class HealingCheck {
     this.#options = options
   }
 
-  /** Runs at least until `untilMs` and reports the conditions that were not met in time. */
-  async judge({ untilMs, hasForgotten, clocksSet }: Ended): Promise<readonly NotHealed[]> {
+  /** Runs until the cluster has healed, and reports the conditions that were not met in time. */
+  async judge({ hasForgotten, clocksSet }: Ended): Promise<readonly NotHealed[]> {
     const { cluster, intervalMs } = this.#options
     const limitMs = healthyAfterMs + healthyAfterIntervals * intervalMs
     // Coordinators store hints for unanswered writes up to one request timeout later.
@@ -63,7 +61,7 @@ export class HealingCheck {
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]
     await cluster.time.advance(responderTimeoutMs)
-    const sent = await this.#listen(untilMs)
+    const sent = await this.#listen()
     if (sent !== null) return [{ invariant: 'silence', detail: sent }]
     return this.#treeErrors()
   }
@@ -98,10 +96,10 @@ export class HealingCheck {
   }
 
   /** Runs one more round, which must transfer no data. Reports any transfer. */
-  async #listen(untilMs: number): Promise<string | null> {
+  async #listen(): Promise<string | null> {
     const { cluster, intervalMs } = this.#options
     const before = this.#sent()
-    await cluster.time.advance(Math.max(untilMs - cluster.time.nowMs, intervalMs * roundIntervals))
+    await cluster.time.advance(intervalMs * roundIntervals)
     const after = this.#sent()
     if (after === before) return null
     return `repair sent data between equal replicas: ${before}, then ${after}`

@@ -88,6 +88,8 @@ export class KeyHistory {
     for (const earlier of this.#writes.values()) {
       const [first] = earlier.confirmations
       if (earlier.coordinator === null || earlier.coordinator !== record.coordinator) continue
+      // The record's own confirmation covers the writes that it supersedes.
+      if (record.seen.has(earlier.id)) continue
       if (earlier !== record && first !== undefined && first.atMs < record.invokedMs) {
         earlier.confirmations.push(confirmation)
       }

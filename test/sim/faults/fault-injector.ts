@@ -326,7 +326,7 @@ export class FaultInjector {
     this.note(`a row of ${this.#victim.id} ${what}`)
     this.lostSynced = true
     this.tampered++
-    void this.#victim.disk.tamper(how)
+    this.#victim.disk.tamper(how)
   }
 
   #oldDisk(victim: SimNode, what: string, replace: (image: DiskImage) => void): void {

@@ -26,15 +26,14 @@ export async function huntMutant(
   try {
     for (let seed = 1; seed <= livesMax; seed++) {
       const task = { seed, override: mutant.situation?.(drawParameters(seed)) ?? {} }
-      const { violations } = (await pool.run(task)).report
+      const { violations } = await pool.run(task)
       const kill = violations.find(({ invariant }) => mutant.caughtBy.includes(invariant))
       if (kill === undefined) {
         for (const { invariant } of violations) ignored.add(invariant)
         continue
       }
       const control = await unmutated.run(task)
-      if (control.report.violations.length === 0)
-        return { kill, lives: seed, ignored: [...ignored] }
+      if (control.violations.length === 0) return { kill, lives: seed, ignored: [...ignored] }
       ignored.add(`seed ${seed} also fails without the mutant`)
     }
     return { kill: null, lives: livesMax, ignored: [...ignored] }

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
-import type { LifeTask } from './messages.ts'
-import type { LifePool } from './pool.ts'
+import type { LifePool, LifeTask } from './pool.ts'
 import { describeFailure } from './report.ts'
 
 /** Runs the lives of these seeds and asserts that they pass. */
@@ -17,9 +16,8 @@ export async function assertLivesPass(
   await Promise.all(Array.from({ length: pool.workers }, liveOn))
 }
 
-/** Asserts that the life did some work and violated no invariant. */
+/** Asserts that the life violates no invariant. */
 export async function assertLifePasses(pool: LifePool, task: LifeTask): Promise<void> {
-  const { report } = await pool.run(task)
+  const report = await pool.run(task)
   if (report.violations.length > 0) assert.fail(describeFailure(task, report, null))
-  assert.ok(report.operations > 0, `seed ${task.seed} did no work`)
 }

@@ -2,8 +2,19 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import type { LifeReport } from '../life.ts'
-import { describeParameters, drawParameters } from '../life-parameters.ts'
-import type { LifeTask, WorkerMessage } from './messages.ts'
+import { describeParameters, drawParameters, type LifeParameters } from '../life-parameters.ts'
+
+/** A life to run: a seed and parameter overrides. */
+export interface LifeTask {
+  readonly seed: number
+  readonly override: Partial<LifeParameters>
+}
+
+/** A worker's notice that it has loaded, or the result of a life. */
+export type WorkerMessage =
+  | { readonly kind: 'loaded' }
+  | { readonly kind: 'lived'; readonly report: LifeReport }
+  | { readonly kind: 'threw'; readonly stack: string }
 
 export interface LifePoolOptions {
   /** The number of threads. Defaults to one per core. */
@@ -15,14 +26,9 @@ export interface LifePoolOptions {
   readonly pollMs?: number
 }
 
-export interface LifeOutcome {
-  readonly report: LifeReport
-  readonly cpuMs: number
-}
-
 interface Job {
   readonly task: LifeTask
-  readonly resolve: (outcome: LifeOutcome) => void
+  readonly resolve: (report: LifeReport) => void
   readonly reject: (error: Error) => void
 }
 
@@ -64,7 +70,7 @@ export class LifePool {
   }
 
   /** Rejects if the program cannot be loaded, or if the pool closes while the task is queued. */
-  run(task: LifeTask): Promise<LifeOutcome> {
+  run(task: LifeTask): Promise<LifeReport> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ task, resolve, reject })
       this.#assign()
@@ -144,7 +150,7 @@ export class LifePool {
         thread.isLoaded = true
         break
       case 'lived':
-        thread.job?.resolve(message)
+        thread.job?.resolve(message.report)
         this.#release(thread)
         break
       case 'threw':
@@ -156,7 +162,7 @@ export class LifePool {
 
   #fail(thread: Thread, invariant: string, detail: string): void {
     const { job } = thread
-    if (job !== null) job.resolve({ report: failedReport(job.task, invariant, detail), cpuMs: 0 })
+    if (job !== null) job.resolve(failedReport(job.task, invariant, detail))
     this.#release(thread)
   }
 

@@ -1,65 +1,54 @@
 import type { LifeReport } from '../life.ts'
 
-const lineEveryMs = 5000
-const drawEveryMs = 100
-const barCells = 24
-const msPerMinute = 60_000
-const msPerHour = 3_600_000
+/** A run ends after a number of lives, or after some time. */
+export type RunLimit = { readonly lives: number } | { readonly ms: number }
 
-/** Shows progress: a bar on a terminal, otherwise a line every few seconds. */
+const lineEveryMs = 30_000
+const redrawEveryMs = 100
+
+/** Counts the lives of a run and shows the totals. On a terminal it redraws one line. */
 export class RunnerProgress {
-  readonly #total: number
+  lives = 0
+  readonly #limit: RunLimit
   readonly #stream: NodeJS.WriteStream
   readonly #startedMs = performance.now()
-  #shownMs = 0
-  #lives = 0
+  #shownMs = this.#startedMs
   #failed = 0
-  #virtualMs = 0
-  #cpuMs = 0
+  #operations = 0
+  #faults = 0
 
-  constructor(total: number, stream: NodeJS.WriteStream) {
-    this.#total = total
+  constructor(limit: RunLimit, stream: NodeJS.WriteStream) {
+    this.#limit = limit
     this.#stream = stream
   }
 
-  add(report: LifeReport, cpuMs: number): void {
-    this.#lives++
-    this.#virtualMs += report.virtualMs
-    this.#cpuMs += cpuMs
-    if (report.violations.length > 0) this.#failed++
-    const everyMs = this.#stream.isTTY ? drawEveryMs : lineEveryMs
-    if (performance.now() - this.#shownMs - this.#startedMs >= everyMs) this.#show()
+  /** Whether no further life should start. */
+  isOver(livesStarted: number): boolean {
+    if ('lives' in this.#limit) return livesStarted >= this.#limit.lives
+    return performance.now() - this.#startedMs >= this.#limit.ms
   }
 
-  /** Erases the bar before other output. */
+  add(report: LifeReport): void {
+    this.lives++
+    this.#operations += report.operations
+    this.#faults += report.faults
+    if (report.violations.length > 0) this.#failed++
+    const { isTTY } = this.#stream
+    if (performance.now() - this.#shownMs < (isTTY ? redrawEveryMs : lineEveryMs)) return
+    this.#shownMs = performance.now()
+    this.clear()
+    this.#stream.write(isTTY ? this.summary() : `${this.summary()}\n`)
+  }
+
+  /** Erases the line before other output. */
   clear(): void {
     if (this.#stream.isTTY) this.#stream.write('\r\u001b[K')
   }
 
-  /** Returns the totals in one line. */
   summary(): string {
-    const seconds = ((performance.now() - this.#startedMs) / 1000).toFixed(1)
-    const cpu = this.#lives === 0 ? 0 : this.#cpuMs / this.#lives
-    const failures = this.#failed === 0 ? 'no failure' : `${this.#failed} failed`
-    return `${this.#lives} lives in ${seconds} s: ${failures}; ${this.#rates()}; ${cpu.toFixed(0)} ms of CPU per life`
-  }
-
-  #show(): void {
-    this.#shownMs = performance.now() - this.#startedMs
-    const left = ((this.#total - this.#lives) * this.#shownMs) / Math.max(1, this.#lives)
-    const text = `${this.#lives} of ${this.#total} lives, ${this.#failed} failed, ${this.#rates()}, ${(left / 1000).toFixed(0)} s left`
-    if (!this.#stream.isTTY) {
-      this.#stream.write(`${text}\n`)
-      return
-    }
-    const done = Math.floor((barCells * this.#lives) / this.#total)
-    const bar = '█'.repeat(done) + '░'.repeat(barCells - done)
-    this.#stream.write(`\r\u001b[K${bar} ${text}`)
-  }
-
-  #rates(): string {
-    const minutes = (performance.now() - this.#startedMs) / msPerMinute
-    const hours = this.#virtualMs / msPerHour
-    return `${(this.#lives / minutes).toFixed(0)} lives and ${(hours / minutes).toFixed(1)} virtual hours per minute`
+    const seconds = Math.round((performance.now() - this.#startedMs) / 1000)
+    const { user, system } = process.cpuUsage()
+    const rate = Math.round((this.#operations * 1e6) / (user + system))
+    return `${this.lives} lives in ${seconds} s, ${this.#failed} failed; ${this.#faults} faults, ${this.#operations} operations, ${rate} per CPU second`
   }
 }

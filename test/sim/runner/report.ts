@@ -1,5 +1,5 @@
 import type { LifeReport, Violation } from '../life.ts'
-import type { LifeTask } from './messages.ts'
+import type { LifeTask } from './pool.ts'
 import type { Shrunk } from './shrink.ts'
 
 const timelineLinesMax = 60

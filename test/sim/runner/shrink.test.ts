@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { LifeReport } from '../life.ts'
 import { drawParameters, type LifeParameters } from '../life-parameters.ts'
-import type { LifeTask } from './messages.ts'
+import type { LifeTask } from './pool.ts'
 import { shrink } from './shrink.ts'
 
 const seed = 11

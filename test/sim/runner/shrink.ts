@@ -6,7 +6,7 @@ import {
   type LifeParameters,
   lossyFaults
 } from '../life-parameters.ts'
-import type { LifeTask } from './messages.ts'
+import type { LifeTask } from './pool.ts'
 
 /** The simplest life found that violates the same invariant. */
 export interface Shrunk {

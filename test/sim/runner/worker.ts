@@ -1,6 +1,6 @@
 import { parentPort } from 'node:worker_threads'
 import { live } from '../life.ts'
-import type { LifeTask, WorkerMessage } from './messages.ts'
+import type { LifeTask, WorkerMessage } from './pool.ts'
 
 /** A worker thread that runs the lives it receives, one at a time. */
 
@@ -9,11 +9,8 @@ if (port === null) throw new Error('this file must run in a worker thread of Lif
 const tell = (message: WorkerMessage) => port.postMessage(message)
 
 async function run({ seed, override }: LifeTask): Promise<void> {
-  const before = process.threadCpuUsage()
   try {
-    const report = await live(seed, override)
-    const { user, system } = process.threadCpuUsage(before)
-    tell({ kind: 'lived', report, cpuMs: (user + system) / 1000 })
+    tell({ kind: 'lived', report: await live(seed, override) })
   } catch (thrown) {
     // An uncaught error from a simulated event.
     const stack = thrown instanceof Error ? thrown.stack : undefined

@@ -43,7 +43,7 @@ interface Page extends KeyPage {
   readonly layouts: RequestLayouts
 }
 
-const prefixes = ['', '', 'hot/', 'cold/', 'cold/1']
+const prefixes = ['', '', 'even/', 'odd/', 'odd/1']
 const triesMax = 5
 
 /** Lists the bucket page by page through random nodes and checks the keys against their histories. */

@@ -3,14 +3,13 @@ import { partitionOf } from '../../../ring/token.ts'
 import { majority } from '../../../server/cluster/buckets/bucket-record.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import type { KeyView, WriteReceipt } from '../../../server/requests/data-service.ts'
 import type { CollectedTombstones } from '../checks/collected-tombstones.ts'
 import { keepsHintsOf, keyNamed } from '../checks/disk-inspection.ts'
 import { KeyHistory, type WriteId, type WriteRecord } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
 import type { Confirmation } from '../checks/quorum-overlap.ts'
-import { type LifeParameters, loosestMode } from '../life-parameters.ts'
+import { hintsExpire, type LifeParameters, loosestMode } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
@@ -22,7 +21,18 @@ import { answerInTime, waitLimitMs } from './timeouts.ts'
 import { bucket, idOf, idsOf, payloadOf } from './written-values.ts'
 
 const rememberedMax = 12
-const burstMax = 4
+const burstMax = 8
+const hotShare = 0.85
+/**
+ * After this many operations the next keys become hot. A key that stayed hot would hide lost writes and failed repairs
+ * under newer writes.
+ */
+const hotOperations = 100
+const listerPauseMs = 3000
+/** The clients run for this long before the first fault. */
+export const faultlessMs = 1500
+/** A life with fewer successful operations has checked too little. */
+const successShareMin = 0.1
 const returnReadsMs = 4000
 /** The longest transit time of a request between nodes. */
 const transitMsMax = 2000
@@ -97,7 +107,9 @@ export class Workload {
   readonly #places: ReplicaPlacement
   /** The maximum clock skew between two nodes. */
   readonly #clocksApartMs: number
-  readonly #knowledge: Knowledge[] = []
+  readonly #knowledge = new Map<string, Knowledge[]>()
+  readonly #keys: KeyHistory[] = []
+  #isFaultless = false
   #lastId = 0
   #stopped = false
   #active = 0
@@ -114,11 +126,10 @@ export class Workload {
     this.#clocksApartMs =
       faults.clockJump > 0 ? Number.POSITIVE_INFINITY : 2 * clockOffsetMaxMs + driftMs
     for (let i = 0; i < hotKeys + coldKeys; i++) {
-      const name = i < hotKeys ? `hot/${i}` : `cold/${i}`
-      this.histories.set(
-        name,
-        new KeyHistory(name, loosestMode(options.parameters), () => this.#nowMs)
-      )
+      const name = `${i % 2 === 0 ? 'even' : 'odd'}/${i}`
+      const history = new KeyHistory(name, loosestMode(options.parameters), () => this.#nowMs)
+      this.histories.set(name, history)
+      this.#keys.push(history)
     }
   }
 
@@ -126,14 +137,24 @@ export class Workload {
     return this.#active
   }
 
-  start(): void {
-    const { clients, listers } = this.#options.parameters
-    for (let i = 0; i < clients; i++) this.#later(this.#random, () => this.#operate())
+  /** Starts the clients and runs them for `faultlessMs`, during which a settled cluster must not fail a request. */
+  async start(): Promise<void> {
+    const { clients, listers, pauseMs, changesPerMinute, meetingsPerMinute } =
+      this.#options.parameters
+    // Spare nodes may still be connecting, and meetings with another cluster have already begun.
+    this.#isFaultless = changesPerMinute === 0 && meetingsPerMinute === 0
+    for (let i = 0; i < clients; i++) this.#later(this.#random, pauseMs, () => this.#operate())
     for (let i = 0; i < listers; i++) this.#startLister(i)
+    await this.#options.cluster.time.advance(faultlessMs)
+    this.#isFaultless = false
   }
 
+  /** Stops the clients, and checks that enough of their operations have succeeded. */
   stop(): void {
     this.#stopped = true
+    const { operations, failed } = this.report
+    if (operations > 0 && operations - failed >= successShareMin * operations) return
+    this.#options.violation('progress', `${failed} of ${operations} operations failed`)
   }
 
   /** Sends r=1 reads to a restarted node as soon as it answers. */
@@ -150,14 +171,13 @@ export class Workload {
     }
   }
 
-  #later(random: SeededRandom, operate: () => Promise<void>): void {
-    const { cluster, parameters } = this.#options
-    cluster.time.schedule(
+  #later(random: SeededRandom, pauseMs: number, operate: () => Promise<void>): void {
+    this.#options.cluster.time.schedule(
       () => {
         if (this.#stopped) return
-        void operate().finally(() => this.#later(random, operate))
+        void operate().finally(() => this.#later(random, pauseMs, operate))
       },
-      random.between(0, 2 * parameters.pauseMs)
+      random.between(0, 2 * pauseMs)
     )
   }
 
@@ -187,7 +207,7 @@ export class Workload {
         ),
       violation
     })
-    this.#later(random, async () => {
+    this.#later(random, listerPauseMs, async () => {
       this.#active++
       await lister.list().finally(() => this.#active--)
     })
@@ -201,21 +221,23 @@ export class Workload {
     this.report.operations++
     try {
       const dice = this.#random.int(100)
-      if (this.#random.chance(this.#options.parameters.burstProbability)) await this.#burst(history)
-      else if (dice < 40) await this.read(node, history)
-      else if (dice < 85) await this.#write(node, history)
-      else if (dice < 95) await this.#delete(node, history)
-      else await this.#writeWithForeignContext(node, history)
+      const { burstProbability, deletes } = this.#options.parameters
+      if (this.#random.chance(burstProbability)) await this.#burst(node, history)
+      else if (dice < 48) await this.read(node, history)
+      else if (dice < 50) await this.#writeWithForeignContext(node, history)
+      else if (dice < 60 && deletes) await this.#delete(node, history)
+      else await this.#write(node, history)
     } finally {
       this.#active--
     }
   }
 
-  /** Issues concurrent writes that race to the replicas. */
-  async #burst(history: KeyHistory): Promise<void> {
+  /** Issues several writes in the same millisecond, all through the first node or each through any node. */
+  async #burst(first: Node, history: KeyHistory): Promise<void> {
+    const isSpread = this.#random.chance(0.5)
     const writes: Promise<void>[] = []
     for (let left = 2 + this.#random.int(burstMax - 1); left > 0; left--) {
-      const node = this.#anyNode()
+      const node = isSpread ? this.#anyNode() : first
       if (node !== null) writes.push(this.#write(node, history))
     }
     this.report.operations += writes.length - 1
@@ -248,7 +270,10 @@ export class Workload {
   }
 
   #timeoutMs(): number | undefined {
-    const isShort = !this.#stopped && this.#optionRandom.chance(this.#options.parameters.hasty)
+    const isShort =
+      !this.#stopped &&
+      !this.#isFaultless &&
+      this.#optionRandom.chance(this.#options.parameters.hasty)
     return isShort ? this.#optionRandom.pick(shortTimeoutsMs) : undefined
   }
 
@@ -370,13 +395,13 @@ export class Workload {
   }
 
   #wasRolledBack(name: string): boolean {
-    const { row } = keyOf(Buffer.from(bucket), Buffer.from(name))
+    const { row } = keyNamed(name)
     return this.#options.cluster.nodes.some(({ disk }) => disk.wasRolledBack(row))
   }
 
   /** Returns a probe for whether a replica may have been isolated: it had reached no other replica since its start. */
   #watchAlone({ cluster: { ring } }: Node, name: string): () => boolean {
-    const { token } = keyOf(Buffer.from(bucket), Buffer.from(name))
+    const { token } = keyNamed(name)
     const ids = ring.replicas(partitionOf(token, ring.partitions))
     const replicas = this.#options.cluster.nodes.filter(({ id }) => ids.includes(id))
     const isAnyAlone = () => replicas.some(({ node }) => node !== null && isAlone(node, ids))
@@ -398,8 +423,7 @@ export class Workload {
 
   /** Expiring hints count only up to a majority, at which they are deleted. */
   #copiesMax({ total }: ReplicaPlacement): number {
-    const { healing, lifeMs } = this.#options.parameters
-    return healing.hintAgeMs < lifeMs ? majority(total) : total
+    return hintsExpire(this.#options.parameters) ? majority(total) : total
   }
 
   async #write(node: Node, history: KeyHistory): Promise<void> {
@@ -520,7 +544,6 @@ export class Workload {
   }
 
   async #delete(node: Node, history: KeyHistory): Promise<void> {
-    if (!this.#options.parameters.deletes) return
     const known = this.#pick(history, 0.8)
     const record = this.#begin(node, history, 'delete', known, known === null)
     const w = this.#quorum()
@@ -544,8 +567,8 @@ export class Workload {
 
   /** Checks that another key's context is refused. It would supersede unseen versions. */
   async #writeWithForeignContext(node: Node, history: KeyHistory): Promise<void> {
-    const foreign = this.#knowledge.find(({ key }) => key !== history.name)
-    if (foreign === undefined) return
+    const foreign = this.#knowledge.get(this.#random.pick(this.#keys).name)?.at(-1)
+    if (foreign === undefined || foreign.key === history.name) return this.#write(node, history)
     const record = this.#begin(node, history, 'put', null, false)
     try {
       const value = payloadOf(record.id, false)
@@ -679,7 +702,7 @@ export class Workload {
     const up = this.#options.cluster.nodes.find(({ id }) => id === asked)?.node
     if (up === undefined || up === null) return []
     const { ring } = up.cluster
-    const key = keyOf(Buffer.from(bucket), Buffer.from(history.name))
+    const key = keyNamed(history.name)
     return ring.replicas(partitionOf(key.token, ring.partitions))
   }
 
@@ -710,8 +733,17 @@ export class Workload {
   }
 
   #failed(history: KeyHistory, thrown: unknown, what: string): string {
-    this.report.failed++
     const error = AnnealError.from(thrown)
+    // A condition that does not hold is a correct answer. Bursts may reach the limit on siblings without a fault.
+    const isAnswer = error.code === 'precondition_failed'
+    if (!isAnswer) this.report.failed++
+    if (this.#isFaultless && !isAnswer && error.code !== 'too_many_siblings') {
+      this.#options.violation(
+        'progress',
+        `${what} failed without a fault: ${error.message}`,
+        history
+      )
+    }
     history.note(this.#nowMs, `${what} failed: ${error.code}`)
     if (error.code === 'internal' && !/database|storage|write/.test(error.message)) {
       this.#options.violation('error', `${what}: ${error.message}`, history)
@@ -721,14 +753,17 @@ export class Workload {
 
   #remember(history: KeyHistory, token: string | null, seen: ReadonlySet<WriteId>): void {
     if (token === null) return
-    this.#knowledge.push({ key: history.name, token, seen })
-    if (this.#knowledge.length > rememberedMax * this.histories.size) this.#knowledge.shift()
+    const known = this.#knowledge.get(history.name) ?? []
+    this.#knowledge.set(history.name, known)
+    known.push({ key: history.name, token, seen })
+    // The oldest contexts stay, so that some writes are very stale.
+    if (known.length > rememberedMax) known.splice(rememberedMax / 4, 1)
   }
 
   /** Picks a remembered context of the key, usually the latest. Returns null for a blind write. */
   #pick(history: KeyHistory, probability: number): Knowledge | null {
     if (!this.#random.chance(probability)) return null
-    const known = this.#knowledge.filter(({ key }) => key === history.name)
+    const known = this.#knowledge.get(history.name) ?? []
     if (known.length === 0) return null
     return this.#random.chance(0.7) ? (known.at(-1) ?? null) : this.#random.pick(known)
   }
@@ -741,11 +776,10 @@ export class Workload {
   }
 
   #anyKey(): KeyHistory {
-    const all = [...this.histories.values()]
-    const { hotKeys, coldKeys } = this.#options.parameters
-    const hot = coldKeys === 0 || this.#random.chance(0.6)
-    const index = hot ? this.#random.int(hotKeys) : hotKeys + this.#random.int(coldKeys)
-    const history = all[index]
+    const { hotKeys } = this.#options.parameters
+    const firstHot = Math.floor(this.report.operations / hotOperations)
+    const among = this.#random.chance(hotShare) ? hotKeys : this.#keys.length
+    const history = this.#keys[(firstHot + this.#random.int(among)) % this.#keys.length]
     if (history === undefined) throw new Error('there is a key for each number')
     return history
   }

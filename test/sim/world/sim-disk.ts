@@ -1,10 +1,9 @@
-import { MemoryLevel } from 'memory-level'
 import type { Timers } from '../../../core/ports.ts'
 import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
-import { adaptLevel } from '../../../storage/leveldb/level.ts'
 import { survivesSalvage } from '../../../storage/leveldb/salvage/salvaged-rows.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import type { SeededRandom } from './seeded-random.ts'
+import { SortedRows } from './sorted-rows.ts'
 
 /** The durable rows of a disk, by their key as a Latin-1 string. */
 export type DiskImage = Map<string, Buffer>
@@ -27,7 +26,7 @@ interface Unsynced {
 }
 
 /**
- * A simulated disk: a memory-level database plus the image that would survive a power failure. Batches take virtual
+ * A simulated disk: the rows that the node reads, plus the image that would survive a power failure. Batches take virtual
  * time, and unsynced ones may be lost. After a write error no later batch becomes durable, because recovery stops at a
  * hole in the log.
  */
@@ -39,7 +38,7 @@ export class SimDisk {
   #image: DiskImage
   #hintRows: number
   #unsynced: Unsynced[] = []
-  #level: MemoryLevel<Buffer, Buffer> | null = null
+  #rows: SortedRows | null = null
   #session = 0
   #failNextBatch = false
   #full = false
@@ -65,27 +64,16 @@ export class SimDisk {
     const session = ++this.#session
     this.#isSalvaged = false
     this.#holed = false
-    const level = new MemoryLevel<Buffer, Buffer>({
-      keyEncoding: 'buffer',
-      valueEncoding: 'buffer',
-      storeEncoding: 'buffer'
-    })
-    await level.open()
-    const database = adaptLevel(level)
-    const rows = [...this.#image].map(
-      ([id, value]) => ({ type: 'put', key: Buffer.from(id, 'latin1'), value }) as const
-    )
-    if (rows.length > 0) await database.batch(rows, { sync: true })
-    this.#level = level
+    const rows = new SortedRows(this.#image)
+    this.#rows = rows
     return {
-      getSync: (key) => database.getSync(key),
-      slice: (from, to, limit) => database.slice(from, to, limit),
-      batch: (operations, { sync }) => this.#batch(session, database, timers, operations, sync),
+      getSync: (key) => rows.get(key.toString('latin1')),
+      slice: async (from, to, limit) => rows.slice(from, to, limit),
+      batch: (operations, { sync }) => this.#batch(session, rows, timers, operations, sync),
       close: async () => {
         if (session !== this.#session) return
         this.#sync()
-        this.#level = null
-        await database.close()
+        this.#rows = null
       }
     }
   }
@@ -104,7 +92,7 @@ export class SimDisk {
       if (!reorders || this.#random.chance(0.5)) this.#apply(operations)
     }
     this.#unsynced = []
-    this.#level = null
+    this.#rows = null
   }
 
   /** Returns the durable contents of a row. */
@@ -119,7 +107,7 @@ export class SimDisk {
 
   /** Returns a row as the node would read it now, ignoring staged rows. */
   look(id: string): Buffer | undefined {
-    return this.#level?.getSync(Buffer.from(id, 'latin1'))
+    return this.#rows?.get(id)
   }
 
   /** Returns the keys of the durable rows whose first character is `kind`. */
@@ -211,11 +199,10 @@ export class SimDisk {
   }
 
   /** Silently corrupts one data row. Returns false if there is none. */
-  async tamper(how: 'forget' | 'flip' | 'old'): Promise<boolean> {
+  tamper(how: 'forget' | 'flip' | 'old'): boolean {
     const ids = [...this.#image.keys()].filter((id) => /^[ov]/.test(id))
     if (ids.length === 0) return false
     const id = this.#random.pick(ids.sort())
-    const key = Buffer.from(id, 'latin1')
     if (how === 'flip' && this.#random.chance(flipsInKeys)) return this.#flipKey(id)
     const value =
       how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : this.#history.get(id)
@@ -223,16 +210,16 @@ export class SimDisk {
     if (how === 'old') this.#rolledBack.add(id)
     if (value === null) {
       this.#image.delete(id)
-      await this.#level?.del(key)
+      this.#rows?.delete(id)
     } else {
       this.#image.set(id, value)
-      await this.#level?.put(key, value)
+      this.#rows?.set(id, value)
     }
     return true
   }
 
   /** Moves the row to a corrupted key of the same kind. */
-  async #flipKey(id: string): Promise<boolean> {
+  #flipKey(id: string): boolean {
     const value = this.#image.get(id)
     if (value === undefined) return false
     const key = Buffer.from(id, 'latin1')
@@ -241,10 +228,8 @@ export class SimDisk {
     flipped[at] = (flipped[at] ?? 0) ^ (1 << this.#random.int(8))
     this.#image.delete(id)
     this.#image.set(flipped.toString('latin1'), value)
-    await this.#level?.batch([
-      { type: 'del', key },
-      { type: 'put', key: flipped, value }
-    ])
+    this.#rows?.delete(id)
+    this.#rows?.set(flipped.toString('latin1'), value)
     return true
   }
 
@@ -259,7 +244,7 @@ export class SimDisk {
 
   #batch(
     session: number,
-    database: Database,
+    rows: SortedRows,
     timers: Timers,
     operations: DatabaseOperation[],
     sync: boolean
@@ -276,11 +261,9 @@ export class SimDisk {
         if (session !== this.#session) return
         if (fails)
           return reject(new Error(this.#full ? 'no space left on device' : 'input/output error'))
-        database.batch(operations, { sync }).then(() => {
-          if (session !== this.#session) return
-          if (sync && !this.#holed) this.#syncUpTo(entry)
-          resolve()
-        }, reject)
+        rows.apply(operations)
+        if (sync && !this.#holed) this.#syncUpTo(entry)
+        resolve()
       }, delayMs)
     })
   }
