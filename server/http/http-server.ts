@@ -173,13 +173,13 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   registerBatchRoute(app, http)
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)
-  registerTokenRoutes(app, node)
+  registerTokenRoutes(app, http)
   registerMembershipRoutes(app, node)
   registerQuarantineRoutes(app, node)
   registerRepairRoutes(app, node)
   registerBackupRoutes(app, node)
   registerHintAndTreeRoutes(app, node)
-  registerHealthRoutes(app, node)
+  registerHealthRoutes(app, http)
 }
 
 /** Uses the client's request id if it is safe to log, and generates one otherwise. */

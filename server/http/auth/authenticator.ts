@@ -2,6 +2,7 @@ import { timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { allBuckets, type Grant } from '../../cluster/access/grant.ts'
 import { stateOf } from '../../cluster/access/token-record.ts'
+import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { RootTokens } from './root-tokens.ts'
 import { sentToken } from './token-hash.ts'
@@ -30,6 +31,12 @@ const notYet: Rejection = {
   code: 'not_ready',
   message:
     'this node has just started and has not compared its tokens with a peer; retry, use another node, or use the root token',
+  name: null
+}
+const refusedByPeers: Rejection = {
+  code: 'not_ready',
+  message:
+    'the other nodes refuse this node, so it does not learn of revoked tokens; use another node, or the root token',
   name: null
 }
 /** Compared in place of an unknown token, which then takes as long as a wrong secret. */
@@ -66,11 +73,26 @@ export class Authenticator {
     if (this.#root.has(sent.hash)) return rootGrant
     const token = this.#node.cluster.tokens.get(sent.id)
     const isGenuine = timingSafeEqual(token?.hash ?? noHash, sent.hash)
-    if (token === undefined || !isGenuine) return this.#knowsTokens ? wrong : notYet
+    if (token === undefined || !isGenuine) return this.#doubt ?? wrong
     const state = stateOf(token, this.#node.clock.now())
-    if (state === 'active') return this.#knowsTokens ? token : notYet
+    if (state === 'active') return this.#doubt ?? token
     const what = state === 'revoked' ? 'was revoked' : 'has expired'
     return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)
+  }
+
+  /** Why this node refuses all tokens but the root token until it is a member again; otherwise null. */
+  get formerMemberNotice(): string | null {
+    const { self } = this.#node.cluster
+    if (this.#root === null || self === undefined || isPresent(self)) return null
+    return 'this node is no longer a member of the cluster, so it does not learn of revoked tokens; use a member, or the root token'
+  }
+
+  /** Why this node cannot tell whether a token is valid; null if it can. */
+  get #doubt(): Rejection | null {
+    const notice = this.formerMemberNotice
+    if (notice !== null) return { code: 'not_ready', message: notice, name: null }
+    if (this.#node.peers.isolationReason !== null) return refusedByPeers
+    return this.#knowsTokens ? null : notYet
   }
 
   /**

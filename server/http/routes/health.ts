@@ -1,7 +1,6 @@
 import { Type } from 'typebox'
 import { operation, text } from '../../../core/schema-parts.ts'
-import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App, HttpContext } from '../response.ts'
 
 const plain = (description: string) => ({
   description,
@@ -28,7 +27,7 @@ const readiness = operation('health', 'Readiness probe', {
 const metrics = operation('health', 'Prometheus metrics', { 200: plain('The exposition format') })
 
 /** `/livez`, `/readyz` and `/metrics`. */
-export function registerHealthRoutes(app: App, node: Node): void {
+export function registerHealthRoutes(app: App, { node, authenticator }: HttpContext): void {
   app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) => {
     const { identity, ring } = node.cluster
     if (identity.ids.length > 0) reply.header('X-Cluster-Id', identity.ids.slice(0, idsMax).join())
@@ -36,7 +35,9 @@ export function registerHealthRoutes(app: App, node: Node): void {
   })
 
   app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
-    const checks = node.readiness()
+    const checks = [...node.readiness()]
+    const notice = authenticator.formerMemberNotice
+    if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
     const ready = checks.every(({ ok }) => ok)
     reply.code(ready ? 200 : 503).type('text/plain')
     if (request.query.verbose === undefined && ready) return reply.send('ok\n')

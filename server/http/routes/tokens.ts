@@ -2,13 +2,13 @@ import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { allBuckets } from '../../cluster/access/grant.ts'
 import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
-import type { Node } from '../../node/node.ts'
+import { isPresent } from '../../cluster/cluster-state.ts'
 import { addToken, revokeTokens } from '../../requests/change-tokens.ts'
 import { checkStillWanted } from '../abandoned-writes.ts'
-import { rootName } from '../auth/authenticator.ts'
+import { isRejection, rootName } from '../auth/authenticator.ts'
 import { hashOfToken } from '../auth/token-hash.ts'
 import { requireReady } from '../request-checks.ts'
-import type { App } from '../response.ts'
+import type { App, HttpContext } from '../response.ts'
 import {
   bucketPatternsTake,
   createTokenSchema,
@@ -21,7 +21,7 @@ const idBytes = 8
 const secretBytes = 32
 
 /** `/admin/tokens` and `/admin/whoami`. */
-export function registerTokenRoutes(app: App, node: Node): void {
+export function registerTokenRoutes(app: App, { node, authenticator }: HttpContext): void {
   const describe = (token: TokenRecord) => describeToken(token, node.clock.now())
   // A member with a new disk knows no other members yet, and would be a majority by itself.
   const onRequest = requireReady(node)
@@ -41,16 +41,29 @@ export function registerTokenRoutes(app: App, node: Node): void {
   app.post('/admin/tokens', { schema: createTokenSchema, onRequest }, async (request, reply) => {
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
     checkNewToken(name, buckets)
+    if (node.cluster.self !== undefined && !isPresent(node.cluster.self)) {
+      throw new AnnealError(
+        'not_ready',
+        `node ${node.id} is no longer a member: create the token on one`
+      )
+    }
     await checkStillWanted(node, request.raw)
     const id = toHex(node.random.bytes(idBytes))
     const token = `${id}.${asBuffer(node.random.bytes(secretBytes)).toString('base64url')}`
     const createdAtMs = Math.floor(node.clock.now())
-    const expiresAtMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0
+    const wantedMs = expiresInSeconds ? createdAtMs + expiresInSeconds * 1000 : 0
+    const expiresAtMs = earlierExpiry(wantedMs, request.grant.expiresAtMs)
     const origin = { createdBy: request.grant.name ?? '', createdAtMs, revokedAtMs: 0 }
     const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
     const subject = { id, name, role, buckets, expires: dateOf(expiresAtMs) }
     Object.assign(request.audited, { subject })
     const unreached = await addToken(node, record)
+    // The majority that has stored the token may have told this node that its creator was revoked.
+    const creator = authenticator.identify(request.raw)
+    if (isRejection(creator)) {
+      await revokeTokens(node, id)
+      throw new AnnealError(creator.code, creator.message)
+    }
     reply.code(201).header('cache-control', 'no-store')
     return { token, ...describe(record), unreached }
   })
@@ -68,6 +81,11 @@ export function registerTokenRoutes(app: App, node: Node): void {
     })
     return { tokens: revoked.map(describe), unreached }
   })
+}
+
+/** A token does not outlive the expiry of its creator. 0 means never. */
+function earlierExpiry(aMs: number, bMs: number): number {
+  return aMs === 0 || bMs === 0 ? aMs + bMs : Math.min(aMs, bMs)
 }
 
 function checkNewToken(name: string, buckets: readonly string[]): void {

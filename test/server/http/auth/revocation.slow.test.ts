@@ -76,3 +76,18 @@ test('a minority creates no token, but its revocation spreads', async () => {
   await cluster.settled()
   await createToken(n2, 'late')
 })
+
+test('a node that has left accepts only the root token, and creates no token', async (t) => {
+  const four = await ClusterProcess.start({ nodes: 4, needsTokens: true })
+  t.after(() => four.stop())
+  const [member, leaver] = [four.node(1), four.node(2)]
+  const token = await createToken(member, 'stolen', { role: 'admin' })
+  await ask(member, rootToken, 'PUT /kv/b/k', 'the cluster has data')
+  await ask(member, rootToken, 'POST /admin/topology/stage', { leave: ['n2'] })
+  const { digest } = jsonOf(await ask(member, rootToken, 'GET /admin/topology/plan'))
+  await ask(member, rootToken, 'POST /admin/topology/commit', { digest, force: true })
+  await leaver.until('has left', async () => (await leaver.readiness()) === 503)
+  assert.deepEqual([await statusWith(leaver, token), await leaver.readiness()], [503, 503])
+  assert.equal(await statusWith(leaver, rootToken), 200)
+  assert.equal((await ask(leaver, rootToken, 'POST /admin/tokens', { name: 'heir' })).status, 503)
+})

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { readdir, stat, writeFile } from 'node:fs/promises'
 import { request } from 'node:http'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
@@ -178,6 +178,35 @@ test('an empty body that ends after the revocation does not revoke another token
   assert.equal(await statusWith(node, victim), 200)
 })
 
+test('a token does not outlive the token that created it', async () => {
+  const parent = await createToken(node, 'parent', { role: 'admin', expiresInSeconds: 600 })
+  const heir = jsonOf(await ask(node, parent, 'POST /admin/tokens', { name: 'heir' }))
+  assert.equal(heir['expires'], jsonOf(await ask(node, parent, 'GET /admin/whoami'))['expires'])
+})
+
+test('a limited token does not see the backups in the status or in the events', async () => {
+  const token = await createToken(node, 'tenant', { buckets: ['cart'] })
+  const target = join(cluster.directory, 'payroll')
+  await ask(node, rootToken, 'POST /admin/backups', { target })
+  const status = async (as: string) => (await ask(node, as, 'GET /admin/status')).text
+  await node.until('shows the backup', async () => (await status(rootToken)).includes('payroll'))
+  assert.doesNotMatch(await status(token), /payroll/)
+  const stream = await fetch(`${node.url}/admin/events`, { headers: bearer(token) })
+  let events = ''
+  for await (const chunk of stream.body ?? []) {
+    events += Buffer.from(chunk)
+    if (events.includes('event: topology')) break
+  }
+  assert.doesNotMatch(events, /payroll/)
+})
+
+test('the files of a node are private to its user', async () => {
+  const { data } = node.settings
+  for (const name of ['.', ...(await readdir(data, { recursive: true }))]) {
+    assert.equal((await stat(join(data, name))).mode & 0o077, 0, name)
+  }
+})
+
 test('the command line creates, lists and revokes tokens', async () => {
   const env = { ANNEAL_NODE: node.url, ANNEAL_TOKEN_FILE: join(cluster.directory, 'root-token') }
   const created = await runAnneal(
@@ -213,6 +242,11 @@ test('refusals and actions are logged with name, address and request id, and wit
   await lineOf(rootToken, 'r4', `/admin/tokens/${rootToken}`)
   await lineOf(token, 'r5', `/admin/tokens/${rootToken}`)
   await lineOf(rootToken, 'r6', `/admin/tokens/${token.slice(0, 16)}`)
+  await lineOf(token, 'r7', `/buckets/${rootToken}`)
+  for (const id of [token, token.slice(17), rootToken]) {
+    await send(node.url, 'GET', '/buckets', { headers: { 'Request-Id': id } })
+  }
+  await lineOf(token, 'r8', '/buckets/b')
   const log = JSON.stringify(node.log)
   assert.ok(!log.includes(token.slice(17)) && !log.includes(rootToken))
   const revocation = node.log.find((line) => line['requestId'] === 'r6')
