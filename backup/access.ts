@@ -12,5 +12,9 @@ export interface Access {
 
 /** Errors: `bad_parameter`. */
 export function openArchive({ target, key, s3 }: Access, signal: AbortSignal): Archive {
-  return { target: openTarget(target, s3 ?? null, signal), envelope: new Envelope(key ?? null) }
+  return {
+    target: openTarget(target, s3 ?? null, signal),
+    envelope: new Envelope(key ?? null),
+    signal
+  }
 }

@@ -23,7 +23,16 @@ export class Job {
   reason: string | null = null
   /** The completed fraction of the phase. */
   fraction = 0
-  readonly counts = { rows: 0, rowsSent: 0, bytes: 0, keys: 0, restored: 0, skipped: 0, failed: 0 }
+  readonly counts = {
+    rows: 0,
+    rowsSent: 0,
+    bytes: 0,
+    keys: 0,
+    restored: 0,
+    skipped: 0,
+    failed: 0,
+    expired: 0
+  }
   readonly removed: string[] = []
   readonly #problems = new Set<string>()
   readonly #notes = new Set<string>()

@@ -4,18 +4,24 @@ import { type Access, openArchive } from './access.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/keep-rule.ts'
+import { Envelope } from './format/envelope.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
+import { checkNotVanished, type KnownTargets } from './known-targets.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import type { Courtesy } from './read/read-backup.ts'
 import { type Destination, Restore, type RestoreRequest } from './read/restore-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'
-import { type Environment, s3AccessOf } from './target/s3-access.ts'
+import { type Environment, s3AccessOf, withCaBundle } from './target/s3-access.ts'
+import { backupFailed } from './target/target.ts'
 
 export interface JobsOptions {
   readonly courtesy: Courtesy
   readonly settings: { readonly target: string | null; readonly key: string | null }
   readonly environment: Environment
+  /** Reads the file that `AWS_CA_BUNDLE` names. */
+  readonly readFile: (path: string) => string
+  readonly knownTargets: KnownTargets
   readonly source: ClusterSource
   readonly destination: Destination
   readonly log: Log
@@ -28,13 +34,21 @@ export interface JobRequest extends Partial<Access> {
   readonly maxBytesPerSecond?: number
 }
 
+export interface ReadRequest extends JobRequest {
+  /** Reads backups that have no key, although the node or the request has one. */
+  readonly unencrypted?: boolean
+}
+
 export interface CreateRequest extends JobRequest {
   readonly keep?: string
   readonly full?: boolean
   readonly verify?: boolean
+  readonly allowIncomplete?: boolean
+  readonly startAfresh?: boolean
 }
 
 const runningMax = 8
+const listingsMax = 4
 const rememberedMax = 64
 const listTimeoutMs = 120_000
 
@@ -44,6 +58,7 @@ export class Jobs {
   readonly #options: JobsOptions
   /** Oldest first, each with the promise of its end. */
   readonly #jobs = new Map<string, { readonly job: Job; readonly ended: Promise<void> }>()
+  #listings = 0
   #isClosed = false
 
   constructor(options: JobsOptions) {
@@ -69,22 +84,39 @@ export class Jobs {
 
   /** Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateRequest): Job {
-    const { keep = null, full = false, verify = false } = request
+    const {
+      keep = null,
+      full = false,
+      verify = false,
+      allowIncomplete = false,
+      startAfresh = false
+    } = request
     if (keep !== null) checkKeepRule(keep)
-    const { source, courtesy } = this.#options
+    const { source, courtesy, knownTargets } = this.#options
     return this.#start('create', request, (archive, job) =>
-      createBackup({ archive, job, courtesy, source, keep, full, verify })
+      createBackup({
+        archive,
+        job,
+        courtesy,
+        source,
+        knownTargets,
+        keep,
+        full,
+        verify,
+        allowIncomplete,
+        startAfresh
+      })
     )
   }
 
-  verify(request: JobRequest & Pick<RestoreRequest, 'backup'>): Job {
+  verify(request: ReadRequest & Pick<RestoreRequest, 'backup'>): Job {
     const { courtesy } = this.#options
     return this.#start('verify', request, (archive, job) =>
       verifyBackups({ archive, job, courtesy }, request.backup)
     )
   }
 
-  restore(request: JobRequest & RestoreRequest): Job {
+  restore(request: ReadRequest & RestoreRequest): Job {
     const { courtesy, destination } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
       throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
@@ -98,9 +130,25 @@ export class Jobs {
     })
   }
 
-  /** Errors: `bad_parameter`, `backup_failed`. */
-  list(request: JobRequest): Promise<BackupList> {
-    return listBackups(this.#open(request, AbortSignal.timeout(listTimeoutMs)))
+  /** Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
+  async list(request: ReadRequest): Promise<BackupList> {
+    if (this.#listings >= listingsMax) {
+      throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
+    }
+    const archive = this.#open('list', request, AbortSignal.timeout(listTimeoutMs))
+    const { name } = archive.target
+    this.#listings++
+    try {
+      const listing = await listBackups(archive)
+      const files = listing.backups.length + listing.problems.length
+      checkNotVanished(name, this.#options.knownTargets.get(name), files)
+      return listing
+    } catch (thrown) {
+      if (thrown !== archive.signal.reason) throw thrown
+      throw backupFailed(`listing ${name} takes too long; use --local`)
+    } finally {
+      this.#listings--
+    }
   }
 
   /** Cancels all jobs and waits for them. */
@@ -110,18 +158,28 @@ export class Jobs {
     await Promise.all(this.all.map((job) => this.ended(job)))
   }
 
-  #open(request: JobRequest, signal: AbortSignal): Archive {
-    const { settings, environment } = this.#options
+  #open(action: Action | 'list', request: ReadRequest, signal: AbortSignal): Archive {
+    const { settings, environment, readFile, knownTargets } = this.#options
     const { target = settings.target, key = settings.key } = request
-    // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
-    const s3 = request.s3 ?? s3AccessOf(environment)
     if (target === null) {
       throw new AnnealError('bad_parameter', 'give a target, or set backup.target on the node')
     }
-    return openArchive({ target, ...(key !== null && { key }), ...(s3 && { s3 }) }, signal)
+    // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
+    const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : null
+    const s3 = credentials && withCaBundle(credentials, environment, readFile)
+    const plain = openArchive({ target, ...(s3 && { s3 }) }, signal)
+    // Only the operator and the cluster's own memory may waive the key. An attacker can write what the target says.
+    const isKnownPlain =
+      request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false
+    const needsNoKey = action !== 'create' && (request.unencrypted || isKnownPlain)
+    return needsNoKey ? plain : { ...plain, envelope: new Envelope(key) }
   }
 
-  #start(action: Action, request: JobRequest, work: (archive: Archive, job: Job) => Promise<void>) {
+  #start(
+    action: Action,
+    request: ReadRequest,
+    work: (archive: Archive, job: Job) => Promise<void>
+  ) {
     const { log, onChange } = this.#options
     if (this.#isClosed) throw new AnnealError('not_ready', 'this node is stopping; use another one')
     if (this.all.filter(({ state }) => state === 'running').length >= runningMax) {
@@ -131,8 +189,13 @@ export class Jobs {
       )
     }
     const job = new Job(action, request.maxBytesPerSecond)
-    const archive = this.#open(request, job.signal)
+    const archive = this.#open(action, request, job.signal)
     job.target = archive.target.name
+    if (!archive.envelope.isEncrypted && this.#options.settings.key !== null) {
+      job.note(
+        'this target is read without the key, so its backups are not protected against forgery'
+      )
+    }
     log.info({ job: job.id, target: job.target }, `backup ${action} started`)
     onChange(job)
     const ended = job

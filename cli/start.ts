@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs'
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
+import { readSmallFile } from '../server/config/small-file.ts'
 import type { ConfigFlags } from '../server/config/sources.ts'
 import { addCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
@@ -27,7 +27,7 @@ export function registerStart(program: Command, terminal: Terminal): void {
     .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
     .action(async (flags: ConfigFlags) => {
       const { loadConfig } = await import('../server/config/load-config.ts')
-      const readFile = (path: string): string => readFileSync(path, 'utf8')
+      const readFile = (path: string): string => readSmallFile(path, 'regularOrPipe')
       const config = loadConfig({ flags, env: terminal.env, readFile })
       // Check the ports before the node writes to the data directory.
       const { node } = config

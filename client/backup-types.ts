@@ -3,12 +3,16 @@ export interface BackupAccess {
   /** An absolute path on the node, or `s3://bucket/prefix`. */
   readonly target?: string
   readonly key?: string
+  /** Reads backups that were made without a key, although there is one. Not for `create`. */
+  readonly unencrypted?: boolean
   readonly s3?: {
     readonly accessKeyId: string
     readonly secretAccessKey: string
     readonly sessionToken?: string
     readonly region?: string
     readonly endpoint?: string
+    /** The authorities to trust, as PEM text. */
+    readonly caBundle?: string
   }
 }
 
@@ -22,6 +26,8 @@ export interface BackupRequests {
     readonly keep?: string
     readonly full?: boolean
     readonly verify?: boolean
+    readonly allowIncomplete?: boolean
+    readonly startAfresh?: boolean
   }
   readonly verify: JobOptions & { readonly backup?: string }
   readonly restore: JobOptions & {
@@ -32,6 +38,11 @@ export interface BackupRequests {
     readonly ifAbsent?: boolean
     readonly dryRun?: boolean
     readonly skipDamaged?: boolean
+    readonly allowIncomplete?: boolean
+    /** Gives the saved properties also to buckets that are in use. */
+    readonly properties?: boolean
+    /** Also restores expired values, with this time to live; 0 for none. */
+    readonly reviveSeconds?: number
   }
 }
 
@@ -56,6 +67,7 @@ export interface BackupJob {
   readonly restored: number
   readonly skipped: number
   readonly failed: number
+  readonly expired: number
   readonly removed: readonly string[]
   readonly problems: readonly string[]
   readonly notes: readonly string[]
@@ -75,6 +87,9 @@ export interface BackupListing {
     readonly rows: number
     readonly bytes: number
     readonly addedBytes: number
+    /** False if the backup may lack acknowledged writes, which `missingNodes` hold. */
+    readonly complete: boolean
+    readonly missingNodes: readonly string[]
     readonly badPacks: readonly string[]
   }[]
   readonly problems: readonly string[]

@@ -8,7 +8,11 @@ interface NodeProcess {
 }
 
 interface NodeModules {
-  'node:fs': { readFileSync(path: string, encoding: 'utf8'): string }
+  'node:fs': {
+    openSync(path: string, flags: 'r'): number
+    readSync(descriptor: number, buffer: Uint8Array): number
+    closeSync(descriptor: number): void
+  }
   'node:tls': { createSecureContext(options: object): object }
   'node:http': HttpModule
   'node:https': HttpModule
@@ -41,4 +45,24 @@ export function nodeModule<Name extends keyof NodeModules>(name: Name): NodeModu
   const found = nodeProcess?.getBuiltinModule?.(name)
   if (found !== undefined) return found
   throw new TypeError('own certificates need Node.js 20.16, 22.3 or later; a browser uses its own')
+}
+
+const fileBytesMax = 2 * 1024 * 1024
+
+/** Reads a token or PEM file. Throws the system's error, or one with the code `EFBIG` for more than 2 MiB. */
+export function readTextFile(path: string): string {
+  const { openSync, readSync, closeSync } = nodeModule('node:fs')
+  const descriptor = openSync(path, 'r')
+  try {
+    const [decoder, piece] = [new TextDecoder(), new Uint8Array(16 * 1024)]
+    for (let text = '', bytes = 0; bytes <= fileBytesMax; ) {
+      const length = readSync(descriptor, piece)
+      text += decoder.decode(piece.subarray(0, length), { stream: length > 0 })
+      if (length === 0) return text
+      bytes += length
+    }
+    throw Object.assign(new Error('it is larger than 2 MiB'), { code: 'EFBIG' })
+  } finally {
+    closeSync(descriptor)
+  }
 }

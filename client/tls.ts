@@ -1,4 +1,4 @@
-import { environment, nodeModule } from './node-modules.ts'
+import { environment, nodeModule, readTextFile } from './node-modules.ts'
 
 /** PEM texts for HTTPS in Node.js. A browser uses its own authorities and certificates instead. */
 export interface TlsOptions {
@@ -18,8 +18,7 @@ export function tlsFromEnvironment(env = environment): TlsOptions {
     if (!path) return undefined
     // The error of reading it would quote the text, which may be a key.
     if (path.includes('-----')) throw new TypeError(`${variable} takes a path, not PEM text`)
-    const { readFileSync } = nodeModule('node:fs')
-    return explained(`${variable} cannot be read`, () => readFileSync(path, 'utf8'))
+    return explained(`${variable} cannot be read`, () => readTextFile(path))
   }
   return {
     ca: read('ANNEAL_CACERT'),

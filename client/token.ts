@@ -1,4 +1,4 @@
-import { environment, nodeModule } from './node-modules.ts'
+import { environment, readTextFile } from './node-modules.ts'
 
 /** A token, a function that returns the current one, or null for none. */
 export type TokenOption = string | (() => string) | null
@@ -40,7 +40,7 @@ export function authorizer(option: TokenOption): (headers: Map<string, string>) 
 function readToken(path: string): string {
   let text: string
   try {
-    text = nodeModule('node:fs').readFileSync(path, 'utf8')
+    text = readTextFile(path)
   } catch (cause) {
     // The system's message quotes the path, which may be a token that was put into the wrong variable.
     const reason = cause instanceof Error && 'code' in cause ? cause.code : 'it needs Node.js 20.16'

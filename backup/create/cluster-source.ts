@@ -1,9 +1,25 @@
 import type { Hasher } from '../../core/hash.ts'
+import type { Plain } from '../../core/protobuf.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/backup_pb.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { SourceRequest, SourceResponse } from '../../server/peers/codec/frames.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import type { Summary } from '../format/manifest.ts'
+
+type Message<Kind, Fields> = { readonly kind: Kind } & Plain<Fields>
+
+/** What the writer of a backup asks a node. backup.proto documents every field. */
+export type SourceRequest =
+  | Message<'sumLeaves', schema.SumLeaves>
+  | Message<'readLeaves', schema.ReadLeaves>
+  | Message<'listHints', schema.ListHints>
+
+export type LeavesRead = Message<'leavesRead', schema.LeavesRead>
+
+export type SourceResponse =
+  | Message<'leavesSummed', schema.LeavesSummed>
+  | LeavesRead
+  | Message<'hintsListed', schema.HintsListed>
 
 /** The cluster, as the node that writes a backup sees it. */
 export interface ClusterSource {
@@ -13,6 +29,10 @@ export interface ClusterSource {
   describe(): Pick<Summary, 'release' | 'cluster' | 'buckets'>
   /** Whether the node is in another region. */
   isFar(node: string): boolean
+  /** The smallest `w` that the settings or any bucket give as a number; Infinity if all use majorities. */
+  smallestWriteQuorum(): number
+  /** The fallbacks that may have acknowledged writes to the partition, and are down now. */
+  unreachableFallbacks(partition: number): readonly string[]
   /** Pairs each fallback that may hold hints in the partition with the replica that they are for. */
   hintHolders(partition: number): readonly (readonly [holder: string, replica: string])[]
   /** Asks a node, which may be this one. Errors: AnnealError; `not_ready` if the node is down. */

@@ -1,19 +1,22 @@
 import { messageOf } from '../../core/errors.ts'
+import { type Catalog, describeGap, readCatalog } from '../format/catalog.ts'
 import {
   backupId,
+  backupNumberMax,
   bytesOfPacks,
-  type Catalog,
+  listIds,
   type Manifest,
-  readCatalog,
+  missingNodesMax,
   readManifest,
   writeManifest
 } from '../format/manifest.ts'
-import { type Archive, numberOf } from '../format/pack.ts'
+import { numberOf } from '../format/pack.ts'
 import { forEachAtOnce } from '../job.ts'
+import { checkNotVanished, type KnownTargets } from '../known-targets.ts'
 import { BackupReader, openBackup, pace, type ReadOptions } from '../read/read-backup.ts'
 import { TargetLock } from '../target/lock.ts'
 import { backupFailed } from '../target/target.ts'
-import { cleanUp, isSameCluster } from './clean-up.ts'
+import { cleanUp } from './clean-up.ts'
 import type { ClusterSource } from './cluster-source.ts'
 import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
@@ -21,12 +24,17 @@ import { StoredLeaves } from './stored-leaves.ts'
 
 export interface CreateOptions extends ReadOptions {
   readonly source: ClusterSource
+  readonly knownTargets: KnownTargets
   /** Null keeps all backups. */
   readonly keep: string | null
   /** Uses no pack of an earlier backup. */
   readonly full: boolean
   /** Reads the backup back before it counts, and before retention deletes an older one for it. */
   readonly verify: boolean
+  /** Writes a backup that is marked as incomplete if nodes that it needs cannot be read. The job still fails. */
+  readonly allowIncomplete: boolean
+  /** Accepts a target that has lost its backups. */
+  readonly startAfresh: boolean
 }
 
 interface Run extends CreateOptions {
@@ -36,40 +44,65 @@ interface Run extends CreateOptions {
 const partitionsAtOnce = 6
 
 /** Writes one backup. It holds every write that was acknowledged before the job began. Errors: `backup_failed`. */
-export function createBackup(options: CreateOptions): Promise<void> {
-  const { archive, source, job, keep } = options
+export async function createBackup(options: CreateOptions): Promise<void> {
+  const { archive, source, job, knownTargets, startAfresh } = options
   const { target } = archive
-  const { cluster } = source.describe()
+  // Taking the lock would create the directory.
+  if (!startAfresh)
+    checkNotVanished(target.name, knownTargets.get(target.name), (await listIds(archive)).length)
   const onWait = (node: string) => {
     job.reason = `node ${node} is writing a backup to this target, or was stopped while it did`
   }
-  const owner = { clusterId: cluster.ids[0] ?? '', nodeId: source.selfId }
-  return TargetLock.hold(target, { ...owner, signal: job.signal, onWait }, async (lock) => {
-    const found = await readCatalog(archive)
-    checkKey(archive, found)
-    for (const { problem } of found.unreadable) job.note(`${problem}; delete it to free its packs`)
-    // Cleaning first lets a stricter rule make room in a full target.
-    const clean = (catalog: Catalog) =>
-      cleanUp({ target, lock, job, cluster, keep }, catalog).catch((thrown: unknown) => {
-        job.note(`old files were not deleted: ${messageOf(thrown)}`)
-        return catalog
-      })
-    const catalog = await clean(found)
-    job.enter('copying')
-    const manifest = await copy({ ...options, lock }, catalog)
-    await commit({ ...options, lock }, manifest)
-    if (options.verify) await readBack(options, manifest)
-    job.enter('cleaning')
-    const backups = catalog.backups.filter(({ id }) => !job.removed.includes(id))
-    await clean({ ...catalog, backups: [...backups, manifest] })
-  })
+  const owner = { clusterId: source.describe().cluster.id, nodeId: source.selfId }
+  await TargetLock.hold(target, { ...owner, signal: job.signal, onWait }, (lock) =>
+    write({ ...options, lock })
+  )
 }
 
-/** A forgotten key must not add a plain backup to an encrypted target. */
-function checkKey({ target }: Archive, { backups, unreadable }: Catalog): void {
+async function write(run: Run): Promise<void> {
+  const { archive, source, job, lock, keep, knownTargets } = run
+  const clusterId = source.describe().cluster.id
+  const found = await readCatalog(archive)
+  checkTarget(run, found)
+  const clean = (catalog: Catalog) =>
+    cleanUp({ archive, lock, job, clusterId, keep }, catalog).catch((thrown: unknown) => {
+      job.note(`old files were not deleted: ${messageOf(thrown)}`)
+      return catalog
+    })
+  // Cleaning first lets a stricter rule make room in a full target.
+  const catalog = await clean(found)
+  job.enter('copying')
+  const manifest = await copy(run, catalog)
+  await commit(run, manifest)
+  await knownTargets.set(archive.target.name, {
+    backup: manifest.id,
+    isEncrypted: archive.envelope.isEncrypted
+  })
+  if (run.verify) await readBack(run, manifest)
+  job.enter('cleaning')
+  await clean(await readCatalog(archive))
+  if (manifest.missingNodes.length === 0) return
+  throw backupFailed(`${describeGap(manifest)}; run the command again when they are back`)
+}
+
+function checkTarget(run: Run, { backups, unreadable }: Catalog): void {
+  const { archive, source, job, knownTargets, startAfresh } = run
+  const { name } = archive.target
+  // A forgotten key must not add a plain backup to an encrypted target.
   const foreign = unreadable.findLast(({ isKeyMismatch }) => isKeyMismatch)
-  if (foreign === undefined || backups.length > 0) return
-  throw backupFailed(`${target.name}/${foreign.problem}; all backups of a target have the same key`)
+  if (foreign !== undefined && backups.length === 0) {
+    throw backupFailed(
+      `${name}/${foreign.problem}. All backups of a target have the same key, so another key needs a new target`
+    )
+  }
+  for (const { problem } of unreadable) job.note(`${problem}; delete it to free its packs`)
+  const known = startAfresh ? null : knownTargets.get(name)
+  const { id: clusterId } = source.describe().cluster
+  const own = [...backups.filter(({ cluster }) => cluster.id === clusterId), ...unreadable]
+  checkNotVanished(name, known, own.length)
+  if (known !== null && own.every(({ id }) => numberOf(id) < numberOf(known.backup))) {
+    job.note(`backup ${known.backup}, the latest that this cluster wrote to ${name}, is not there`)
+  }
 }
 
 async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
@@ -77,17 +110,27 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   const { partitions } = source.ring()
   const description = source.describe()
   const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
-  const backupNumber = Math.max(0, ...ids) + 1
+  const backupNumber = ids.reduce((a, b) => Math.max(a, b), 0) + 1
+  if (backupNumber > backupNumberMax) {
+    throw backupFailed(
+      `${archive.target.name}/manifests has a file with the number ${backupNumberMax}; delete it`
+    )
+  }
   // Not the job's start: a stalled run that began in the same second would overwrite this manifest, and then delete it.
   const id = backupId(backupNumber, Date.now())
   const stored = new StoredLeaves(partitions)
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
   const beforeWrite = () => lock.confirm()
   const packs = new PackWriter({ archive, job, stored, backupNumber, partitions, beforeWrite })
+  const { allowIncomplete } = run
+  const missing = new Set<string>()
   let done = 0
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {
-      await new PartitionCopy({ source, job, stored, packs }, partition).run()
+      await new PartitionCopy(
+        { source, job, stored, packs, allowIncomplete, missingNodes: missing },
+        partition
+      ).run()
       job.fraction = ++done / partitions
       job.counts.rows = stored.rows
     })
@@ -103,12 +146,22 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   )
   job.counts.rows = content.rows
   const times = { startedMs: job.startedMs, finishedMs: Date.now() }
-  return { format: 1, id, ...description, ...times, partitions, addedBytes, ...content }
+  const missingNodes = [...missing].sort().slice(0, missingNodesMax)
+  return {
+    format: 1,
+    id,
+    ...description,
+    ...times,
+    missingNodes,
+    partitions,
+    addedBytes,
+    ...content
+  }
 }
 
 async function previousOf({ archive, source }: Run, { backups }: Catalog) {
   const { cluster } = source.describe()
-  const previous = backups.findLast((backup) => isSameCluster(backup.cluster, cluster))
+  const previous = backups.findLast((backup) => backup.cluster.id === cluster.id)
   const manifest = previous && (await readManifest(archive, previous.id))
   return manifest === undefined || 'problem' in manifest ? null : manifest
 }
@@ -125,6 +178,8 @@ async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<
   await lock.confirm()
   try {
     job.counts.bytes += await writeManifest(archive, manifest)
+    // A manifest beyond the limits of the reader must not count.
+    await openBackup(archive, manifest.id)
     await lock.confirm()
   } catch (thrown) {
     await target.remove(`manifests/${manifest.id}`).catch(() => {})

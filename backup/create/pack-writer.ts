@@ -1,7 +1,8 @@
 import { ByteWriter } from '../../core/bytes.ts'
-import { type Block, rowCountOf } from '../format/block.ts'
+import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
 import { type Archive, PackBuilder } from '../format/pack.ts'
 import type { Job } from '../job.ts'
+import { backupFailed } from '../target/target.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
 export interface PackWriterOptions {
@@ -39,6 +40,9 @@ export class PackWriter {
   /** A run must add each leaf at most once. Errors: `backup_failed`. */
   async add(partition: number, block: Block): Promise<void> {
     const { archive, backupNumber, partitions, job } = this.#options
+    if (rowCountOf(block) > blockRowsMax) {
+      throw backupFailed(`a leaf of partition ${partition} has too many rows for a backup`)
+    }
     if (this.#open === null) {
       const memory = this.#spare.pop() ?? new ByteWriter(packBytes + lastBlockBytes)
       this.#open = new PackBuilder(archive.envelope, backupNumber, partitions, memory)
@@ -48,7 +52,7 @@ export class PackWriter {
     pack.add(partition, block)
     job.counts.rowsSent += rowCountOf(block)
     const isOld = performance.now() - this.#openedMs > packAgeMsMax
-    if (pack.memory.length >= packBytes || isOld) this.#close(pack)
+    if (pack.memory.length >= packBytes || pack.isIndexFull || isOld) this.#close(pack)
     // This bounds the memory if the target is slower than the cluster.
     await this.#previous
   }

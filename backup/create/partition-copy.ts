@@ -18,6 +18,20 @@ export interface CopyParts {
   readonly job: Job
   readonly stored: StoredLeaves
   readonly packs: PackWriter
+  /** Whether the backup goes on without nodes that it needs, once it has waited for them. */
+  readonly allowIncomplete: boolean
+  /** Collects those nodes for all partitions. */
+  readonly missingNodes: Set<string>
+}
+
+/** The nodes that cannot be read may hold acknowledged writes that no other node has. */
+class Gap extends Error {
+  readonly nodes: readonly string[]
+
+  constructor(view: PartitionView, nodes: readonly string[]) {
+    super(`acknowledged writes may be only on nodes that cannot be read (${view.explain(nodes)})`)
+    this.nodes = nodes
+  }
 }
 
 const rowsPerRequest = 512
@@ -43,24 +57,43 @@ export class PartitionCopy {
 
   /** Errors: `backup_failed`. */
   async run(): Promise<void> {
-    const { source, job } = this.#parts
+    const { source, job, allowIncomplete, missingNodes } = this.#parts
     let failing = { sinceMs: 0, open: -1 }
     while (this.#open.size > 0) {
       job.signal.throwIfAborted()
       try {
         const view = await PartitionView.take(source, job, this.#partition)
+        this.#checkCoverage(view, [...view.trees.keys()])
+        for (const node of view.absent) {
+          job.note(
+            `replica ${node} did not always answer; a write with a lower w than usual may be only there`
+          )
+        }
         await this.#copyAgreed(view)
         await this.#mergeRest(view)
       } catch (thrown) {
         const mayPass = thrown instanceof AnnealError && thrown.code !== 'backup_failed'
-        if (!mayPass && !(thrown instanceof DecodeError)) throw thrown
+        if (!mayPass && !(thrown instanceof DecodeError || thrown instanceof Gap)) throw thrown
         const nowMs = performance.now()
         if (failing.open !== this.#open.size) failing = { sinceMs: nowMs, open: this.#open.size }
         job.reason = `cannot read partition ${this.#partition}: ${thrown.message}`
-        if (nowMs - failing.sinceMs > retryForMs) throw backupFailed(job.reason)
-        await job.sleep(retryEveryMs)
+        if (nowMs - failing.sinceMs <= retryForMs) await job.sleep(retryEveryMs)
+        else if (!(thrown instanceof Gap)) throw backupFailed(job.reason)
+        else if (allowIncomplete) for (const node of thrown.nodes) missingNodes.add(node)
+        else
+          throw backupFailed(
+            `${job.reason}; bring them back, or save the rest with --allow-incomplete`
+          )
       }
     }
+  }
+
+  /** A backup that is already incomplete waits for no further node. */
+  #checkCoverage(view: PartitionView, answered: readonly string[]): void {
+    const { missingNodes } = this.#parts
+    const nodes = view.missingNodes(answered)
+    if (nodes.length > 0 && missingNodes.size === 0) throw new Gap(view, nodes)
+    for (const node of nodes) missingNodes.add(node)
   }
 
   async #copyAgreed(view: PartitionView): Promise<void> {
@@ -128,9 +161,10 @@ export class PartitionCopy {
   /** Takes the rows on which all copies agree, and reads the other keys as a client does. */
   async #merge(view: PartitionView, leaf: number, copies: Map<string, Leaf>): Promise<Leaf> {
     const { source, job } = this.#parts
+    if (copies.size === 0)
+      throw new AnnealError('not_ready', `leaf ${leaf} is damaged on all replicas that answer`)
+    if (copies.size < view.trees.size) this.#checkCoverage(view, [...copies.keys()])
     const r = view.readQuorum([...copies.keys()])
-    if (r === null)
-      throw new AnnealError('not_ready', `leaf ${leaf} is damaged on too many replicas`)
     const rows: PackedRow[] = []
     const sums = new LeafSums(1)
     for (const { key, objects } of byKey(copies.values(), view.hinted.get(leaf) ?? [])) {

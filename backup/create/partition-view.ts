@@ -8,6 +8,7 @@ import { LeafSums, leafBytes } from '../../storage/trees/leaf-sums.ts'
 import type { Block } from '../format/block.ts'
 import type { Job } from '../job.ts'
 import type { ClusterSource } from './cluster-source.ts'
+import { missingNodesOf } from './coverage.ts'
 
 export interface FetchedBlock extends Block {
   /** The leaves from which a damaged row is missing. */
@@ -24,15 +25,19 @@ export class PartitionView {
   readonly #source: ClusterSource
   readonly #job: Job
   readonly #ring: Ring
+  readonly #unreachableFallbacks: readonly string[]
+  /** Why each of the other replicas has not answered. */
+  readonly #absences = new Map<string, string>()
 
   private constructor(source: ClusterSource, job: Job, partition: number) {
     this.partition = partition
     this.#source = source
     this.#job = job
     this.#ring = source.ring()
+    this.#unreachableFallbacks = source.unreachableFallbacks(partition)
   }
 
-  /** Errors: AnnealError if too few replicas answer. A later attempt may succeed. */
+  /** Errors: AnnealError if no replica answers. A later attempt may succeed. */
   static async take(source: ClusterSource, job: Job, partition: number): Promise<PartitionView> {
     const view = new PartitionView(source, job, partition)
     // Hints come first, so a hint that is delivered in between is found on its replica.
@@ -41,42 +46,53 @@ export class PartitionView {
         throw new AnnealError('not_ready', `${holder} did not list its hints: ${messageOf(thrown)}`)
       })
     }
-    const absences: string[] = []
     const replicas = view.#ring.replicas(partition)
     const ask = (node: string) =>
-      view.#sumLeaves(node).catch((thrown) => absences.push(`${node}: ${messageOf(thrown)}`))
+      view.#sumLeaves(node).catch((thrown) => view.#absences.set(node, messageOf(thrown)))
     await Promise.all(replicas.map(ask))
     view.checkEpoch()
-    if (view.readQuorum([...view.trees.keys()]) === null) {
-      const message = `${view.trees.size} of ${replicas.length} replicas answer (${absences.sort().join('; ')})`
-      throw new AnnealError('quorum_unavailable', message)
-    }
-    for (const node of replicas.filter((id) => !view.trees.has(id))) {
-      job.note(`replica ${node} did not always answer; writes that only it holds may be missing`)
-    }
-    return view
+    if (view.trees.size > 0) return view
+    throw new AnnealError('quorum_unavailable', `no replica answers (${view.explain(replicas)})`)
   }
 
-  /**
-   * The `r` that asks all these replicas. Null if they are too few to overlap every majority, in every layout that is
-   * in force.
-   */
-  readQuorum(nodes: readonly string[]): number | null {
-    const all = this.#ring.replicas(this.partition)
-    let r = nodes.length
-    for (const layout of this.#ring.inForce) {
-      const replicas = (layout.replicas[this.partition] ?? []).filter((id) => all.includes(id))
-      const answered = replicas.filter((id) => nodes.includes(id)).length
-      if (answered < replicas.length / 2) return null
-      if (answered > 0) r = Math.min(r, answered)
-    }
-    return r > 0 ? r : null
+  /** The replicas that have not answered. */
+  get absent(): readonly string[] {
+    return [...this.#absences.keys()]
+  }
+
+  /** The nodes that may hold acknowledged writes which these replicas and the hints lack. */
+  missingNodes(answered: readonly string[]): string[] {
+    return missingNodesOf(this.#ring, {
+      partition: this.partition,
+      answered,
+      unreachableFallbacks: this.#unreachableFallbacks,
+      smallestWriteQuorum: this.#source.smallestWriteQuorum()
+    })
+  }
+
+  /** Says why each of these nodes was not read. */
+  explain(nodes: readonly string[]): string {
+    const reasonOf = (node: string) =>
+      this.#absences.get(node) ??
+      (this.trees.has(node) ? 'a row is damaged' : 'it is down and may hold hints')
+    return nodes
+      .toSorted()
+      .map((node) => `${node}: ${reasonOf(node)}`)
+      .join('; ')
+  }
+
+  /** The `r` that asks all these replicas, in every layout that is in force. */
+  readQuorum(nodes: readonly string[]): number {
+    const counts = this.#ring.inForce.map(
+      ({ replicas }) => replicas[this.partition]?.filter((id) => nodes.includes(id)).length ?? 0
+    )
+    return Math.min(nodes.length, ...counts.filter((count) => count > 0))
   }
 
   /** Answers of two epochs make no quorum, and a former replica deletes its rows. */
   checkEpoch(): void {
     if (this.#source.ring().epoch === this.#ring.epoch) return
-    throw new AnnealError('not_ready', 'the members are changing')
+    throw new AnnealError('not_ready', 'a membership change is in progress')
   }
 
   /** Reads the first of these leaves from a replica, at least one. Waits while the replica yields to clients. */

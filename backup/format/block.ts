@@ -1,4 +1,6 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+import { messageBytesMax } from '../../core/limits.ts'
 import { tokenOf } from '../../ring/token.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { leafBytes } from '../../storage/trees/leaf-sums.ts'
@@ -27,6 +29,9 @@ export interface PackedRow {
   readonly object: Uint8Array
 }
 
+/** A block ends with a whole leaf. With 8 partitions, a leaf has this many rows at two billion keys. */
+export const blockRowsMax = 2 ** 18
+
 export function writeRow(
   writer: ByteWriter,
   { bucket, key }: Pick<PackedRow, 'bucket' | 'key'>,
@@ -47,7 +52,9 @@ export async function blockOf(leaves: readonly Leaf[]): Promise<Block> {
 
 /** Errors: DecodeError. */
 export async function leavesIn({ leaves, sums, frame }: Block): Promise<Leaf[]> {
-  const reader = new ByteReader(await decompress(frame))
+  if (rowCountOf({ leaves, sums }) > blockRowsMax)
+    throw new DecodeError('a block has too many rows')
+  const reader = new ByteReader(await decompress(frame, messageBytesMax))
   const found = leaves.map((leaf, position) => {
     const rows: PackedRow[] = []
     for (let left = rowCountAt(sums, position); left > 0; left--) {

@@ -2,7 +2,7 @@
 import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
 import { DecodeError } from '../../core/errors.ts'
-import { messageBytesMax } from '../../core/limits.ts'
+import { showSize } from '../../core/show-size.ts'
 
 /** The default of 16 KiB would return to the event loop for every few rows. */
 const chunkBytesMax = 2 * 1024 * 1024
@@ -13,12 +13,10 @@ export function compress(content: Uint8Array): Promise<Buffer> {
   return promisify(zstdCompress)(content, { chunkSize, params, pledgedSrcSize: content.length })
 }
 
-/** Errors: DecodeError. */
-export function decompress(frame: Uint8Array): Promise<Buffer> {
+/** Errors: DecodeError, also if the content has more than `bytesMax` bytes. */
+export function decompress(frame: Uint8Array, bytesMax: number): Promise<Buffer> {
   const chunkSize = Math.min(chunkBytesMax, 2 * frame.length + 1024)
-  return promisify(zstdDecompress)(frame, { chunkSize, maxOutputLength: messageBytesMax }).catch(
-    () => {
-      throw new DecodeError('it cannot be decompressed')
-    }
-  )
+  return promisify(zstdDecompress)(frame, { chunkSize, maxOutputLength: bytesMax }).catch(() => {
+    throw new DecodeError(`it cannot be decompressed to at most ${showSize(bytesMax)}`)
+  })
 }

@@ -66,7 +66,11 @@ export class Envelope {
       throw new DecodeError('its checksum does not match')
     }
     // With access to the target, an attacker could forge a plain part.
-    if (this.#key !== null) throw new KeyMismatch('it is not encrypted, and a key was given')
+    if (this.#key !== null) {
+      throw new KeyMismatch(
+        'it is not encrypted, and a key is set; if you made it without a key, read it with --unencrypted'
+      )
+    }
     return frame
   }
 

@@ -1,41 +1,59 @@
 import { endianness } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type Static, Type } from 'typebox'
-import { Check } from 'typebox/schema'
+import { Compile } from 'typebox/schema'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
-import { quorumNames, validateBucketRecord } from '../../server/cluster/buckets/bucket-record.ts'
+import { hasTooManyValues } from '../../core/json.ts'
+import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './envelope.ts'
 import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
 
 const format = 1
+const partitionsMax = 4096
+/** A summary has room for about 300,000 packs. */
+const summaryBytesMax = 20 * 1024 * 1024
+const summaryValuesMax = 2 ** 20
+const manifestBytesMax = summaryBytesMax + partitionsMax * leavesPerPartition * 4
+export const missingNodesMax = 16
+const unpausedMsMax = 20
+const pauseMsMax = 3000
+/** An id has at most 12 digits. */
+export const backupNumberMax = 10 ** 12 - 1
+
 const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
 const time = Type.Integer({ minimum: 0, maximum: timeMsMax })
-const quorum = Type.Union([Type.Integer(), Type.Enum(quorumNames), Type.Null()])
+const word = Type.String({ maxLength: 128 })
+const quorum = Type.Union([Type.Integer(), word, Type.Null()])
+const closed = { additionalProperties: false }
+
+const propertiesSchema = Type.Object(
+  {
+    conflict: Type.Enum(['siblings', 'lww']),
+    ttlSeconds: Type.Union([Type.Integer(), Type.Null()]),
+    r: quorum,
+    w: quorum
+  },
+  closed
+)
 
 const summarySchema = Type.Object({
   format: Type.Literal(format),
-  release: Type.String(),
-  cluster: Type.Object({ name: Type.String(), ids: Type.Array(Type.String()) }),
+  release: word,
+  cluster: Type.Object({ name: word, id: word }, closed),
   startedMs: time,
   finishedMs: time,
-  partitions: Type.Integer({ minimum: 1 }),
+  /** Empty if the backup is complete. Otherwise some of the nodes that may hold acknowledged writes which it lacks. */
+  missingNodes: Type.Array(word, { maxItems: missingNodesMax }),
+  partitions: Type.Integer({ minimum: 1, maximum: partitionsMax }),
   /** Includes tombstones. */
   rows: count,
   /** The size of the packs that were written for this backup. */
   addedBytes: count,
   buckets: Type.Array(
-    Type.Object({
-      name: Type.String(),
-      properties: Type.Object({
-        conflict: Type.Enum(['siblings', 'lww']),
-        ttlSeconds: Type.Union([Type.Integer(), Type.Null()]),
-        r: quorum,
-        w: quorum
-      })
-    })
+    Type.Object({ name: Type.String({ maxLength: keyBytesCeiling }), properties: propertiesSchema })
   ),
   packs: Type.Array(
     Type.Object({
@@ -44,12 +62,16 @@ const summarySchema = Type.Object({
     })
   )
 })
+const summaryValidator = Compile(summarySchema)
+
+/** The properties of a bucket. The cluster that restores them checks their values. */
+export type SavedProperties = Static<typeof propertiesSchema>
 
 /** A manifest without its map of leaves. */
 export type Summary = Static<typeof summarySchema> & { readonly id: string }
 
 /**
- * Describes one complete backup. It is written last, so a backup without one does not exist.
+ * Describes one backup. It is written last, so a backup without one does not exist.
  *
  *   manifest   in an envelope: length | summary as JSON | for each leaf of each partition: pack 4, little-endian
  */
@@ -94,10 +116,12 @@ export async function listIds({ target }: Archive): Promise<string[]> {
 
 export async function readManifest(archive: Archive, id: string): Promise<Manifest | Unreadable> {
   try {
-    const sealed = await archive.target.read(`manifests/${id}`)
+    const path = `manifests/${id}` as const
+    const sealed = await archive.target.read(path, { start: 0, length: manifestBytesMax + 1 })
     if (sealed === null) throw new DecodeError('it has just been deleted')
-    const content = await decompress(archive.envelope.open(`manifests/${id}`, sealed))
-    return { ...decodeManifest(content), id }
+    if (sealed.length > manifestBytesMax) throw new DecodeError('it is too large')
+    const content = await decompress(archive.envelope.open(path, sealed), manifestBytesMax)
+    return { ...(await withPause(() => decodeManifest(content))), id }
   } catch (thrown) {
     if (!(thrown instanceof DecodeError)) throw thrown
     const problem = `manifests/${id} cannot be read: ${thrown.message}`
@@ -105,46 +129,29 @@ export async function readManifest(archive: Archive, id: string): Promise<Manife
   }
 }
 
-/** Reads all manifests of a target, oldest first. */
-export async function readCatalog(archive: Archive) {
-  const backups: Summary[] = []
-  const unreadable: Unreadable[] = []
-  for (const id of await listIds(archive)) {
-    const manifest = await readManifest(archive, id)
-    if ('problem' in manifest) unreadable.push(manifest)
-    else {
-      const { packOfLeaf: _, ...summary } = manifest
-      backups.push(summary)
-    }
+/** A target full of large manifests must not occupy the event loop, so long work is followed by a longer pause. */
+async function withPause<T>(work: () => T): Promise<T> {
+  const startedMs = performance.now()
+  try {
+    return work()
+  } finally {
+    const workedMs = performance.now() - startedMs
+    if (workedMs > unpausedMsMax) await sleep(Math.min(pauseMsMax, 4 * workedMs))
   }
-  return { backups, unreadable }
 }
-
-export type Catalog = Awaited<ReturnType<typeof readCatalog>>
 
 export function bytesOfPacks(packs: readonly { readonly bytes: number }[]): number {
   return packs.reduce((sum, { bytes }) => sum + bytes, 0)
 }
 
-/** Names the packs that are missing or marked as damaged, given the listings of `packs` and `damaged`. */
-export function badPacksOf(
-  { packs }: Pick<Summary, 'packs'>,
-  files: ReadonlyMap<string, number>,
-  damaged: ReadonlyMap<string, number>
-): string[] {
-  return packs
-    .filter(({ name, bytes }) => files.get(name) !== bytes || damaged.has(name))
-    .map(({ name }) => name)
-}
-
 function decodeManifest(content: Buffer): Omit<Manifest, 'id'> {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())
-  if (!Check(summarySchema, summary)) {
+  if (!summaryValidator.Check(summary)) {
     throw new DecodeError('it is malformed, or was written by a later release')
   }
-  for (const { name, properties } of summary.buckets) {
-    validateBucketRecord(name, { version: 0, writer: 'backup', properties })
+  if (new Set(summary.packs.map(({ name }) => name)).size < summary.packs.length) {
+    throw new DecodeError('it names a pack twice')
   }
   const leaves = new Uint8Array(reader.bytes(summary.partitions * leavesPerPartition * 4))
   reader.finish()
@@ -153,6 +160,9 @@ function decodeManifest(content: Buffer): Omit<Manifest, 'id'> {
 }
 
 function parseJson(bytes: Buffer): unknown {
+  if (bytes.length > summaryBytesMax || hasTooManyValues(bytes, summaryValuesMax)) {
+    throw new DecodeError('its summary is too large')
+  }
   try {
     return JSON.parse(String(bytes))
   } catch {

@@ -34,12 +34,19 @@ export interface PackFile {
 export interface Archive {
   readonly target: Target
   readonly envelope: Envelope
+  /** Ends the work on the target. */
+  readonly signal: AbortSignal
 }
 
 /** The number of the backup that the pack was written for, and a random part. */
 export const packNamePattern = /^(\d{6,12})-[0-9a-f]{24}$/
 export const packBytesMax = 2 * messageBytesMax
 const trailerBytes = 4
+/** A pack is closed when its index reaches one of these sizes. */
+const blocksMax = 2 ** 14
+const leavesMax = 2 ** 17
+/** Holds that many leaves and blocks, compressed or not. */
+const indexBytesMax = 4 * 1024 * 1024
 
 /** The number in the name of a pack or manifest. */
 export function numberOf(name: string): number {
@@ -56,6 +63,7 @@ export class PackBuilder {
   readonly memory: ByteWriter
   readonly index: { readonly partitions: number; readonly blocks: BlockEntry[] }
   readonly #envelope: Envelope
+  #leaves = 0
 
   constructor(envelope: Envelope, backupNumber: number, partitions: number, memory: ByteWriter) {
     this.name = `${showNumber(backupNumber)}-${randomBytes(12).toString('hex')}`
@@ -64,11 +72,16 @@ export class PackBuilder {
     this.#envelope = envelope
   }
 
+  get isIndexFull(): boolean {
+    return this.index.blocks.length >= blocksMax || this.#leaves >= leavesMax
+  }
+
   add(partition: number, { leaves, sums, frame }: Block): void {
     const { blocks } = this.index
     const length = this.#append(blockPlace(this.name, blocks.length), frame)
     // A view of the sums would keep the peer's whole message alive.
     blocks.push({ length, partition, leaves, sums: ownBytes(sums) })
+    this.#leaves += leaves.length
   }
 
   /** Returns the content of the file. */
@@ -95,9 +108,10 @@ export function readIndex({ target, envelope }: Archive, pack: PackFile): Promis
 
 /** Reads all blocks of a pack. Errors, also of `read`: DecodeError if it is missing or damaged. */
 export async function readPack({ target, envelope }: Archive, pack: PackFile) {
-  const file = await target.read(`packs/${pack.name}`)
+  const file = await target.read(`packs/${pack.name}`, { start: 0, length: pack.bytes + 1 })
   if (file === null) throw new DecodeError('it is missing')
-  const index = await openIndex(envelope, { ...pack, bytes: file.length }, async (start, length) =>
+  if (file.length !== pack.bytes) throw new DecodeError('its size has changed')
+  const index = await openIndex(envelope, pack, async (start, length) =>
     file.subarray(start, start + length)
   )
   let offset = 0
@@ -118,9 +132,10 @@ async function openIndex(
   const end = bytes - trailerBytes
   if (end <= 0 || bytes > packBytesMax) throw new DecodeError(`it has ${bytes} bytes`)
   const length = new ByteReader(await read(end, trailerBytes)).uint32()
-  if (length === 0 || length > end) throw new DecodeError('its index cannot be found')
+  if (length === 0 || length > Math.min(end, indexBytesMax))
+    throw new DecodeError('its index cannot be found')
   const frame = envelope.open(indexPlace(name), await read(end - length, length))
-  const index = decodeIndex(await decompress(frame))
+  const index = decodeIndex(await decompress(frame, indexBytesMax))
   if (index.blocks.reduce((sum, block) => sum + block.length, length) === end) return index
   throw new DecodeError('its size does not match its index')
 }
@@ -153,9 +168,6 @@ function decodeIndex(bytes: Buffer): PackIndex {
   }
   return { partitions, blocks }
 }
-
-/** More than fit a pack: a block with one empty value has about 70 bytes. */
-const blocksMax = 2 ** 19
 
 const blockPlace = (name: string, number: number) => `packs/${name} ${number}`
 const indexPlace = (name: string) => `packs/${name} index`

@@ -1,9 +1,10 @@
 import { isUtf8 } from 'node:buffer'
+import { ByteReader } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leavesPerPartition } from '../../core/limits.ts'
+import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { type Leaf, type PackedRow, rowCountAt } from '../format/block.ts'
+import { type PackedRow, rowCountAt } from '../format/block.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { type Archive, numberOf, type PackFile, readIndex, readPack } from '../format/pack.ts'
 import type { Job } from '../job.ts'
@@ -43,7 +44,7 @@ export async function pace({ job, courtesy }: ReadOptions, bytes: number): Promi
 export async function findBackups(archive: Archive, wanted?: string): Promise<string[]> {
   const { name } = archive.target
   const all = await listIds(archive)
-  if (all.length === 0) throw backupFailed(`${name} holds no complete backup`)
+  if (all.length === 0) throw backupFailed(`${name} holds no backup`)
   if (wanted === undefined) return all
   const found = all.filter((id) => id === wanted || numberOf(id) === Number(wanted))
   if (found.length > 0) return found
@@ -57,6 +58,12 @@ export async function openBackup(archive: Archive, id: string): Promise<Manifest
   return manifest
 }
 
+/** Decoded rows take far more memory than their bytes, so a block is decoded in batches with this many numbers. */
+const batchNumbersMax = 2 ** 14
+/** Enough for the most siblings, each with a context of hundreds of entries. */
+const rowNumbersMax = 2 ** 20
+const problemsMax = 1000
+
 export type Visitor = (keys: readonly BackedUpKey[], bytes: number) => Promise<void>
 
 /** Reads one backup and checks it against its manifest. Damage to a block costs only that block. */
@@ -69,6 +76,8 @@ export class BackupReader {
   readonly #manifest: Manifest
   /** A leaf is struck out when it is read, so that it counts once. */
   readonly #unread: Uint32Array
+  /** The latest pack in which damage was found. */
+  #damagedPack = ''
 
   constructor(options: ReadOptions, manifest: Manifest) {
     this.#options = options
@@ -76,14 +85,14 @@ export class BackupReader {
     this.#unread = manifest.packOfLeaf.slice()
   }
 
-  /** Passes all intact keys to `visit`, a block at a time. It adds to `intactPacks`, and skips the packs already there. */
+  /** Passes all intact keys to `visit`, a batch at a time. It adds to `intactPacks`, and skips the packs already there. */
   async read(visit: Visitor, intactPacks = new Set<string>()): Promise<this> {
     const { id, packs, rows } = this.#manifest
     for (const [position, pack] of packs.entries()) {
-      const known = this.problems.size
+      this.#options.job.signal.throwIfAborted()
       if (intactPacks.has(pack.name)) await this.#countPack(pack, position + 1)
       else await this.#readPack(pack, position + 1, visit)
-      if (this.problems.size === known) intactPacks.add(pack.name)
+      if (this.#damagedPack !== pack.name) intactPacks.add(pack.name)
     }
     if (this.problems.size === 0 && (this.rows !== rows || this.#unread.some(Boolean))) {
       this.problems.add(`manifests/${id} names leaves or rows that its packs do not hold`)
@@ -105,13 +114,18 @@ export class BackupReader {
     for (const block of (await this.#unlessDamaged(pack, readPack(archive, pack))) ?? []) {
       job.signal.throwIfAborted()
       if (job.action !== 'create') job.counts.bytes += block.length
-      const isWanted = ({ leaf }: Leaf) => this.#take(number, block.partition, leaf)
-      const decoding = block.read().then((leaves) => this.#decode(leaves.filter(isWanted)))
-      const keys = await this.#unlessDamaged(pack, decoding)
-      if (keys === null) continue
-      await visit(keys, block.length)
-      this.rows += keys.length
-      job.fraction = Math.min(1, this.rows / Math.max(1, this.#manifest.rows))
+      const leaves = (await this.#unlessDamaged(pack, block.read())) ?? []
+      const rows = leaves.flatMap(({ leaf, rows }) =>
+        this.#take(number, block.partition, leaf) ? rows : []
+      )
+      for (let done = 0; done < rows.length; ) {
+        const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
+        if (keys === null) break
+        await visit(keys, Math.ceil((block.length * keys.length) / rows.length))
+        done += keys.length
+        this.rows += keys.length
+        job.fraction = Math.min(1, this.rows / Math.max(1, this.#manifest.rows))
+      }
     }
   }
 
@@ -122,13 +136,23 @@ export class BackupReader {
     return true
   }
 
-  async #decode(leaves: readonly Leaf[]): Promise<BackedUpKey[]> {
+  async #decodeBatch(rows: readonly PackedRow[], from: number): Promise<BackedUpKey[]> {
+    const { job, courtesy } = this.#options
+    job.signal.throwIfAborted()
+    const sinceMs = performance.now()
     const keys: BackedUpKey[] = []
-    let sinceMs = performance.now()
-    for (const { rows } of leaves) {
-      for (const row of rows) keys.push(decodeRow(row))
-      sinceMs = await this.#options.courtesy.giveWay(sinceMs)
+    let numbers = 0
+    for (let row = rows[from]; row && numbers < batchNumbersMax; row = rows[from + keys.length]) {
+      const reader = new CountingReader(row.object)
+      // This also checks each value against the hash that it got when it was written.
+      keys.push({
+        bucket: nameOf(row.bucket),
+        key: nameOf(row.key),
+        versions: decodeForeignObject(reader)
+      })
+      numbers += reader.numbers
     }
+    await courtesy.giveWay(sinceMs)
     return keys
   }
 
@@ -137,7 +161,10 @@ export class BackupReader {
       return await work
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
-      this.problems.add(`packs/${name} cannot be read: ${thrown.message}`)
+      if (this.problems.size < problemsMax)
+        this.problems.add(`packs/${name} cannot be read: ${thrown.message}`)
+      if (this.#damagedPack === name) return null
+      this.#damagedPack = name
       // The next backup then stores these leaves again. The target may be read-only.
       await this.#options.archive.target.write(`damaged/${name}`).catch(() => {})
       return null
@@ -145,14 +172,20 @@ export class BackupReader {
   }
 }
 
-/** Errors: DecodeError, also if a value does not match the hash that it got when it was written. */
-function decodeRow({ bucket, key, object }: PackedRow): BackedUpKey {
-  return { bucket: nameOf(bucket), key: nameOf(key), versions: decodeForeignObject(object) }
+/** Bounds the work and memory for one object. Every version and every entry of a context contains a number. */
+class CountingReader extends ByteReader {
+  numbers = 0
+
+  override varint(): number {
+    if (++this.numbers > rowNumbersMax) throw new DecodeError('a row has too many versions')
+    return super.varint()
+  }
 }
 
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true })
 
 function nameOf(bytes: Uint8Array): string {
+  if (bytes.length > keyBytesCeiling) throw new DecodeError('a name is too long')
   if (bytes.length === 0 || !isUtf8(bytes)) throw new DecodeError('a name is not valid text')
   return utf8.decode(bytes)
 }

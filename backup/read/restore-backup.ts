@@ -1,10 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
-import type { BucketProperties } from '../../server/cluster/buckets/bucket-record.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
-import { isSameCluster } from '../create/clean-up.ts'
-import { type Manifest, readCatalog, type Summary } from '../format/manifest.ts'
+import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
+import type { Manifest, SavedProperties } from '../format/manifest.ts'
 import { forEachAtOnce } from '../job.ts'
 import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
@@ -28,22 +27,43 @@ export interface RestoreRequest {
   readonly dryRun?: boolean
   /** Restores the intact part of a damaged backup. */
   readonly skipDamaged?: boolean
+  /** Restores a backup that may lack acknowledged writes. */
+  readonly allowIncomplete?: boolean
+  /** Gives the saved properties also to buckets that are in use. */
+  readonly properties?: boolean
+  /** Also restores the values that have expired, with this time to live from now on; 0 for none. */
+  readonly reviveSeconds?: number
 }
 
 /** The cluster that a restore writes to. */
 export interface Destination {
-  cluster(): Summary['cluster']
+  clusterId(): string
   replicaCount(): number
   /** Decides which values have expired. */
   nowMs(): number
   /** Null for the defaults. */
-  propertiesOf(bucket: string): BucketProperties | null
-  setProperties(bucket: string, properties: BucketProperties | null): Promise<void>
+  propertiesOf(bucket: string): SavedProperties | null
+  /** Whether the bucket has a key, or has ever been given properties. */
+  isInUse(bucket: string, signal: AbortSignal): Promise<boolean>
+  /** Errors: also DecodeError for properties that no bucket can have. */
+  setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, ifAbsent: boolean, r?: 'all'): Promise<boolean>
 }
 
+/** Picks the requested keys, gives them their new bucket and only the wanted values, and counts the expired values. */
+type Selector = (rows: readonly BackedUpKey[]) => {
+  readonly keys: BackedUpKey[]
+  readonly expired: number
+}
+
+const defaultProperties: SavedProperties = {
+  conflict: 'siblings',
+  ttlSeconds: null,
+  r: null,
+  w: null
+}
 const keysAtOnce = 128
 /** With large values, fewer keys are written at once. */
 const bytesAtOnce = 4 * 1024 * 1024
@@ -70,11 +90,14 @@ export class Restore {
   readonly #request: RestoreRequest
   /** Whether an earlier restore into this cluster is unfinished. */
   #isRepeat = false
+  /** Values that have expired by this time are left out or revived. Both passes over the backup use it. */
+  readonly #startedMs: number
 
   constructor(options: ReadOptions, destination: Destination, request: RestoreRequest) {
     this.#options = options
     this.#destination = destination
     this.#request = request
+    this.#startedMs = destination.nowMs()
   }
 
   /** Reads the whole backup first, so that damage is found before anything is written. Errors: `backup_failed`. */
@@ -84,38 +107,79 @@ export class Restore {
     job.enter('checking')
     const manifest = await this.#choose()
     job.backup = manifest.id
+    await this.#checkComplete(manifest)
     const select = this.#selector(manifest)
-    const buckets = new Set(manifest.buckets.map(({ name }) => name))
-    let reader = await new BackupReader(this.#options, manifest).read(async (keys) => {
-      for (const { bucket } of keys) buckets.add(bucket)
-      job.counts.keys += select(keys).length
-    })
-    job.counts.rows = reader.rows
-    if (!this.#request.skipDamaged) this.#checkIntact(manifest, reader)
-    const { bucket } = this.#request
-    if (bucket !== undefined && !buckets.has(bucket) && reader.problems.size === 0) {
-      throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
-    }
-    if (job.counts.keys === 0)
-      job.note('no key matches; if they were deleted, choose an earlier --backup')
-    const pin = { backup: manifest.id, clusterId: this.#destination.cluster().ids[0] ?? '' }
+    const { buckets, checked } = await this.#survey(manifest, select)
+    let reader = checked
+    const pin = { backup: manifest.id, clusterId: this.#destination.clusterId() }
     if (!dryRun) {
       this.#isRepeat = (await readPins(archive.target)).some((other) => this.#isOwn(other))
       // The target may be read-only.
       await writePin(archive.target, pin).catch(() => {})
       job.enter('restoring')
     }
-    for (const name of bucket === undefined ? buckets : [bucket])
-      await this.#restoreBucket(manifest, name)
+    for (const [name, saved] of buckets) await this.#restoreProperties(name, saved)
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
     else {
-      const write = (keys: readonly BackedUpKey[]) => this.#restoreKeys(select(keys))
+      const write = (keys: readonly BackedUpKey[]) => this.#restoreKeys(select(keys).keys)
       reader = await new BackupReader(this.#options, manifest).read(write)
     }
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
     if (!dryRun) await removePins(archive.target, isOver).catch(() => {})
+  }
+
+  /** Checks and counts. Returns the saved properties of the buckets that the request concerns. */
+  async #survey(manifest: Manifest, select: Selector) {
+    const { job } = this.#options
+    const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
+    const saved = new Map(manifest.buckets.map(({ name, properties }) => [name, properties]))
+    // Without a prefix, a request also concerns the buckets that have properties and no keys.
+    const buckets = new Map<string, SavedProperties | null>(
+      prefix ? [] : [...saved].filter(([name]) => (bucket ?? name) === name)
+    )
+    let hasBucket = bucket === undefined || saved.has(bucket)
+    const checked = await new BackupReader(this.#options, manifest).read(async (rows) => {
+      hasBucket ||= rows.some((row) => row.bucket === bucket)
+      const { keys, expired } = select(rows)
+      job.counts.keys += keys.length
+      job.counts.expired += expired
+      for (const key of keys) {
+        const name = bucket ?? key.bucket
+        const hasProperties =
+          saved.has(name) || this.#destination.propertiesOf(into ?? name) !== null
+        if (hasProperties) buckets.set(name, saved.get(name) ?? null)
+      }
+    })
+    job.counts.rows = checked.rows
+    if (!skipDamaged) this.#checkIntact(manifest, checked)
+    if (!hasBucket && checked.problems.size === 0) {
+      throw backupFailed(`backup ${manifest.id} has no bucket ${JSON.stringify(bucket)}`)
+    }
+    const { keys, expired } = job.counts
+    const values = expired === 1 ? '1 value has' : `${expired} values have`
+    if (expired > 0 && reviveSeconds === undefined) {
+      job.note(
+        `${values} expired; to restore expired values too, give them a new time to live, as with --revive 7d`
+      )
+    } else if (expired > 0)
+      job.note(`${values} expired and ${dryRun ? 'would be' : 'will be'} revived`)
+    else if (keys === 0)
+      job.note('no key matches; if they were deleted, choose an earlier --backup')
+    return { buckets, checked }
+  }
+
+  async #checkComplete(manifest: Manifest): Promise<void> {
+    const { archive, job } = this.#options
+    if (manifest.missingNodes.length === 0) return
+    if (this.#request.allowIncomplete) return job.note(describeGap(manifest))
+    const { backups } = await readCatalog(archive)
+    const good = backups.findLast((one) => isGood(one) && one.cluster.id === manifest.cluster.id)
+    const instead = good === undefined ? '' : `, or choose the complete --backup ${good.id}`
+    throw backupFailed(
+      `${describeGap(manifest)}; nothing was restored. Accept it with --allow-incomplete${instead}`
+    )
   }
 
   async #choose(): Promise<Manifest> {
@@ -133,7 +197,7 @@ export class Restore {
     }
     // The newest may come from a cluster that is still empty, or from a copy with old data.
     const { backups } = await readCatalog(archive)
-    const other = backups.findLast(({ cluster }) => !isSameCluster(cluster, manifest.cluster))
+    const other = backups.findLast(({ cluster }) => cluster.id !== manifest.cluster.id)
     if (other === undefined) return manifest
     throw backupFailed(
       `the target holds backups of several clusters; choose with --backup ${manifest.id} or --backup ${other.id}`
@@ -141,7 +205,7 @@ export class Restore {
   }
 
   #isOwn({ clusterId }: Pin): boolean {
-    return this.#destination.cluster().ids.includes(clusterId)
+    return this.#destination.clusterId() === clusterId
   }
 
   #checkIntact(manifest: Manifest, { problems, rows }: BackupReader): void {
@@ -155,35 +219,47 @@ export class Restore {
     )
   }
 
-  /** Returns a filter for the requested keys, which gives them their new bucket and only their live values. */
-  #selector({ buckets }: Manifest): (keys: readonly BackedUpKey[]) => BackedUpKey[] {
-    const { bucket: only, prefix = '', into } = this.#request
+  #selector({ buckets }: Manifest): Selector {
+    const { bucket: only, prefix = '', into, reviveSeconds } = this.#request
     const modes = new Map(buckets.map(({ name, properties }) => [name, properties.conflict]))
-    return (keys) =>
-      keys.flatMap(({ bucket, key, versions }) => {
+    return (rows) => {
+      let expired = 0
+      const keys = rows.flatMap(({ bucket, key, versions }) => {
         if ((only ?? bucket) !== bucket || !key.startsWith(prefix)) return []
         // The merge drops siblings from before the bucket became `lww`, as a read does.
-        const visible = merge(versions, [], modes.get(bucket) ?? 'siblings')
-        const live = visible.filter((version) => isLive(version, this.#destination.nowMs()))
-        return live.length === 0 ? [] : [{ bucket: into ?? bucket, key, versions: live }]
+        const values = merge(versions, [], modes.get(bucket) ?? 'siblings').filter(
+          ({ tombstone }) => !tombstone
+        )
+        const live = values.filter((version) => isLive(version, this.#startedMs))
+        expired += values.length - live.length
+        const wanted = reviveSeconds === undefined ? live : values
+        return wanted.length === 0 ? [] : [{ bucket: into ?? bucket, key, versions: wanted }]
       })
+      return { keys, expired }
+    }
   }
 
-  /** A restore of only some keys leaves the properties of an existing bucket alone. */
-  async #restoreBucket({ buckets }: Manifest, name: string): Promise<void> {
+  /**
+   * Gives a bucket its saved properties if it is new to the cluster, or on request. Properties affect keys that the
+   * restore does not write: `lww` discards their siblings for good, and a time to live ends their later values.
+   */
+  async #restoreProperties(name: string, saved: SavedProperties | null): Promise<void> {
     const { job } = this.#options
-    const { into = name, ifAbsent, prefix, dryRun } = this.#request
-    const saved = buckets.find((bucket) => bucket.name === name)?.properties ?? null
+    const { into = name, properties: isAskedFor, dryRun } = this.#request
     const capped = <Quorum>(quorum: Quorum) =>
       typeof quorum === 'number' && quorum > this.#destination.replicaCount() ? 'all' : quorum
     const wanted = saved && { ...saved, r: capped(saved.r), w: capped(saved.w) }
     const held = this.#destination.propertiesOf(into)
     const bucket = `bucket ${JSON.stringify(into)}`
-    if (isDeepStrictEqual(held && { ...held }, wanted)) return
-    if (held !== null && (ifAbsent || prefix)) {
-      return job.note(`${bucket} keeps its properties, which differ from the backup`)
-    }
+    if (isDeepStrictEqual({ ...(held ?? defaultProperties) }, wanted ?? defaultProperties)) return
     const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
+    if (!isAskedFor && (await this.#retry(() => this.#destination.isInUse(into, job.signal)))) {
+      const losesSiblings = held?.conflict === 'lww' && wanted?.conflict !== 'lww'
+      const effect = losesSiblings ? ', so a key gets only its latest sibling' : ''
+      return job.note(
+        `${bucket} keeps its properties${effect}; --properties gives it those of the backup: ${shown}`
+      )
+    }
     job.note(`${bucket} ${dryRun ? 'would get' : 'gets'} ${shown}`)
     if (!dryRun) await this.#retry(() => this.#destination.setProperties(into, wanted))
   }
@@ -214,8 +290,17 @@ export class Restore {
 
   /** A node that was killed may be the only one with a version of the earlier run. Unless read, it becomes a sibling. */
   #set(key: BackedUpKey, ifAbsent: boolean): Promise<boolean> {
-    const set = (r?: 'all') => this.#destination.set(key, ifAbsent, r)
+    const set = (r?: 'all') => this.#destination.set(this.#revived(key), ifAbsent, r)
     return this.#isRepeat ? set('all').catch(() => set()) : set()
+  }
+
+  #revived(key: BackedUpKey): BackedUpKey {
+    const { reviveSeconds } = this.#request
+    if (reviveSeconds === undefined) return key
+    const nowMs = this.#destination.nowMs()
+    const expiresAtMs = reviveSeconds === 0 ? 0 : nowMs + 1000 * reviveSeconds
+    const versions = key.versions.map((one) => (isLive(one, nowMs) ? one : { ...one, expiresAtMs }))
+    return { ...key, versions }
   }
 
   async #retry<T>(work: () => Promise<T>): Promise<T> {

@@ -1,11 +1,12 @@
 import { isLive } from '../../storage/versions/version.ts'
+import { describeGap } from '../format/catalog.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'
 import { BackupReader, findBackups, pace, type ReadOptions } from './read-backup.ts'
 
 /**
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the
- * newest. Errors: `backup_failed` if anything is damaged or missing.
+ * newest. Errors: `backup_failed` if anything is damaged or missing, or the newest backup is incomplete.
  */
 export async function verifyBackups(options: ReadOptions, wanted?: string): Promise<void> {
   const { archive, job } = options
@@ -14,8 +15,10 @@ export async function verifyBackups(options: ReadOptions, wanted?: string): Prom
   const intactPacks = new Set<string>()
   const damaged: string[] = []
   let keyMismatches = 0
+  let gapOfNewest: string | null = null
   job.backup = ids[0] ?? null
   for (const id of ids) {
+    job.signal.throwIfAborted()
     job.enter('checking')
     const manifest = await readManifest(archive, id)
     const isUnreadable = 'problem' in manifest
@@ -23,7 +26,9 @@ export async function verifyBackups(options: ReadOptions, wanted?: string): Prom
       throw backupFailed(`${target.name}/${manifest.problem}`)
     }
     const problems = isUnreadable ? [manifest.problem] : await check(options, manifest, intactPacks)
-    if (problems.length === 0) job.note(`backup ${id} is intact`)
+    const gap = isUnreadable || manifest.missingNodes.length === 0 ? null : describeGap(manifest)
+    if (id === job.backup) gapOfNewest = gap
+    if (problems.length === 0) job.note(gap ?? `backup ${id} is intact`)
     else if (!(await listIds(archive)).includes(id)) job.note(`backup ${id} was deleted meanwhile`)
     else {
       damaged.push(id)
@@ -33,9 +38,11 @@ export async function verifyBackups(options: ReadOptions, wanted?: string): Prom
   for (const name of (await target.list('damaged')).keys()) {
     if (intactPacks.has(name)) await target.remove(`damaged/${name}`).catch(() => {})
   }
-  if (damaged.length === 0) return
+  if (damaged.length === 0 && gapOfNewest === null) return
+  if (damaged.length === 0)
+    throw backupFailed(`${gapOfNewest}; \`anneal backup create\` writes a complete one`)
   throw backupFailed(
-    `${damaged.length} of ${ids.length} backups are damaged (${damaged.join(', ')}); \`anneal backup create\` writes an intact one`
+    `${damaged.length} of ${ids.length} backups are damaged (${damaged.slice(0, 20).join(', ')}); \`anneal backup create\` writes an intact one`
   )
 }
 

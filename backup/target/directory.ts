@@ -1,12 +1,24 @@
-import { mkdir, open, readdir, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { constants } from 'node:fs'
+import { lstat, mkdir, open, opendir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { messageOf } from '../../core/errors.ts'
-import { type ByteRange, backupFailed, type FilePath, type Folder, type Target } from './target.ts'
+import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
+import {
+  type ByteRange,
+  backupFailed,
+  checkFileCount,
+  type FilePath,
+  type Folder,
+  type Target
+} from './target.ts'
 
 /** The ending of a file that is being written. */
 export const partialSuffix = '.partial'
 
 const pieceBytes = 512 * 1024
+/** Opening a named pipe would otherwise block a thread that the database needs. */
+const readFlags = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW
+/** An exclusive open neither follows a link nor waits for a pipe. */
+const newFile = { flag: 'wx', mode: 0o600 } as const
 
 const advice: Readonly<Record<string, string>> = {
   ENOSPC: 'the target is full; free some space and run the command again',
@@ -16,7 +28,7 @@ const advice: Readonly<Record<string, string>> = {
   ENOTDIR: 'a part of the path is a file, not a directory'
 }
 
-/** A directory on this machine. */
+/** A directory on this machine. It follows no link below that directory, and creates only private files. */
 export class DirectoryTarget implements Target {
   readonly name: string
 
@@ -27,23 +39,36 @@ export class DirectoryTarget implements Target {
   list(folder: Folder): Promise<ReadonlyMap<string, number>> {
     return this.#attempt('list', folder, async (directory) => {
       const sizes = new Map<string, number>()
-      for (const name of (await unlessMissing(readdir(directory))) ?? []) {
+      for await (const { name } of (await unlessMissing(opendir(directory))) ?? []) {
+        checkFileCount(this, folder, sizes.size + 1)
         // A lock may be renewed between the two calls. It must still show.
-        sizes.set(name, (await unlessMissing(stat(join(directory, name))))?.size ?? 0)
+        sizes.set(name, (await unlessMissing(lstat(join(directory, name))))?.size ?? 0)
       }
       return sizes
     })
   }
 
-  read(path: FilePath, range?: ByteRange): Promise<Buffer | null> {
+  read(path: FilePath, { start, length }: ByteRange): Promise<Buffer | null> {
     return this.#attempt('read', path, async (file) => {
-      const handle = await unlessMissing(open(file))
+      const stats = await unlessMissing(lstat(file))
+      if (stats === null) return null
+      if (!stats.isFile()) throw new DecodeError('it is not a regular file')
+      const handle = await unlessMissing(open(file, readFlags))
       if (handle === null) return null
       try {
-        if (range === undefined) return await handle.readFile()
-        const buffer = Buffer.alloc(range.length)
-        const { bytesRead } = await handle.read(buffer, 0, range.length, range.start)
-        return buffer.subarray(0, bytesRead)
+        const buffer = Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, stats.size - start)))
+        let filled = 0
+        while (filled < buffer.length) {
+          const { bytesRead } = await handle.read(
+            buffer,
+            filled,
+            buffer.length - filled,
+            start + filled
+          )
+          if (bytesRead === 0) break
+          filled += bytesRead
+        }
+        return buffer.subarray(0, filled)
       } finally {
         await handle.close()
       }
@@ -54,9 +79,10 @@ export class DirectoryTarget implements Target {
     return this.#attempt('write', path, async (file) => {
       const folder = dirname(file)
       await makeDirectory(folder)
-      if (content === undefined) return writeFile(file, '')
+      if (content === undefined) return writeFile(file, '', newFile).catch(unlessPresent)
       const partial = file + partialSuffix
       try {
+        await rm(partial, { force: true })
         await writeSynced(partial, content)
         await rename(partial, file)
       } catch (thrown) {
@@ -78,8 +104,13 @@ export class DirectoryTarget implements Target {
   async #attempt<T>(verb: string, path: string, work: (file: string) => Promise<T>): Promise<T> {
     const file = join(this.name, path)
     try {
+      const [folder = ''] = path.split('/')
+      if ((await unlessMissing(lstat(join(this.name, folder))))?.isSymbolicLink()) {
+        throw new Error(`${folder} is a symbolic link; replace it with a directory`)
+      }
       return await work(file)
     } catch (thrown) {
+      if (thrown instanceof DecodeError || thrown instanceof AnnealError) throw thrown
       throw backupFailed(`cannot ${verb} ${file}: ${advice[codeOf(thrown)] ?? messageOf(thrown)}`)
     }
   }
@@ -87,7 +118,7 @@ export class DirectoryTarget implements Target {
 
 /** Syncs piece by piece. If the database shares the disk, each write of a client would wait for a whole pack. */
 async function writeSynced(file: string, content: Uint8Array): Promise<void> {
-  const handle = await open(file, 'w', 0o600)
+  const handle = await open(file, newFile.flag, newFile.mode)
   try {
     for (let start = 0; start < content.length; start += pieceBytes) {
       await handle.appendFile(content.subarray(start, start + pieceBytes))
@@ -102,14 +133,12 @@ async function writeSynced(file: string, content: Uint8Array): Promise<void> {
 async function makeDirectory(directory: string): Promise<void> {
   if ((await unlessMissing(stat(directory))) !== null) return
   await makeDirectory(dirname(directory))
-  await mkdir(directory).catch((thrown: unknown) => {
-    if (codeOf(thrown) !== 'EEXIST') throw thrown
-  })
+  await mkdir(directory, 0o700).catch(unlessPresent)
   await syncDirectory(dirname(directory))
 }
 
 async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory)
+  const handle = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY)
   try {
     await handle.sync()
   } catch (thrown) {
@@ -118,6 +147,10 @@ async function syncDirectory(directory: string): Promise<void> {
   } finally {
     await handle.close()
   }
+}
+
+function unlessPresent(thrown: unknown): void {
+  if (codeOf(thrown) !== 'EEXIST') throw thrown
 }
 
 function unlessMissing<T>(work: Promise<T>): Promise<T | null> {

@@ -127,7 +127,7 @@ export class TargetLock {
       await this.#target.remove(`locks/${previous}`)
     }
     throw backupFailed(
-      `this run stalled, and another one has taken over ${this.#target.name}; run the command again`
+      `the lock in ${this.#target.name} is gone: the target has vanished, or this run stalled and another one has taken over; run the command again`
     )
   }
 

@@ -38,7 +38,7 @@ export async function removePins(target: Target, isOver: (pin: Pin) => boolean):
 async function allPins(target: Target) {
   return [...(await target.list('locks')).keys()].flatMap((name) => {
     const [, backup, clusterId = '', timeMs] = namePattern.exec(name) ?? []
-    const isExpired = Date.now() - Number(timeMs) > pinMs
+    const isExpired = Math.abs(Date.now() - Number(timeMs)) > pinMs
     return backup === undefined ? [] : [{ name, backup, clusterId, isExpired }]
   })
 }

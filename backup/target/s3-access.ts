@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, messageOf } from '../../core/errors.ts'
 
 /** How to reach an S3-compatible store. */
 export interface S3Access {
@@ -8,6 +8,8 @@ export interface S3Access {
   readonly region?: string
   /** Default: Amazon S3. */
   readonly endpoint?: string
+  /** The PEM text of the authorities to trust. Default: the public ones. */
+  readonly caBundle?: string
 }
 
 export type Environment = Readonly<Record<string, string | undefined>>
@@ -28,18 +30,40 @@ export function s3AccessOf(env: Environment): S3Access | null {
   }
 }
 
+/** Adds the file that `AWS_CA_BUNDLE` names, unless there is a bundle already. Errors: `bad_parameter`. */
+export function withCaBundle(
+  access: S3Access,
+  env: Environment,
+  readFile: (path: string) => string
+): S3Access {
+  const path = env['AWS_CA_BUNDLE']
+  if (!path || access.caBundle !== undefined) return access
+  try {
+    return { ...access, caBundle: readFile(path) }
+  } catch (thrown) {
+    throw new AnnealError(
+      'bad_parameter',
+      `the file that AWS_CA_BUNDLE names cannot be read: ${messageOf(thrown)}`
+    )
+  }
+}
+
 /** Errors: `bad_parameter`. The messages quote no value, because any of them may be a misplaced secret. */
 export function checkS3Access({
   accessKeyId,
   sessionToken = '',
   region,
-  endpoint
+  endpoint,
+  caBundle
 }: S3Access): void {
   const refuse = (message: string): never => {
     throw new AnnealError('bad_parameter', message)
   }
   if (!/^[!-~]+$/.test(accessKeyId + sessionToken)) {
     refuse('AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN contains a space or a special character')
+  }
+  if (caBundle?.includes('-----END CERTIFICATE-----') === false) {
+    refuse('the file that AWS_CA_BUNDLE names has no certificate in PEM format')
   }
   if (region !== undefined && !/^[\w-]{1,64}$/.test(region)) {
     refuse('AWS_REGION is not a region such as eu-west-1')

@@ -1,28 +1,37 @@
-import { subtle } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { createHash } from 'node:crypto'
+import { setTimeout as sleep, setImmediate as yieldTurn } from 'node:timers/promises'
 import { AwsV4Signer } from 'aws4fetch'
-import { noBytes, toHex } from '../../core/bytes.ts'
+import { noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
+import { type Answer, exchange, Stalled } from './http-exchange.ts'
 import type { S3Access } from './s3-access.ts'
-import { type ByteRange, backupFailed, type FilePath, type Folder, type Target } from './target.ts'
+import {
+  type ByteRange,
+  backupFailed,
+  checkFileCount,
+  type FilePath,
+  type Folder,
+  type Target
+} from './target.ts'
 
 interface Call {
   readonly method: 'GET' | 'PUT' | 'DELETE'
   readonly url: string
   readonly headers?: Readonly<Record<string, string>>
-  readonly body?: Buffer<ArrayBuffer>
-}
-
-interface Answer {
-  readonly status: number
-  readonly body: Buffer
+  readonly body?: Uint8Array
+  /** The part of the answer's body that is read. */
+  readonly bytesMax: number
 }
 
 const attemptsMax = 6
+const stallsMax = 2
 const firstRetryMs = 200
-/** Enough for a pack at 30 KiB a second. */
-const transferTimeoutMs = 600_000
-const deleteTimeoutMs = 10_000
+const defaultSilenceMs = 15_000
+/** A page has up to 1000 keys of up to 1 KiB. */
+const pageBytesMax = 2 * 1024 * 1024
+const pagesMax = 5000
+const nameCharactersMax = 255
+const hashedAtOnceBytes = 512 * 1024
 
 const fullAdvice = 'the target is full; free some space and run the command again'
 const advice: Readonly<Record<string, string>> = {
@@ -47,14 +56,22 @@ export class S3Target implements Target {
   /** Empty, or ends with a slash. */
   readonly #prefix: string
   readonly #signal: AbortSignal
+  readonly #silenceMs: number
   readonly #signingKeys = new Map<string, ArrayBuffer>()
 
-  constructor(bucket: string, segments: readonly string[], access: S3Access, signal: AbortSignal) {
+  constructor(
+    bucket: string,
+    segments: readonly string[],
+    access: S3Access,
+    signal: AbortSignal,
+    silenceMs = defaultSilenceMs
+  ) {
     this.name = ['s3:/', bucket, ...segments].join('/')
     this.#access = access
     this.#region = access.region ?? 'us-east-1'
     this.#prefix = segments.map((segment) => `${segment}/`).join('')
     this.#signal = signal
+    this.#silenceMs = silenceMs
     const amazon = `s3.${this.#region}.amazonaws.com`
     // Amazon's certificate does not cover a host name with further dots.
     const atAmazon = bucket.includes('.') ? `${amazon}/${bucket}` : `${bucket}.${amazon}`
@@ -65,52 +82,66 @@ export class S3Target implements Target {
   async list(folder: Folder): Promise<ReadonlyMap<string, number>> {
     const sizes = new Map<string, number>()
     const prefix = encodeURIComponent(`${this.#prefix}${folder}/`)
-    for (let page = ''; ; ) {
+    const failed = (reason: string) => backupFailed(`cannot list ${this.name}/${folder}: ${reason}`)
+    for (let page = '', pages = 0; pages < pagesMax; pages++) {
       const url = `${this.#bucketUrl}/?list-type=2&delimiter=%2F&prefix=${prefix}${page}`
-      const xml = String((await this.#call('list', folder, { method: 'GET', url })).body)
-      if (!xml.includes('</ListBucketResult>')) {
-        throw backupFailed(`cannot list ${this.name}: ${this.#bucketUrl} does not answer like S3`)
+      const call = { method: 'GET', url, bytesMax: pageBytesMax } as const
+      const xml = String((await this.#call('list', folder, call)).body)
+      if (!xml.includes('</ListBucketResult>'))
+        throw failed(`${this.#bucketUrl} does not answer like S3`)
+      for (const entry of xml.split('<Contents>').slice(1)) {
+        const key = element(entry, 'Key')
+        const name = key.slice(key.lastIndexOf('/') + 1).slice(0, nameCharactersMax)
+        // A slice of a string would keep the whole page in memory.
+        sizes.set(String(Buffer.from(name)), Number(element(entry, 'Size')))
       }
-      for (const [entry] of xml.matchAll(/<Contents>.*?<\/Contents>/gs)) {
-        sizes.set(element(entry, 'Key').split('/').at(-1) ?? '', Number(element(entry, 'Size')))
-      }
+      checkFileCount(this, folder, sizes.size)
       if (element(xml, 'IsTruncated') !== 'true') return sizes
       const next = `&continuation-token=${encodeURIComponent(element(xml, 'NextContinuationToken'))}`
-      if (next === page) throw backupFailed(`cannot list ${this.name}: the store repeats a page`)
+      if (next === page) throw failed('the store repeats a page')
       page = next
     }
+    throw failed(`the listing has more than ${pagesMax} pages`)
   }
 
-  async read(path: FilePath, range?: ByteRange): Promise<Buffer | null> {
-    const headers = range ? { range: `bytes=${range.start}-${range.start + range.length - 1}` } : {}
-    const answer = await this.#call('read', path, { method: 'GET', url: this.#url(path), headers })
-    return answer.status === 404 ? null : answer.body
+  async read(path: FilePath, { start, length }: ByteRange): Promise<Buffer | null> {
+    const headers = { range: `bytes=${start}-${start + length - 1}` }
+    const call = { method: 'GET', url: this.#url(path), headers, bytesMax: length } as const
+    const { status, body } = await this.#call('read', path, call)
+    if (status === 404) return null
+    return status === 416 ? noBytes : body
   }
 
-  async write(path: FilePath, content: Uint8Array = noBytes): Promise<void> {
-    const body = Buffer.from(content)
-    // The store then refuses a body that was changed on the way.
-    const digest = toHex(new Uint8Array(await subtle.digest('SHA-256', body)))
-    const headers = { 'x-amz-content-sha256': digest }
-    await this.#call('write', path, { method: 'PUT', url: this.#url(path), headers, body })
+  async write(path: FilePath, body: Uint8Array = noBytes): Promise<void> {
+    const headers = { ...(await checksumsOf(body)), 'content-length': String(body.length) }
+    await this.#call('write', path, {
+      method: 'PUT',
+      url: this.#url(path),
+      headers,
+      body,
+      bytesMax: 0
+    })
   }
 
   async remove(path: FilePath): Promise<void> {
-    await this.#call('delete', path, { method: 'DELETE', url: this.#url(path) })
+    await this.#call('delete', path, { method: 'DELETE', url: this.#url(path), bytesMax: 0 })
   }
 
   #url(path: FilePath): string {
     return `${this.#bucketUrl}/${encodeURIComponent(this.#prefix + path).replaceAll('%2F', '/')}`
   }
 
-  /** Retries network errors and server errors. Resolves on success, and for a missing object. */
+  /** Retries network errors and server errors. Resolves on success, and for a missing object or range. */
   async #call(verb: string, path: string, call: Call): Promise<Answer> {
-    for (let attempt = 1; ; attempt++) {
-      const answer = await this.#send(call).catch(reasonOf)
+    for (let attempt = 1, stalls = 0; ; attempt++) {
+      const answer = await this.#send(call).catch((thrown: unknown) => {
+        if (thrown instanceof Stalled) stalls++
+        return reasonOf(thrown)
+      })
       const isAnswered = typeof answer !== 'string'
       if (isAnswered && isAccepted(call, answer)) return answer
       const mayPass = !isAnswered || [408, 429, 500, 502, 503, 504].includes(answer.status)
-      if (!mayPass || attempt === attemptsMax || this.#signal.aborted) {
+      if (!mayPass || attempt === attemptsMax || stalls === stallsMax || this.#signal.aborted) {
         const reason = isAnswered ? describeRefusal(answer) : `${this.#bucketUrl}: ${answer}`
         throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${reason}`)
       }
@@ -118,20 +149,34 @@ export class S3Target implements Target {
     }
   }
 
-  async #send({ method, url, headers = {}, body }: Call): Promise<Answer> {
+  async #send({ method, url, headers = {}, body = noBytes, bytesMax }: Call): Promise<Answer> {
     const scope = { service: 's3', region: this.#region, cache: this.#signingKeys }
     const signed = await new AwsV4Signer({ ...this.#access, ...scope, method, url, headers }).sign()
-    const signal =
-      method === 'DELETE'
-        ? AbortSignal.timeout(deleteTimeoutMs)
-        : AbortSignal.any([this.#signal, AbortSignal.timeout(transferTimeoutMs)])
-    const init = { method, headers: signed.headers, body: body ?? null, signal }
-    const response = await fetch(signed.url, { ...init, redirect: 'manual' })
-    return { status: response.status, body: Buffer.from(await response.arrayBuffer()) }
+    return exchange({
+      method,
+      url: signed.url,
+      headers: Object.fromEntries(signed.headers),
+      body,
+      ca: this.#access.caBundle,
+      bytesMax,
+      silenceMs: this.#silenceMs,
+      signal: method === 'DELETE' ? null : this.#signal
+    })
   }
 }
 
-function isAccepted({ method }: Call, answer: Answer): boolean {
+/** The signature covers the SHA-256. A bucket with Object Lock refuses an upload without `Content-MD5`. */
+async function checksumsOf(body: Uint8Array) {
+  const [sha256, md5] = [createHash('sha256'), createHash('md5')]
+  for (let start = 0; start < body.length; start += hashedAtOnceBytes) {
+    for (const hash of [sha256, md5]) hash.update(body.subarray(start, start + hashedAtOnceBytes))
+    await yieldTurn()
+  }
+  return { 'x-amz-content-sha256': sha256.digest('hex'), 'content-md5': md5.digest('base64') }
+}
+
+function isAccepted({ method, headers }: Call, answer: Answer): boolean {
+  if (answer.status === 416) return headers?.['range'] !== undefined
   if (answer.status >= 200 && answer.status < 300) return true
   return method !== 'PUT' && answer.status === 404 && codeOf(answer) === 'NoSuchKey'
 }
@@ -145,13 +190,15 @@ function describeRefusal(answer: Answer): string {
 }
 
 function codeOf({ body }: Answer): string {
-  return /<Code>(\w{1,64})<\/Code>/.exec(body.toString('utf8', 0, 4096))?.[1] ?? ''
+  return /<Code>(\w{1,64})<\/Code>/.exec(String(body))?.[1] ?? ''
 }
 
-/** `fetch` hides the network error in `cause`. */
 function reasonOf(thrown: unknown): string {
-  const cause = thrown instanceof Error ? thrown.cause : undefined
-  return messageOf(cause ?? '') || messageOf(thrown)
+  const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : ''
+  const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
+  const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
+  // The error for a host with several addresses has no message.
+  return (messageOf(thrown) || code) + hint
 }
 
 const entities: Readonly<Record<string, string>> = {

@@ -1,7 +1,6 @@
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import type { Access } from '../../backup/access.ts'
-import { s3AccessOf } from '../../backup/target/s3-access.ts'
+import { s3AccessOf, withCaBundle } from '../../backup/target/s3-access.ts'
 import {
   AnnealClientError,
   type BackupAccess,
@@ -9,6 +8,7 @@ import {
   type BackupRequests
 } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
+import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
@@ -17,6 +17,8 @@ import { showListing } from './wording.ts'
 
 interface Flags {
   readonly keyFile?: string
+  readonly unencrypted?: boolean
+  readonly revive?: number
   readonly rate?: number
   readonly local?: boolean
   readonly watch?: boolean
@@ -26,8 +28,8 @@ type Call<Action extends keyof BackupRequests> = Invocation<Flags & BackupReques
 
 export async function create(call: Call<'create'>, target?: string): Promise<void> {
   const request = {
-    ...(await jobRequest(call, target)),
-    ...pick(call.options, 'keep', 'full', 'verify')
+    ...jobRequest(call, target),
+    ...pick(call.options, 'keep', 'full', 'verify', 'allowIncomplete', 'startAfresh')
   }
   await follow(call, await onNode(call.client, 'create', request))
 }
@@ -38,14 +40,16 @@ export async function restore(call: Call<'restore'>, target?: string): Promise<v
     throw new CliExit(exitCodes.usage, '--into needs --bucket, the one bucket to restore')
   }
   const request = {
-    ...(await jobRequest(call, target)),
-    ...pick(options, 'backup', 'bucket', 'prefix', 'into', 'ifAbsent', 'dryRun', 'skipDamaged')
+    ...jobRequest(call, target),
+    ...pick(options, 'backup', 'bucket', 'prefix', 'into', 'ifAbsent', 'dryRun', 'skipDamaged'),
+    ...pick(options, 'allowIncomplete', 'properties'),
+    ...(options.revive !== undefined && { reviveSeconds: options.revive })
   }
   await follow(call, await onNode(call.client, 'restore', request))
 }
 
 export async function verify(call: Call<'verify'>, target?: string): Promise<void> {
-  const request = { ...(await jobRequest(call, target)), ...pick(call.options, 'backup') }
+  const request = { ...jobRequest(call, target), ...pick(call.options, 'backup') }
   const here = async (access: Access): Promise<RunningJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
     const job = verifyHere({ ...request, ...access })
@@ -58,7 +62,7 @@ export async function verify(call: Call<'verify'>, target?: string): Promise<voi
 }
 
 export async function list(call: Invocation<Flags>, target?: string): Promise<void> {
-  const access = await accessOf(call, target)
+  const access = accessOf(call, target)
   const listing = await onNodeOrHere<BackupListing>(
     call,
     access,
@@ -103,39 +107,44 @@ async function onNodeOrHere<T>(
   return here({ ...secrets, target })
 }
 
-async function jobRequest(call: Invocation<Flags>, target: string | undefined) {
+function jobRequest(call: Invocation<Flags>, target: string | undefined) {
   const { rate } = call.options
   return {
-    ...(await accessOf(call, target)),
+    ...accessOf(call, target),
     ...(rate !== undefined && { maxBytesPerSecond: rate })
   }
 }
 
-async function accessOf(
+function accessOf(
   { options, terminal }: Invocation<Flags>,
   target: string | undefined
-): Promise<BackupAccess> {
+): BackupAccess {
   // It usually comes from an unset variable, and would mean the working directory.
   if (target === '') throw new CliExit(exitCodes.usage, 'the target is empty')
   // Ignoring the variable would write a plain backup for a user who has set it here.
   const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
   const isUrl = target !== undefined && /^\w+:\//.test(target)
-  const s3 = isUrl ? s3AccessOf(terminal.env) : null
+  const credentials = isUrl ? s3AccessOf(terminal.env) : null
+  const s3 = credentials && withCaBundle(credentials, terminal.env, readFile)
   return {
     ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
-    ...(keyFile !== undefined && { key: await readKey(keyFile) }),
+    ...(options.unencrypted
+      ? { unencrypted: true }
+      : keyFile !== undefined && { key: readKey(keyFile) }),
     ...(s3 && { s3 })
   }
 }
 
+function readFile(path: string): string {
+  return readSmallFile(path, 'regularOrPipe')
+}
+
 /** Like a node's secret, the key does not include the newline that editors and `echo` append. */
-async function readKey(file: string): Promise<string> {
+function readKey(file: string): string {
   try {
-    return (await readFile(file, 'utf8')).replace(/\r?\n$/, '')
+    return readFile(file).replace(/\r?\n$/, '')
   } catch (thrown) {
-    // The message would quote the path, which may be the key itself by mistake.
-    const reason = messageOf(thrown).split(',')[0]
-    throw new CliExit(exitCodes.usage, `cannot read the key file: ${reason}`)
+    throw new CliExit(exitCodes.usage, `cannot read the key file: ${messageOf(thrown)}`)
   }
 }
 

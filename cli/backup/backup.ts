@@ -2,11 +2,13 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
+import { timeToLive } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { cancel, create, list, restore, verify } from './actions.ts'
 
 const aboutTarget =
   "The target is a directory on the node's machine, or s3://bucket/prefix. S3 credentials come from the AWS_* variables of this command, or else from those of the node."
+const aboutUnencrypted = 'read backups that were made without a key, although there is one'
 const aboutLocal = 'If no node answers, or with --local, this command reads the target itself.'
 
 export function registerBackup(program: Command, terminal: Terminal): void {
@@ -43,6 +45,11 @@ function createCommand(backup: Command): Command {
     .option('--keep <rule>', 'delete older backups except these, such as 7d,4w', keepRule)
     .option('--full', 'send all rows again')
     .option('--verify', 'read the backup back before older ones are deleted')
+    .option(
+      '--allow-incomplete',
+      'if needed nodes are down, save the rest; the exit code is still 1'
+    )
+    .option('--start-afresh', 'accept a target from which the earlier backups have vanished')
   return addJobOptions(command)
 }
 
@@ -51,18 +58,21 @@ function listCommand(backup: Command): Command {
     summary: 'list the backups in a target',
     details: `${aboutLocal} The exit code is 1 if a backup is known to be damaged.`,
     examples: ['backup list /var/backups/anneal']
-  }).option('--local', 'do not ask a node')
+  })
+    .option('--local', 'do not ask a node')
+    .option('--unencrypted', aboutUnencrypted)
   return addTarget(command)
 }
 
 function verifyCommand(backup: Command): Command {
   const command = addCommand(backup, 'verify', {
     summary: 'read backups back and check them',
-    details: `${aboutLocal} The exit code is 1 if a file is damaged or missing.`,
+    details: `${aboutLocal} The exit code is 1 if a file is damaged or missing, or the newest backup is incomplete.`,
     examples: ['backup verify /var/backups/anneal', 'backup verify s3://backups/shop --local']
   })
     .option('--backup <id>', 'check only the backup with this id or number')
     .option('--local', 'do not ask a node')
+    .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)
 }
 
@@ -70,7 +80,7 @@ function restoreCommand(backup: Command): Command {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
-      'It checks the whole backup first. Values replace what their keys hold now, and other keys stay. An interrupted restore can be run again.',
+      'It checks the whole backup first. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. An interrupted restore can be run again.',
     examples: [
       'backup restore /var/backups/anneal --dry-run',
       'backup restore s3://backups/shop --bucket carts --into carts-yesterday --backup 41'
@@ -83,6 +93,14 @@ function restoreCommand(backup: Command): Command {
     .option('--if-absent', 'leave keys alone that have a value')
     .option('--dry-run', 'check and count, but write nothing')
     .option('--skip-damaged', 'restore the intact part of a damaged backup')
+    .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
+    .option('--properties', 'give the saved properties also to buckets that are in use')
+    .option(
+      '--revive <ttl>',
+      'give expired values this time to live, such as 7d; 0 for none',
+      timeToLive
+    )
+    .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)
 }
 

@@ -47,16 +47,28 @@ function summaryOf(job: BackupJob, isDryRun: boolean): readonly [string, string]
 
 export function showListing({ target, backups, problems }: BackupListing, paint: Paint): string {
   if (backups.length === 0) {
-    return problems.length > 0 ? '' : `${printable(target)} holds no complete backup\n`
+    return problems.length > 0 ? '' : `${printable(target)} holds no backup\n`
   }
-  const rows = backups.map(({ id, startedAt, cluster, clusterId, badPacks, ...sizes }) => [
-    printable(id),
-    showDuration(Math.max(0, Date.now() - Date.parse(startedAt)) / 1000),
-    printable(`${cluster} ${clusterId.slice(0, 8)}`),
-    String(sizes.rows),
-    showSize(sizes.bytes),
-    showSize(sizes.addedBytes),
-    badPacks.length === 0 ? 'complete' : paint('bad', count(badPacks.length, 'bad pack'))
-  ])
+  const rows = backups.map(
+    ({ id, startedAt, cluster, clusterId, badPacks, missingNodes, ...sizes }) => [
+      printable(id),
+      showDuration(Math.max(0, Date.now() - Date.parse(startedAt)) / 1000),
+      printable(`${cluster} ${clusterId.slice(0, 8)}`),
+      String(sizes.rows),
+      showSize(sizes.bytes),
+      showSize(sizes.addedBytes),
+      showState(badPacks, missingNodes, paint)
+    ]
+  )
   return table(['BACKUP', 'AGE', 'CLUSTER', 'ROWS', 'SIZE', 'ADDED', 'STATE'], rows)
+}
+
+function showState(
+  badPacks: readonly string[],
+  missingNodes: readonly string[],
+  paint: Paint
+): string {
+  if (badPacks.length > 0) return paint('bad', count(badPacks.length, 'bad pack'))
+  if (missingNodes.length === 0) return 'complete'
+  return paint('bad', printable(`incomplete, without ${missingNodes.join(' ')}`))
 }

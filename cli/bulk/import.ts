@@ -5,16 +5,18 @@ import { messageOf } from '../../core/errors.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
-import { quorumOption } from '../common/options.ts'
+import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
-import { BadLine, parseLine } from './line-format.ts'
+import { BadLine, type LineSibling, parseLine } from './line-format.ts'
 import { splitLines } from './split-lines.ts'
 
 type Import = Invocation<{
   readonly into?: string
   readonly ifAbsent?: boolean
   readonly partial?: boolean
+  /** Seconds; 0 for never. */
+  readonly revive?: number
   readonly w?: Quorum
 }>
 
@@ -36,6 +38,11 @@ export function registerImport(program: Command, terminal: Terminal): void {
     .argument('[file]', 'the file; read from stdin if it is - or omitted')
     .option('--into <bucket>', 'write to this bucket instead of the one in each line')
     .option('--if-absent', 'skip the keys that have a value')
+    .option(
+      '--revive <ttl>',
+      'give expired values this time to live, such as 7d; 0 for none',
+      timeToLive
+    )
     .option('--partial', 'accept an empty input, or an export without its last line')
     .addOption(quorumOption('w', 'the write quorum'))
   clusterAction(command, terminal, importKeys)
@@ -43,7 +50,15 @@ export function registerImport(program: Command, terminal: Terminal): void {
 
 /** What has become of the lines so far. */
 class Tally {
-  readonly counts = { lines: 0, written: 0, kept: 0, expired: 0, siblingsDropped: 0, bad: 0 }
+  readonly counts = {
+    lines: 0,
+    written: 0,
+    kept: 0,
+    expired: 0,
+    revived: 0,
+    siblingsDropped: 0,
+    bad: 0
+  }
   readonly badLines: { line: number; detail: string }[] = []
   /** For each bucket that an export has named, whether its last line has arrived. */
   readonly #hasEnded = new Map<string | undefined, boolean>()
@@ -82,11 +97,12 @@ class Tally {
   }
 
   get summary(): string {
-    const { written, kept, expired, siblingsDropped, bad } = this.counts
+    const { written, kept, expired, revived, siblingsDropped, bad } = this.counts
     const parts = [
       `imported ${count(written, 'key')}`,
       kept > 0 && `skipped ${kept} that had a value`,
-      expired > 0 && `skipped ${expired} that had expired`,
+      expired > 0 && `skipped ${expired} that had expired (--revive imports them)`,
+      revived > 0 && `found ${count(revived, 'expired value')} to revive`,
       siblingsDropped > 0 &&
         `left out ${count(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`,
       bad > 0 && `skipped ${count(bad, 'bad line')}`
@@ -128,7 +144,7 @@ async function importLines(
   tally: Tally,
   hasProgress: boolean
 ): Promise<void> {
-  const { into, ifAbsent = false, w } = options
+  const { into, ifAbsent = false, w, revive } = options
   const writer = new KeyWriter(client, {
     ifAbsent,
     w,
@@ -143,7 +159,10 @@ async function importLines(
       if (line === null || line.entry === null) continue
       const bucket = into ?? line.bucket
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
-      await writer.add({ number, bucket, ...line.entry })
+      const { key, siblings: given } = line.entry
+      const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
+      tally.counts.revived += siblings.filter((one, i) => one !== given[i]).length
+      await writer.add({ number, bucket, key, siblings })
     } catch (thrown) {
       if (!(thrown instanceof BadLine)) throw thrown
       tally.noteBadLine(number, thrown.message)
@@ -152,6 +171,14 @@ async function importLines(
       await terminal.out(`${clearLine}${tally.counts.written} keys imported\r`)
   }
   await writer.finish()
+}
+
+/** Returns the sibling itself unless it has expired. */
+function revived(sibling: LineSibling, ttlSeconds: number): LineSibling {
+  const nowMs = Date.now()
+  if (!(Date.parse(sibling.expires ?? '') <= nowMs)) return sibling
+  const expires = ttlSeconds === 0 ? null : new Date(nowMs + 1000 * ttlSeconds).toISOString()
+  return { ...sibling, expires }
 }
 
 async function* chunksOf(file: string, terminal: Terminal): AsyncGenerator<Uint8Array> {

@@ -1,7 +1,8 @@
 /** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
 import type { NewSibling, Sibling } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
-import { siblingsCeiling } from '../../core/limits.ts'
+import { hasTooManyValues } from '../../core/json.ts'
+import { metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
 
 export interface LineSibling extends NewSibling {
   readonly value: Uint8Array
@@ -63,7 +64,12 @@ export function parseLine(bytes: Uint8Array): Line | null {
   }
 }
 
+/** Twice what a key with the most siblings and metadata needs. */
+const valuesMax = 2 * siblingsCeiling * (metaEntriesMax + 8)
+
 function parseJson(bytes: Uint8Array): unknown {
+  if (hasTooManyValues(bytes, valuesMax))
+    throw new BadLine(`it has more than ${valuesMax} JSON values`)
   try {
     const text = utf8.decode(bytes)
     return text.trim() === '' ? undefined : JSON.parse(text)

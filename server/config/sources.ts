@@ -1,4 +1,5 @@
 import { LineCounter, parseDocument } from 'yaml'
+import { messageOf } from '../../core/errors.ts'
 import { redact, shownSecretFile } from '../../core/redaction.ts'
 import type { ConfigProblem } from './config-error.ts'
 import { nearestName } from './nearest-name.ts'
@@ -12,6 +13,7 @@ import {
 } from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
+/** Throws an error whose message is the reason, without the path. */
 export type ReadFile = (path: string) => string
 
 const namedFlags = ['id', 'data', 'http', 'peer', 'zone', 'region', 'seeds'] as const
@@ -134,18 +136,11 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
   }
 }
 
-const readErrors = new Map([
-  ['ENOENT', 'there is no such file'],
-  ['EACCES', 'this user may not read it'],
-  ['EISDIR', 'it is a directory']
-])
-
 function tryRead(path: string, readFile: ReadFile, report: (why: string) => void): string | null {
   try {
     return readFile(path)
   } catch (thrown) {
-    const code = String(thrown instanceof Error && 'code' in thrown ? thrown.code : thrown)
-    report(`${path} cannot be read: ${readErrors.get(code) ?? code}`)
+    report(`${path} cannot be read: ${messageOf(thrown)}`)
     return null
   }
 }

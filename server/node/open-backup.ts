@@ -1,12 +1,15 @@
 import type { ClusterSource } from '../../backup/create/cluster-source.ts'
 import { Jobs } from '../../backup/jobs.ts'
+import type { KnownTarget, KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/restore-backup.ts'
 import { Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
+import { isQuorumSpec, validateBucketRecord } from '../cluster/buckets/bucket-record.ts'
+import { readSmallFile } from '../config/small-file.ts'
 import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
 import { behindError } from '../replica/local-replica.ts'
 import { changeBucket } from '../requests/change-bucket.ts'
@@ -17,6 +20,8 @@ type Parts = Omit<Node, 'overview' | 'backup'>
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 const timesRow = 'backup-times'
+const targetsRow = 'backup-targets'
+const targetsMax = 256
 
 /** Connects backups and restores to the node. */
 export function openBackup(node: Parts): NodeBackup {
@@ -35,6 +40,8 @@ export function openBackup(node: Parts): NodeBackup {
     log,
     settings: config.backup,
     environment: node.environment ?? {},
+    readFile: (path) => readSmallFile(path, 'regular'),
+    knownTargets: knownTargetsOf(node),
     source: sourceOf(node, leaves),
     destination: destinationOf(node),
     courtesy: {
@@ -69,8 +76,22 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
     ...node,
     plan: target === null ? null : { intervalMs, at },
     canRun: () => node.isReady && cluster.metadata.sealed,
-    run: async () =>
-      (await jobs.ended(jobs.create({ verify, ...(keep !== null && { keep }) }))).state === 'done',
+    async run() {
+      // One incomplete backup in each interval saves what can be read. The retries wait for a complete one.
+      const hasSaved = jobs.all.some(
+        (job) =>
+          job.action === 'create' &&
+          job.state === 'failed' &&
+          job.backup !== null &&
+          Date.now() - job.startedMs < intervalMs
+      )
+      const job = jobs.create({
+        verify,
+        allowIncomplete: !hasSaved,
+        ...(keep !== null && { keep })
+      })
+      return (await jobs.ended(job)).state === 'done'
+    },
     peers: () => cluster.others.map(({ id }) => id),
     async exchange(peer, times) {
       const body = { ...times, kind: 'tellBackupTimes' } as const
@@ -82,6 +103,18 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
       write: async (content) => store.writeMeta(timesRow, content)
     }
   })
+}
+
+function knownTargetsOf({ store }: Parts): KnownTargets {
+  const all = () =>
+    new Map<string, KnownTarget>(JSON.parse(String(store.readMeta(targetsRow) ?? '[]')))
+  return {
+    get: (target) => all().get(target) ?? null,
+    async set(target, latest) {
+      const entries = [...[...all()].filter(([name]) => name !== target), [target, latest]]
+      await store.writeMeta(targetsRow, Buffer.from(JSON.stringify(entries.slice(-targetsMax))))
+    }
+  }
 }
 
 function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
@@ -98,6 +131,22 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
         properties === null ? [] : [{ name, properties }]
       )
     }),
+    smallestWriteQuorum() {
+      const specs = [
+        node.config.replication.w,
+        ...[...cluster.metadata.buckets].map(([, { properties }]) => properties?.w)
+      ]
+      const countOf = (w: unknown) =>
+        w === 'one' ? 1 : typeof w === 'number' ? w : Number.POSITIVE_INFINITY
+      return specs.reduce<number>(
+        (least, w) => Math.min(least, countOf(w)),
+        Number.POSITIVE_INFINITY
+      )
+    },
+    unreachableFallbacks: (partition) =>
+      node.config.replication.sloppy
+        ? cluster.ring.preferenceList(partition).filter((id) => id !== selfId && !peers.isUp(id))
+        : [],
     hintHolders: (partition) =>
       [...(requests.hintHoldersOf(partition) ?? [])]
         .filter(([replica]) => replica === selfId || peers.isUp(replica))
@@ -123,11 +172,28 @@ function destinationOf(node: Parts): Destination {
   const { cluster } = node
   const { data } = node.requests
   return {
-    cluster: () => clusterOf(node),
+    clusterId: () => clusterOf(node).id,
     nowMs: () => node.clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
     propertiesOf: (bucket) => cluster.metadata.buckets.get(bucket)?.properties ?? null,
-    async setProperties(bucket, properties) {
+    async isInUse(bucket, signal) {
+      if (cluster.metadata.buckets.get(bucket) !== undefined) return true
+      const listing = { bucket: data.checkName('bucket', bucket), prefix: noBytes, limit: 1 }
+      const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
+      for (let cursor = { partition: 0, from: noBytes }; ; ) {
+        signal.throwIfAborted()
+        const { keys, next } = await node.requests.keyScan.page({ ...listing, ...options, cursor })
+        if (keys.length > 0 || next === null) return keys.length > 0
+        cursor = next
+      }
+    },
+    async setProperties(bucket, saved) {
+      const quorumOf = (value: unknown) => {
+        if (value === null || isQuorumSpec(value)) return value
+        throw new DecodeError(`the backup gives bucket ${JSON.stringify(bucket)} an invalid quorum`)
+      }
+      const properties = saved && { ...saved, r: quorumOf(saved.r), w: quorumOf(saved.w) }
+      validateBucketRecord(bucket, { version: 0, writer: node.selfId, properties })
       data.checkName('bucket', bucket)
       await changeBucket(node, bucket, properties)
     },
@@ -143,5 +209,5 @@ function destinationOf(node: Parts): Destination {
 }
 
 function clusterOf({ config, cluster }: Parts) {
-  return { name: config.cluster.name, ids: [...cluster.identity.ids] }
+  return { name: config.cluster.name, id: cluster.identity.ids[0] ?? '' }
 }

@@ -114,7 +114,7 @@ function refuseMixedForms(versions: Versions): void {
 }
 
 /** Decodes a whole object from a peer and verifies its content hashes. */
-export function decodeForeignObject(bytes: Uint8Array): Versions {
+export function decodeForeignObject(bytes: Uint8Array | ByteReader): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
     if (lacksValue(version)) throw new DecodeError('a value is missing')

@@ -162,5 +162,5 @@ test('an encrypted backup goes to S3 and back', { skip: skipWithoutS3 }, async (
     t.signal
   )
   assert.equal((await many.list('packs')).size, 1001, 'a listing has two pages')
-  assert.equal(await many.read('packs/none'), null)
+  assert.equal(await many.read('packs/none', { start: 0, length: 1 }), null)
 })

@@ -32,11 +32,6 @@ const order = [
 
 /** The upward imports that remain, as "importing file -> imported file". This list may only shrink. */
 const exceptions = new Set<string>([
-  'backup/create/clean-up.ts -> server/cluster/cluster-identity.ts',
-  'backup/create/cluster-source.ts -> server/peers/codec/frames.ts',
-  'backup/format/manifest.ts -> server/cluster/buckets/bucket-record.ts',
-  'backup/leaf-source.ts -> server/peers/codec/frames.ts',
-  'backup/read/restore-backup.ts -> server/cluster/buckets/bucket-record.ts',
   'backup/schedule.ts -> server/peers/codec/frames.ts',
   'ring/membership/transitions.ts -> server/cluster/cluster-metadata.ts',
   'ring/topology.ts -> server/cluster/buckets/bucket-record.ts',

@@ -55,7 +55,8 @@ export function registerBackupRoutes(app: App, node: Node): void {
     'List the backups of a target',
     backups,
     ...refusals,
-    'backup_failed'
+    'backup_failed',
+    'overloaded'
   )
   const listOptions = { schema: { ...list, body: schemas.listBody }, preValidation }
   app.post('/admin/backups/list', listOptions, ({ body }) => jobs.list(body))

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { keepWords } from '../../../backup/create/keep-rule.ts'
 import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 const flag = (description: string) => Type.Boolean({ description })
 
@@ -14,36 +15,54 @@ const access = {
       secretAccessKey: Type.String(),
       sessionToken: Type.Optional(Type.String()),
       region: Type.Optional(Type.String()),
-      endpoint: Type.Optional(Type.String())
+      endpoint: Type.Optional(Type.String()),
+      caBundle: Type.Optional(
+        text("The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE")
+      )
     },
     { additionalProperties: false, description: "Default: the node's AWS_* variables" }
   )
 }
 const job = { ...access, maxBytesPerSecond: Type.Integer({ minimum: 1024, maximum: 2 ** 40 }) }
 
-export const listBody = optionalFields(access)
+const unencrypted = flag('Read backups that were made without a key, although there is one')
+
+export const listBody = optionalFields({ ...access, unencrypted })
 
 export const createBody = optionalFields({
   ...job,
   keep: text(`The backups to keep: ${keepWords}. Default: all`),
   full: flag('Use no pack of an earlier backup'),
-  verify: flag('Read the backup back before it counts and older ones are deleted')
+  verify: flag('Read the backup back before it counts and older ones are deleted'),
+  allowIncomplete: flag(
+    'If nodes that it needs cannot be read, save the rest as an incomplete backup. The job still fails'
+  ),
+  startAfresh: flag('Accept a target from which the earlier backups have vanished')
 })
 
 export const verifyBody = optionalFields({
   ...job,
+  unencrypted,
   backup: text('An id or a number. Default: all')
 })
 
 export const restoreBody = optionalFields({
   ...job,
+  unencrypted,
   backup: text('An id or a number. Default: the newest'),
   bucket: text('Restore only this bucket'),
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),
   ifAbsent: flag('Leave keys alone that have a value'),
   dryRun: flag('Check and count, but write nothing'),
-  skipDamaged: flag('Restore the intact part of a damaged backup')
+  skipDamaged: flag('Restore the intact part of a damaged backup'),
+  allowIncomplete: flag('Restore a backup that may lack acknowledged writes'),
+  properties: flag('Give the saved properties also to buckets that are in use'),
+  reviveSeconds: Type.Integer({
+    minimum: 0,
+    maximum: ttlSecondsMax,
+    description: 'Also restore expired values, with this time to live; 0 for none'
+  })
 })
 
 export const jobSchema = Type.Object({
@@ -65,6 +84,7 @@ export const jobSchema = Type.Object({
   restored: count('restore: keys written, or that a dry run would write'),
   skipped: count('restore: keys that had a value, or expired meanwhile'),
   failed: count('restore: keys that exceed a limit of this cluster'),
+  expired: count('restore: matching values that have expired. Only reviveSeconds restores them'),
   removed: Type.Array(text('create: a backup that retention deleted')),
   problems: Type.Array(text('A damaged or missing file, or a refused key. At most 100')),
   notes: Type.Array(text('Something else that the operator should know. At most 100'))
@@ -84,7 +104,9 @@ export const listSchema = Type.Object({
       rows: count('Includes tombstones'),
       bytes: count('The size of all its packs'),
       addedBytes: count('The size of the packs that were written for it'),
-      badPacks: Type.Array(text('A pack that is missing or known to be damaged'))
+      complete: flag('False if it may lack acknowledged writes'),
+      missingNodes: Type.Array(text('A node that may hold such writes. At most 16')),
+      badPacks: Type.Array(text('A pack that is missing or known to be damaged. At most 20'))
     }),
     { description: 'Oldest first' }
   ),

@@ -154,7 +154,7 @@ test('without enough replicas a backup says what it waits for, and leaves no man
   await cluster.kill('n2', 'n3')
   const job = cluster.node('n1').backup.jobs.create({ target })
   await runUntil(cluster, () => job.reason !== null)
-  assert.match(job.reason ?? '', /1 of 3 replicas answer \(n2: it is down; n3: it is down\)/)
+  assert.match(job.reason ?? '', /cannot be read \(n2: it is down; n3: it is down\)/)
   job.cancel('enough')
   assert.equal((await finish(cluster, job)).state, 'cancelled')
   assert.deepEqual([await filesIn(target, 'manifests'), await filesIn(target, 'locks')], [[], []])

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { openArchive } from '../../../backup/access.ts'
 import { writeManifest } from '../../../backup/format/manifest.ts'
-import type { JobRequest } from '../../../backup/jobs.ts'
+import type { ReadRequest } from '../../../backup/jobs.ts'
 import { openBackup } from '../../../backup/read/read-backup.ts'
 import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
@@ -48,7 +48,7 @@ async function read(cluster: OperatedCluster, path: string) {
 const textsOf = async (cluster: OperatedCluster, path: string) =>
   (await read(cluster, path)).map(({ text }) => text)
 
-function restore(cluster: OperatedCluster, request: RestoreRequest & JobRequest = {}) {
+function restore(cluster: OperatedCluster, request: RestoreRequest & ReadRequest = {}) {
   return cluster.node('n1').backup.jobs.restore({ target, ...request })
 }
 
@@ -208,4 +208,61 @@ test('a repeated restore supersedes what reached only one replica', async (t) =>
   await cluster.startNodes('n2', 'n3')
   await succeed(cluster, cluster.node('n2').backup.jobs.restore(request))
   for (const key of source.keys) assert.deepEqual(await textsOf(cluster, `again/${key}`), [key])
+})
+
+test('expired values are counted, and come back on request', async () => {
+  const cluster = await empty()
+  for (const id of ['n1', 'n2']) cluster.host(id).jumpClock(3 * 3_600_000)
+  const left = await succeed(cluster, restore(cluster, { bucket: 'timed' }))
+  assert.equal(left.expired, 1)
+  assert.match(left.notes.join(), /1 value has expired.*--revive/)
+  await succeed(cluster, restore(cluster, { bucket: 'timed', reviveSeconds: 600 }))
+  const [[own], [never]] = [await read(cluster, 'timed/own'), await read(cluster, 'timed/never')]
+  const leftMs = (own?.expiresAtMs ?? 0) - cluster.node('n1').clock.now()
+  assert.ok(leftMs > 500_000 && leftMs <= 600_000, String(leftMs))
+  assert.equal(never?.expiresAtMs, 0)
+})
+
+test('a bucket that is in use gets the saved properties only on request', async () => {
+  const cluster = await empty()
+  const state = cluster.node('n1').cluster
+  for (const path of ['timed/other', 'used/other'])
+    for (const text of ['a', 'b']) await put(cluster, path, text)
+  for (const request of [
+    {},
+    { prefix: 'own', ifAbsent: true },
+    { into: 'used' },
+    { properties: true, dryRun: true }
+  ]) {
+    await succeed(cluster, restore(cluster, { bucket: 'timed', ...request }))
+    for (const bucket of ['timed', 'used']) {
+      assert.equal(state.propertiesOf(bucket).ttlSeconds, null)
+      assert.deepEqual(await textsOf(cluster, `${bucket}/other`), ['a', 'b'])
+    }
+  }
+  await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
+  assert.equal(state.propertiesOf('timed').conflict, 'lww')
+})
+
+test('a node with a key restores a plain backup only if it or the operator knows it to be plain', async (t) => {
+  const cluster = await empty()
+  const [own, replaced] = [temporaryTarget(t), temporaryTarget(t)]
+  await put(cluster, 'b/k', 'v')
+  await create(cluster, { target: own })
+  await cluster.kill('n1')
+  cluster.host('n1').changeSettings([`backup.key=${'k'.repeat(32)}`])
+  await cluster.startNodes('n1')
+  const { restored, notes } = await succeed(cluster, restore(cluster, { target: own }))
+  assert.equal(restored, 1)
+  assert.match(notes.join(), /read without the key/)
+  await create(cluster, { target: replaced })
+  await rm(replaced, { recursive: true })
+  await cp(own, replaced, { recursive: true })
+  for (const other of [target, replaced]) {
+    assert.match(
+      (await finish(cluster, restore(cluster, { target: other }))).reason ?? '',
+      /not encrypted.*--unencrypted/
+    )
+    await succeed(cluster, restore(cluster, { target: other, unencrypted: true, dryRun: true }))
+  }
 })

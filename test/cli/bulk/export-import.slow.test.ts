@@ -139,7 +139,10 @@ test('bad lines are named by number, and the others are imported in order', asyn
   )
   assert.deepEqual(
     [exitCode, stdout],
-    [1, 'imported 2 keys, skipped 1 that had expired, skipped 8 bad lines\n'],
+    [
+      1,
+      'imported 2 keys, skipped 1 that had expired (--revive imports them), skipped 8 bad lines\n'
+    ],
     stderr
   )
   const named = [...stderr.matchAll(/^anneal: line (\d+): /gm)].map(([, number]) => Number(number))

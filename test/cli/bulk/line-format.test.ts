@@ -46,3 +46,9 @@ test('any JSON is a line or a bad line', () => {
   )
   fc.assert(property, { numRuns: 500 })
 })
+
+test('a line with too many JSON values is refused before it is parsed', () => {
+  assert.throws(() => parseLine(Buffer.alloc(300_000, '{},')), /more than \d+ JSON values/)
+  const text = '\\",{['.repeat(100_000)
+  assert.equal(parseLine(Buffer.from(JSON.stringify({ key: 'k', text })))?.entry?.key, 'k')
+})

@@ -166,7 +166,7 @@ test('the problems of all sources are reported together', () => {
     env: { ANNEAL_LOG__LEVEL: 'louder', ANNEAL_CLUSTER_SECRET_FILE: 'x' },
     readFile: (path) => {
       if (path === 'f') return 'log: {level: loudest}'
-      throw Object.assign(new Error(), { code: 'EACCES' })
+      throw new Error('this user may not read it')
     }
   })
   const names = found.map(({ setting }) => setting)
@@ -184,7 +184,7 @@ test('a setting that is given twice in one place is refused', () => {
 
 test('a file that cannot be read or understood says so', () => {
   const missing = (): string => {
-    throw Object.assign(new Error(), { code: 'ENOENT' })
+    throw new Error('there is no such file')
   }
   const unread = problems({ flags: { config: 'a.yaml' }, readFile: missing })
   assert.match(only(unread).message, /a\.yaml cannot be read: there is no such file/)

@@ -17,7 +17,7 @@ interface Given {
 function load(given: Given): Config {
   const readFile = (path: string): string => {
     const content = given.files?.[path]
-    if (content === undefined) throw Object.assign(new Error('missing'), { code: 'ENOENT' })
+    if (content === undefined) throw new Error('there is no such file')
     return content
   }
   return loadConfig({ flags: given.flags ?? {}, env: given.env ?? {}, readFile })

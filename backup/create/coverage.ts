@@ -1,0 +1,54 @@
+import type { Placement } from '../../ring/layout.ts'
+import { quotasOf, replicaCount } from '../../ring/replication.ts'
+import type { Ring } from '../../ring/ring.ts'
+
+/** The nodes that a backup could and could not read, for one partition or one of its leaves. */
+export interface Attendance {
+  readonly partition: number
+  /** The replicas that were read. */
+  readonly answered: readonly string[]
+  readonly unreachableFallbacks: readonly string[]
+  /** See `ClusterSource.smallestWriteQuorum`. */
+  readonly smallestWriteQuorum: number
+}
+
+/**
+ * Returns the unread nodes that may have acknowledged a write by themselves. If there are none, the backup has read a
+ * node of every write quorum: a majority of all replicas, a majority of one region, or the smallest configured `w`.
+ *
+ * A majority of all replicas is not enough:
+ *
+ * 1. The line between two regions is cut. One region acknowledges writes with `local_quorum`.
+ * 2. The other region has half of the replicas, and makes a backup without those writes.
+ * 3. Retention deletes the last backup that had both regions.
+ */
+export function missingNodesOf(
+  ring: Pick<Ring, 'inForce' | 'dead'>,
+  attendance: Attendance
+): string[] {
+  const { partition, answered, unreachableFallbacks, smallestWriteQuorum } = attendance
+  const missing = new Set<string>()
+  for (const layout of ring.inForce) {
+    const replicas = layout.replicas[partition] ?? []
+    const unread = replicas.filter((id) => !answered.includes(id))
+    const fallbacks = unreachableFallbacks.filter((id) => !replicas.includes(id))
+    for (const { includes, needed } of writeQuorumsOf(layout, smallestWriteQuorum)) {
+      const absent = [...unread, ...fallbacks].filter(includes)
+      if (absent.length < Math.min(needed, replicas.filter(includes).length)) continue
+      // What only dead members had is lost to the cluster too, so no backup can wait for it.
+      for (const id of absent) if (!ring.dead.has(id)) missing.add(id)
+    }
+  }
+  return [...missing].sort()
+}
+
+function writeQuorumsOf({ members, replication }: Placement, smallest: number) {
+  const majority = (count: number) => Math.floor(count / 2) + 1
+  const regional = quotasOf(replication).map(({ region, copies }) => ({
+    includes: (id: string) =>
+      region === null || members.some((member) => member.id === id && member.region === region),
+    needed: majority(copies)
+  }))
+  const needed = Math.min(smallest, majority(replicaCount(replication)))
+  return [{ includes: () => true, needed }, ...regional]
+}

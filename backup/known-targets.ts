@@ -1,0 +1,26 @@
+import { backupFailed } from './target/target.ts'
+
+/** The latest backup that the cluster has written to a target. */
+export interface KnownTarget {
+  readonly backup: string
+  readonly isEncrypted: boolean
+}
+
+/** What the cluster remembers of its targets, by name. All nodes share it, and it outlasts a restart. */
+export interface KnownTargets {
+  get(target: string): KnownTarget | null
+  set(target: string, latest: KnownTarget): Promise<void>
+}
+
+/**
+ * Refuses a target that has lost all the backups of this cluster. An unmounted share looks like an empty directory, and
+ * new backups would go to the local disk while the alert stays silent.
+ *
+ * Errors: `backup_failed`.
+ */
+export function checkNotVanished(target: string, known: KnownTarget | null, backups: number): void {
+  if (known === null || backups > 0) return
+  throw backupFailed(
+    `${target} has vanished: this cluster wrote backup ${known.backup} there, and this node finds none of its backups. Mount the share, or ask the node that has the directory. If the backups are gone for good, run \`anneal backup create --start-afresh\``
+  )
+}

@@ -1,0 +1,48 @@
+import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
+import { messageOf } from '../../core/errors.ts'
+
+/** Holds any configuration, secret or certificate file, including the CA bundle of an operating system. */
+const bytesMax = 2 * 1024 * 1024
+
+const reasons = new Map([
+  ['ENOENT', 'there is no such file'],
+  ['EACCES', 'this user may not read it'],
+  ['EISDIR', 'it is a directory']
+])
+
+/**
+ * Reads a file of settings, secrets or certificates. A command may read a pipe, as from `<(…)`, and wait for it. A
+ * running node must not, because it would stop serving.
+ *
+ * Errors: Error with the reason. It does not quote the path, which may be a misplaced secret.
+ */
+export function readSmallFile(path: string, kinds: 'regular' | 'regularOrPipe'): string {
+  let descriptor: number | undefined
+  try {
+    descriptor = openSync(
+      path,
+      constants.O_RDONLY | (kinds === 'regular' ? constants.O_NONBLOCK : 0)
+    )
+    const stats = fstatSync(descriptor)
+    if (kinds === 'regular' && !stats.isFile() && !stats.isDirectory())
+      throw new Error('it is not a regular file')
+    return readAll(descriptor)
+  } catch (thrown) {
+    const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : null
+    throw new Error(code === null ? messageOf(thrown) : (reasons.get(code) ?? code))
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor)
+  }
+}
+
+function readAll(descriptor: number): string {
+  const pieces: Buffer[] = []
+  for (let bytes = 0; bytes <= bytesMax; ) {
+    const piece = Buffer.allocUnsafeSlow(16 * 1024)
+    const length = readSync(descriptor, piece)
+    if (length === 0) return String(Buffer.concat(pieces))
+    pieces.push(Buffer.from(piece.subarray(0, length)))
+    bytes += length
+  }
+  throw new Error(`it is larger than ${bytesMax / 1024 / 1024} MiB`)
+}

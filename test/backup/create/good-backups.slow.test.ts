@@ -1,0 +1,70 @@
+import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { test } from 'node:test'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
+import { create, filesIn, finish, succeed, temporaryTarget } from '../backed-up-cluster.ts'
+
+test('an incomplete backup is refused, or counts for nothing', async (t) => {
+  const [cluster, target] = [
+    await OperatedCluster.start({ keys: 5, partitions: 8 }),
+    temporaryTarget(t)
+  ]
+  const { jobs, schedule } = cluster.node('n1').backup
+  await cluster.kill('n3')
+  const { backup: complete } = await create(cluster, { target })
+  const hasty = { conflict: 'siblings', ttlSeconds: null, r: null, w: 1 } as const
+  await cluster.sim.settle(changeBucket(cluster.node('n1'), 'hasty', hasty))
+  await cluster.sim.time.advance(60_000)
+  // The wait for the missing node passes quickly.
+  const now = performance.now.bind(performance)
+  const clock = t.mock.method(performance, 'now', () => 100 * now())
+  const refused = await finish(cluster, jobs.create({ target, keep: '1' }))
+  assert.match(refused.reason ?? '', /n3: it is down.*--allow-incomplete/)
+  assert.deepEqual(await filesIn(target, 'manifests'), [complete])
+  for (let run = 0; run < 2; run++) {
+    const saved = await finish(cluster, jobs.create({ target, keep: '1', allowIncomplete: true }))
+    assert.match(`${saved.state} ${saved.reason}`, /^failed backup .* is incomplete/)
+  }
+  clock.mock.restore()
+  const { backups } = await jobs.list({ target })
+  assert.deepEqual(
+    backups.map((one) => [one.complete, ...one.missingNodes]),
+    [[true], [false, 'n3']]
+  )
+  assert.ok((schedule.ageMs ?? 0) >= 60_000)
+  assert.match((await finish(cluster, jobs.verify({ target }))).reason ?? '', /is incomplete/)
+  assert.match(
+    (await finish(cluster, jobs.restore({ target }))).reason ?? '',
+    new RegExp(`nothing was restored.*--backup ${complete}`)
+  )
+  assert.equal(
+    (await succeed(cluster, jobs.restore({ target, allowIncomplete: true }))).restored,
+    5
+  )
+  await cluster.startNodes('n3')
+  assert.equal((await create(cluster, { target, keep: '1' })).removed.length, 2)
+})
+
+test('a target that has vanished is an error until the operator starts afresh', async (t) => {
+  const [cluster, target] = [
+    await OperatedCluster.start({ keys: 5, partitions: 8 }),
+    temporaryTarget(t)
+  ]
+  await create(cluster, { target })
+  await rm(target, { recursive: true })
+  await cluster.kill('n1', 'n2', 'n3')
+  await cluster.startNodes('n1', 'n2', 'n3')
+  for (const id of ['n1']) {
+    const { jobs } = cluster.node(id).backup
+    assert.match(
+      (await finish(cluster, jobs.create({ target }))).reason ?? '',
+      /has vanished.*--start-afresh/
+    )
+    await assert.rejects(jobs.list({ target }), /has vanished/)
+  }
+  assert.ok(!existsSync(target))
+  await create(cluster, { target, startAfresh: true })
+  await create(cluster, { target }, 'n2')
+})
