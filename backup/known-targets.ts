@@ -9,7 +9,7 @@ export interface KnownTarget {
 /** What the cluster remembers of its targets, by name. All nodes share it, and it outlasts a restart. */
 export interface KnownTargets {
   get(target: string): KnownTarget | null
-  set(target: string, latest: KnownTarget): Promise<void>
+  set(target: string, latest: KnownTarget): void
 }
 
 /**

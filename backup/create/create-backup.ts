@@ -74,7 +74,7 @@ async function write(run: Run): Promise<void> {
   job.enter('copying')
   const manifest = await copy(run, catalog)
   await commit(run, manifest)
-  await knownTargets.set(archive.target.name, {
+  knownTargets.set(archive.target.name, {
     backup: manifest.id,
     isEncrypted: archive.envelope.isEncrypted
   })

@@ -1,6 +1,7 @@
+import { createHash } from 'node:crypto'
 import type { ClusterSource } from '../../backup/create/cluster-source.ts'
 import { Jobs } from '../../backup/jobs.ts'
-import type { KnownTarget, KnownTargets } from '../../backup/known-targets.ts'
+import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/restore-backup.ts'
@@ -20,8 +21,6 @@ type Parts = Omit<Node, 'overview' | 'backup'>
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 const timesRow = 'backup-times'
-const targetsRow = 'backup-targets'
-const targetsMax = 256
 
 /** Connects backups and restores to the node. */
 export function openBackup(node: Parts): NodeBackup {
@@ -105,14 +104,24 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
   })
 }
 
-function knownTargetsOf({ store }: Parts): KnownTargets {
-  const all = () =>
-    new Map<string, KnownTarget>(JSON.parse(String(store.readMeta(targetsRow) ?? '[]')))
+/** The history reaches every node and outlasts restarts. It has one entry for each target. */
+function knownTargetsOf({ history, clock }: Parts): KnownTargets {
+  const idOf = (target: string) => createHash('sha256').update(target).digest('hex')
   return {
-    get: (target) => all().get(target) ?? null,
-    async set(target, latest) {
-      const entries = [...[...all()].filter(([name]) => name !== target), [target, latest]]
-      await store.writeMeta(targetsRow, Buffer.from(JSON.stringify(entries.slice(-targetsMax))))
+    get(target) {
+      const id = idOf(target)
+      const entry = history.entries.find((one) => one.id === id)
+      return entry ? { backup: entry.detail, isEncrypted: entry.subject !== 'plain' } : null
+    },
+    set(target, { backup, isEncrypted }) {
+      history.record({
+        kind: 'backupTarget',
+        id: idOf(target),
+        subject: isEncrypted ? 'encrypted' : 'plain',
+        outcome: 'done',
+        detail: backup,
+        startedMs: clock.now()
+      })
     }
   }
 }

@@ -68,7 +68,9 @@ export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['hist
     startedAt: timeOf(layout.startedMs),
     finishedAt: finishedMs === null ? null : timeOf(finishedMs)
   }))
-  const others = view.history.map(
+  // The entry of a backup target repeats its latest backup.
+  const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
+  const others = events.map(
     ({ kind, node, subject, outcome, detail, ...times }) =>
       ({
         kind: kind === 'backup' || kind === 'alarm' ? kind : 'repair',

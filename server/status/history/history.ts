@@ -9,7 +9,7 @@ import { type Ask, tamed } from '../collect/ask.ts'
 import { digestOf } from '../collect/status-exchange.ts'
 
 /** Each kind has its own limit, so that many alarms cannot displace the last backup. */
-const keptByKind = { repair: 20, background: 20, backup: 20, alarm: 40 }
+const keptByKind = { repair: 20, background: 20, backup: 20, alarm: 40, backupTarget: 64 }
 
 export interface HistoryEvent {
   readonly kind: keyof typeof keptByKind

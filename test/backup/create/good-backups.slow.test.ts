@@ -52,11 +52,14 @@ test('a target that has vanished is an error until the operator starts afresh', 
     await OperatedCluster.start({ keys: 5, partitions: 8 }),
     temporaryTarget(t)
   ]
+  await cluster.kill('n3')
   await create(cluster, { target })
   await rm(target, { recursive: true })
-  await cluster.kill('n1', 'n2', 'n3')
+  await cluster.sim.time.advance(1000)
+  await cluster.kill('n1', 'n2')
   await cluster.startNodes('n1', 'n2', 'n3')
-  for (const id of ['n1']) {
+  await cluster.sim.time.advance(5000)
+  for (const id of ['n1', 'n2', 'n3']) {
     const { jobs } = cluster.node(id).backup
     assert.match(
       (await finish(cluster, jobs.create({ target }))).reason ?? '',
@@ -67,4 +70,30 @@ test('a target that has vanished is an error until the operator starts afresh', 
   assert.ok(!existsSync(target))
   await create(cluster, { target, startAfresh: true })
   await create(cluster, { target }, 'n2')
+})
+
+test('the schedule saves one incomplete backup in an interval, and then a complete one', async (t) => {
+  const target = temporaryTarget(t)
+  const cluster = await OperatedCluster.start({
+    keys: 3,
+    partitions: 8,
+    settings: ['replication.w=1']
+  })
+  await cluster.kill('n1', 'n3')
+  cluster.host('n1').changeSettings([`backup.target=${target}`])
+  await cluster.startNodes('n1')
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => 100 * now())
+  const { jobs } = cluster.node('n1').backup
+  const attempt = async (number: number) => {
+    while (jobs.all.length <= number) await cluster.sim.time.advance(1000)
+    const job = jobs.all[number]
+    assert.ok(job)
+    const { state, backup } = await finish(cluster, job)
+    return [state, backup !== null]
+  }
+  assert.deepEqual(await attempt(0), ['failed', true])
+  assert.deepEqual(await attempt(1), ['failed', false])
+  await cluster.startNodes('n3')
+  assert.deepEqual(await attempt(2), ['done', true])
 })
