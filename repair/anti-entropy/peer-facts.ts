@@ -6,6 +6,7 @@ import {
   type OpenResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/token.ts'
+import type { Dot } from '../../storage/versions/version-vector.ts'
 import { decodeRanges, encodeRanges } from './columns.ts'
 import { check } from './messages.ts'
 import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session-replica.ts'
@@ -53,6 +54,12 @@ export class PeerFacts {
 
   absenceIn(partition: number): AbsenceRule {
     return { watermark: this.#watermarkOf.get(partition) ?? null, ...this.#age }
+  }
+
+  /** Whether the dot may be at or below the peer's watermark. */
+  mayHaveDeleted(partition: number, dot: Dot): boolean {
+    const name = this.#watermarkOf.get(partition)
+    return name !== undefined && this.#replica.isAtOrBelow(name, dot)
   }
 
   /** Whether the peer has offered a watermark for the partition whose content has yet to arrive. */

@@ -80,12 +80,12 @@ export const nothingShipped: Shipped = {
 }
 
 /**
- * `differs` means that a difference could not be repaired, `busy` that another session holds the partition, and `later`
- * that the comparison did not finish.
+ * `caughtUp` takes the place of `equal` in a catch-up. `differs` means that a difference could not be repaired, `busy`
+ * that another session holds the partition, and `later` that the comparison did not finish.
  */
 export interface PartitionOutcome extends Shipped {
-  readonly verdict: 'equal' | 'differs' | 'busy' | 'later'
-  /** Empty for `equal`. */
+  readonly verdict: 'equal' | 'caughtUp' | 'differs' | 'busy' | 'later'
+  /** Empty for `equal` and `caughtUp`. */
   readonly reason: string
 }
 

@@ -97,6 +97,8 @@ export interface PreparedProof {
   readonly peer: string
   readonly partitions: readonly number[]
   readonly table: FactName
+  /** The session was a catch-up. The pair is not proven, and the initiator only adopts the watermarks. */
+  readonly isOneWay: boolean
 }
 
 /** A proof for which both sides have synced. */
@@ -122,7 +124,7 @@ export interface SessionReplica {
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array
   /** Returns the current versions of a key, or none if its row is corrupt. */
   held(key: ObjectKey): Versions
-  /** Reads rows in the given order. An entry is null if the versions are gone or corrupt. */
+  /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
   readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>
   /** Reads rows in key order, without collectable versions. */
   slice(request: SliceRequest): Promise<RowSlice>
@@ -137,7 +139,8 @@ export interface SessionReplica {
   receive(
     rows: readonly ShippedRow[],
     peer: string,
-    isWanted: () => boolean
+    isWanted: () => boolean,
+    catchesUp: boolean
   ): Promise<readonly (RowOutcome | Promise<RowOutcome>)[]>
   /** Moves versions to the quarantine, after the peer has done the same. */
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void>
@@ -148,6 +151,8 @@ export interface SessionReplica {
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean
   /** Whether the report table covers the dot. An unknown table covers every dot. */
   isReported(table: FactName, partition: number, dot: Dot): boolean
+  /** Whether the watermark covers the dot. An unknown watermark covers every dot. */
+  isAtOrBelow(watermark: FactName, dot: Dot): boolean
 
   /**
    * Returns this node's facts about the partitions. Call it before taking their snapshots: corruption that is found

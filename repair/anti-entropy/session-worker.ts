@@ -159,9 +159,14 @@ export class SessionWorker {
    * Ingests one message at a time. Concurrent messages would all finish together and leave the node idle until the next
    * ones arrive. A message that waits for a peer check lets the others pass.
    */
-  ingest(rows: Iterable<ShippedRow>): Promise<RowOutcome[]> {
+  ingest(rows: Iterable<ShippedRow>, catchesUp: boolean): Promise<RowOutcome[]> {
     const ingest = async (batch: readonly ShippedRow[]) => {
-      const outcomes = await this.#ports.replica.receive(batch, this.#peer, () => !this.#stopped)
+      const outcomes = await this.#ports.replica.receive(
+        batch,
+        this.#peer,
+        () => !this.#stopped,
+        catchesUp
+      )
       return outcomes.every(isDecided) ? outcomes : this.#ingesting.outside(Promise.all(outcomes))
     }
     return this.run(() => this.#ingesting.inside(() => this.#paced(batches(rows), ingest)))

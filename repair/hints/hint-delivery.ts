@@ -3,10 +3,10 @@ import { hintRowKey } from '../../storage/hints/hint-row.ts'
 import type { Hint } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { kindOfObject } from '../../storage/versions/write-kind.ts'
+import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
 import { rateFractionMin } from '../pacing/rate-control.ts'
-import { hintAgeMs, routeHint } from './deliver-or-expire.ts'
+import { type HintRoute, hintAgeMs, routeHint } from './deliver-or-expire.ts'
 import { RegionHints, type RegionHintsOptions } from './region-hints.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 
@@ -29,6 +29,8 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
   /** See `HintFacts`. */
   readonly isMajority: (key: ObjectKey, ids: readonly string[]) => boolean
   readonly ringEpoch: () => string
+  /** Whether this node is outside the ring. Its hints then cannot wait until a full target has room. */
+  readonly isLeaving: () => boolean
   /** Sends an object to nodes, possibly this one, and reports on each. An acknowledgement means it is synced there. */
   readonly send: (
     to: readonly string[],
@@ -211,19 +213,9 @@ export class HintDelivery {
   }
 
   async #deliver(hint: Hint, queue: TargetQueue, left: Leftovers): Promise<void> {
-    const { selfId, replicasOf, canTake, clock, maxAgeMs, isHeldHere, ringEpoch } = this.#options
+    const { selfId, canTake, ringEpoch } = this.#options
     const epoch = ringEpoch()
-    const kind = kindOfObject(hint.versions)
-    const isExpired = hintAgeMs(hint.storedMs, clock.now()) >= maxAgeMs
-    const route = routeHint({
-      target: hint.target,
-      selfId,
-      replicas: replicasOf(hint.key),
-      isMajority: (ids) => this.#options.isMajority(hint.key, ids),
-      canTake: (id) => canTake(id, kind),
-      isExpired,
-      isHeldHere: () => isHeldHere(hint.key, hint.versions)
-    })
+    const route = this.#route(hint)
     if (route.kind === 'wait') {
       if (route.overdue) left.overdue++
       if (!route.isForTarget) left.stranded++
@@ -247,6 +239,27 @@ export class HintDelivery {
     }
     for (const group of this.#regions.group(route.to))
       await this.#send(hint, group, queue, onVerdict)
+  }
+
+  /** A hint that a membership change waits for goes to full replicas too, if the other replicas are too few. */
+  #route({ target, key, versions, storedMs }: Hint): HintRoute {
+    const { selfId, replicasOf, isMajority, canTake, clock, maxAgeMs, isHeldHere } = this.#options
+    const replicas = replicasOf(key)
+    const isStranded = this.#options.isLeaving() && this.#options.isUp(target)
+    const isExpired = isStranded || hintAgeMs(storedMs, clock.now()) >= maxAgeMs
+    const routeAs = (kind: WriteKind) =>
+      routeHint({
+        target,
+        selfId,
+        replicas,
+        isMajority: (ids) => isMajority(key, ids),
+        canTake: (id) => canTake(id, kind),
+        isExpired,
+        isHeldHere: () => isHeldHere(key, versions)
+      })
+    const route = routeAs(kindOfObject(versions))
+    const isAwaited = isStranded || !replicas.includes(target)
+    return route.kind === 'wait' && isAwaited ? routeAs('move') : route
   }
 
   /** Resolves once the hint is on its way to one node, or to several in one other region. */

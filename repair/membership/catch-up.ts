@@ -16,7 +16,7 @@ export interface CatchUpOptions {
   readonly newestLayout: () => { readonly id: string; readonly dead: readonly string[] } | undefined
   readonly filled: FilledPartitions
   readonly isUp: (peer: string) => boolean
-  /** Why this node takes no rows now; null if it does. */
+  /** Why the disk has no room for a new partition; null if it has. */
   readonly refusal: () => string | null
   /** Stages the watermarks that sessions have brought. */
   readonly flushWatermarks: () => void
@@ -63,7 +63,12 @@ export class CatchUp {
 
   /** The reason for a stall; empty if the partitions make progress. */
   get problem(): string {
-    return this.#current().size === 0 ? '' : (this.#options.refusal() ?? this.#lastProblem)
+    const { filled, refusal } = this.#options
+    const { waiting } = this
+    if (waiting.length === 0) return ''
+    return (
+      (waiting.every((partition) => filled.has(partition)) ? null : refusal()) ?? this.#lastProblem
+    )
   }
 
   /** What this node has received for the newest layout, with the sessions that are running. */
@@ -82,10 +87,13 @@ export class CatchUp {
   step(): number {
     const { clock, filled, refusal } = this.#options
     const findings = this.#current()
-    const isIdle = findings.size === 0 || this.#outgoing.freeSlots <= 0 || refusal() !== null
+    const isIdle = findings.size === 0 || this.#outgoing.freeSlots <= 0
     if (isIdle) return Number.POSITIVE_INFINITY
     const nowMs = clock.monotonic()
-    const free = [...findings].filter(([partition]) => this.#outgoing.isFree(partition))
+    const hasRoom = refusal() === null
+    const free = [...findings].filter(
+      ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
+    )
     const byPeer = Map.groupBy(free, ([partition, found]) => this.#nextPeer(partition, found))
     // The peer with the most partitions goes first, so that all sources finish together.
     for (const [peer, entries] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
@@ -193,15 +201,15 @@ export class CatchUp {
       : `${peer}: ${outcome.reason || first?.reason}`
   }
 
-  /** Records what a session has shown about a partition, and returns whether it ended equal. */
+  /** Records what a session has shown about a partition, and returns whether this node has caught up. */
   #note(peer: string, partition: number, { end, partitions }: SessionOutcome): boolean {
     const found = this.#findings.get(partition)
     const { verdict, reason } = partitions.get(partition) ?? {}
-    if (verdict === 'equal') found?.equal.add(peer)
+    if (verdict === 'caughtUp') found?.equal.add(peer)
     else if (end !== 'busy' && verdict !== 'busy') found?.failed.add(peer)
     if (reason === peerIsUnfilled) found?.unfilled.add(peer)
     else found?.unfilled.delete(peer)
-    return verdict === 'equal'
+    return verdict === 'caughtUp'
   }
 
   #finish(tried: readonly number[], equal: readonly number[], moved: Omit<Moved, 'layout'>): void {

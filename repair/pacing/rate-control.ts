@@ -8,8 +8,8 @@ export interface Load {
   /** Bytes waiting to be written to the database. */
   readonly pendingBytes: number
   /**
-   * This node or a peer serves no reads until it is repaired. One more failure would then cost
-   * the quorum, which is worse than slow requests, so repair must not pause.
+   * Repair must not pause. Either a node serves no reads until it is repaired, and one more failure would cost the
+   * quorum, or a membership change runs, which may be the cure for the load.
    */
   readonly isUrgent: boolean
 }
@@ -80,7 +80,8 @@ export class RateControl {
 
     let reason = this.#cause
     if (this.#wantsPause) {
-      if (load.isUrgent) reason += '; not pausing, since a node answers no reads until repaired'
+      if (load.isUrgent)
+        reason += '; not pausing while a node is behind or a membership change runs'
     } else if (pressure <= 1 && latencyMs <= latencyTargetMs) {
       reason += '; that is over, and repair is speeding up'
     } else if (!isDisk && this.#baseline.limitMs > latencyTargetMs) {

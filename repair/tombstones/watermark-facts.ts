@@ -151,6 +151,12 @@ export class WatermarkFacts {
     return isAtOrBelow(this.#watermarks.reports.vectorAt(table, partition), dot)
   }
 
+  /** True if the watermark is unknown. */
+  isAtOrBelow(name: string, dot: Dot): boolean {
+    const vector = this.#watermarks.vectorNamed(name)
+    return vector === null || isAtOrBelow(vector, dot)
+  }
+
   /** Whether either side may have collected the version already. */
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
     if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
@@ -162,7 +168,7 @@ export class WatermarkFacts {
    * Returns the partitions that may be proven. Throws `not_ready` if the table is not fully known:
    * the peer alone would record the proof, and this node would then take its disk for an old copy.
    */
-  prepareProof({ peer, partitions, table: name }: PreparedProof): readonly number[] {
+  prepareProof({ peer, partitions, table: name, isOneWay }: PreparedProof): readonly number[] {
     const table = this.#tables.get(name)
     if (table === undefined) {
       throw new AnnealError('not_ready', 'the session took too long to record its proof; retry')
@@ -172,17 +178,17 @@ export class WatermarkFacts {
     }
     keep(this.#tables, name, table)
     const valid = this.#unvoided(partitions, peer)
-    this.#watermarks.prepareProof(valid, peer, table)
+    if (!isOneWay) this.#watermarks.prepareProof(valid, peer, table)
     return valid
   }
 
   /** Returns the partitions that it has recorded. */
-  noteProof({ peer, partitions, table: name, watermarks }: ProofNote): readonly number[] {
+  noteProof({ peer, partitions, table: name, isOneWay, watermarks }: ProofNote): readonly number[] {
     const table = this.#tables.get(name)
     if (table === undefined) return []
     const equal = new Set(this.#unvoided(partitions, peer))
-    this.#watermarks.noteProof([...equal], peer, table)
-    for (const partition of equal) {
+    if (!isOneWay) this.#watermarks.noteProof([...equal], peer, table)
+    for (const partition of isOneWay ? [] : equal) {
       const offered = this.#offered.get(`${peer} ${partition}`)
       if (offered !== undefined) this.#told.set(`${peer} ${partition}`, offered)
     }
@@ -190,7 +196,7 @@ export class WatermarkFacts {
       const vector = this.#watermarks.vectorNamed(name)
       const statement = this.#statements.get(name)?.statement
       for (const partition of offeredFor.filter((one) => equal.has(one))) {
-        if (kind === 'regions' && statement)
+        if (kind === 'regions' && statement && !isOneWay)
           this.#watermarks.adopt(partition, peer, statement, table)
         else if (kind === 'floor' && vector) this.#watermarks.joinFloor(partition, vector, table)
         else if (kind === 'watermark' && vector) this.#watermarks.join(partition, vector, table)

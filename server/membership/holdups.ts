@@ -1,4 +1,4 @@
-import { hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
+import { hasReached, includesMember, layoutsSince, type Placement } from '../../ring/layout.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
@@ -63,8 +63,20 @@ function nodesAwaited(
   const working = isFilling ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
   // The operator decides about a new node that has died, because a cancel still costs nothing.
   const isNew = (id: string) => isFilling && !older.some((layout) => includesMember(layout, id))
-  const mayPass = (id: string) => ring.dead.has(id) || (isLongGone(id) && !isNew(id))
+  // A full replica gets room only in the handover. It does not pass the filling unless its share of the data shrinks.
+  const isFull = (id: string) =>
+    answers.get(id)?.isFull === true &&
+    (!isFilling || older.some((layout) => copiesOn(id, layout) > copiesOn(id, target)))
+  const mayPass = (id: string) => ring.dead.has(id) || isFull(id) || (isLongGone(id) && !isNew(id))
   return working.filter((id) => !isDone(id) && !mayPass(id))
+}
+
+const copiesByNode = new WeakMap<Placement, Map<string, string[]>>()
+
+function copiesOn(id: string, layout: Placement): number {
+  const copies = copiesByNode.get(layout) ?? Map.groupBy(layout.replicas.flat(), (one) => one)
+  copiesByNode.set(layout, copies)
+  return copies.get(id)?.length ?? 0
 }
 
 /** A member of any layout that has counted may hold the last copy of a write. Other nodes hold only further copies. */

@@ -51,6 +51,7 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
     hasHandedOver: hasHandedOver(parts),
     ...(disk?.space && { freeBytes: disk.space.freeBytes }),
     reservedBytes: disk?.minFreeBytes ?? 0,
+    isFull: (disk?.full ?? null) !== null,
     autoJoin: config.cluster.autoJoin,
     metadataDigest: cluster.digest
   }

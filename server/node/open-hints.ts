@@ -47,6 +47,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
     ringEpoch: () => cluster.ring.epoch,
+    isLeaving: () => !cluster.ring.memberIds.includes(selfId),
     // A node that has lost its metadata would take itself for the sole replica, and found a cluster with its own hints.
     canTake: (id, kind) =>
       id === selfId ? !cluster.isProvisional && core.accepts(kind) : peers.accepts(id, kind),

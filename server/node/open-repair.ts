@@ -50,7 +50,10 @@ export function createGovernor(core: NodeCore, { standings }: Replica): Governor
     sample: () => ({
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,
-      isUrgent: standings.isBehindAnywhere || core.peers.isAnyBehind
+      isUrgent:
+        standings.isBehindAnywhere ||
+        core.peers.isAnyBehind ||
+        core.cluster.ring.phase !== 'settled'
     })
   })
 }

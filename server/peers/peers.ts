@@ -236,7 +236,8 @@ export class Peers {
     const remote = this.#ifUp(id)
     if (remote === undefined) return false
     if (remote.pong === null || remote.pong.acceptsWrites) return true
-    return kind === 'delete' && remote.pong.fullDisk?.acceptsDeletes === true
+    // A replica that has no room for a move still acknowledges the versions that it holds.
+    return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
   }
 
   fullDisk(id: string): FullDisk | null {

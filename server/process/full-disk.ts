@@ -30,20 +30,21 @@ const mebi = 1024 * 1024
 /** The free space that each kind of write needs. LevelDB needs as much room to compact on a small disk as on a large one. */
 function thresholdsOf({ totalBytes }: DiskSpace, minFreeBytes: number | null) {
   const values = minFreeBytes ?? Math.min(256 * mebi, Math.ceil(totalBytes / 2))
-  return { values, deletes: Math.min(values / 4, 64 * mebi), any: Math.min(values / 16, 16 * mebi) }
+  const reserve = Math.min(values, 256 * mebi)
+  return { values, moves: reserve / 2, deletes: reserve / 4, any: reserve / 16 }
 }
 
 /**
  * Decides which writes a nearly full disk accepts. LevelDB needs room to compact, and stops if it runs out. As free space
- * shrinks, the node first refuses values with `disk_full`, then deletes, and finally holds back its own system rows.
- * Reads are always served.
+ * shrinks, the node first refuses values with `disk_full`, then the rows of a membership change, then deletes, and
+ * finally holds back its own system rows. Reads are always served.
  */
 export class DiskWatch {
   readonly #options: DiskWatchOptions
   readonly #onOutOfSpace = new Set<() => void>()
   #timer: TimerHandle | null = null
   #space: DiskSpace | null = null
-  #needed = { values: 0, deletes: 0, any: 0 }
+  #needed = { values: 0, moves: 0, deletes: 0, any: 0 }
   /** Written since the last measurement. A fast disk can fill up between two of them. */
   #writtenBytes = 0
   #isMeasuring = false
@@ -78,6 +79,7 @@ export class DiskWatch {
   refusal(kind: WriteKind): AnnealError | null {
     const { full } = this
     if (full === null || (kind === 'delete' && full.acceptsDeletes)) return null
+    if (kind === 'move' && full.freeBytes >= this.#needed.moves) return null
     const { freeBytes, minFreeBytes } = full
     const detail = `the disk of node ${this.#options.nodeId} is nearly full (${describeSpace(full)}): ${whatToDo(full)}`
     return new AnnealError('disk_full', detail, { freeBytes, minFreeBytes })

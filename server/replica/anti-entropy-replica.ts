@@ -27,7 +27,12 @@ import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
-import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
+import {
+  type ConflictMode,
+  hasDot,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
 import { compareDots, type Dot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
@@ -140,7 +145,8 @@ export class AntiEntropyReplica implements SessionReplica {
   async receive(
     rows: readonly ShippedRow[],
     peer: string,
-    isWanted: () => boolean
+    isWanted: () => boolean,
+    catchesUp: boolean
   ): Promise<readonly (RowOutcome | Promise<RowOutcome>)[]> {
     const { store, writesRefused } = this.#options
     const refusal = writesRefused('value')
@@ -150,7 +156,9 @@ export class AntiEntropyReplica implements SessionReplica {
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
     try {
       for (const row of rows) {
-        if (refusal === null || this.#isDelete(row)) outcomes.push(this.#take(row, peer, isWanted))
+        const fits =
+          refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))
+        if (fits) outcomes.push(this.#take(row, peer, isWanted))
       }
       // Fails the whole request, so that the peer stops sending values until the disk has room.
       if (refusal !== null && outcomes.length < rows.length) throw refusal
@@ -181,6 +189,10 @@ export class AntiEntropyReplica implements SessionReplica {
 
   isReported(table: FactName, partition: number, dot: Dot): boolean {
     return this.#options.facts.isReported(table, partition, dot)
+  }
+
+  isAtOrBelow(watermark: FactName, dot: Dot): boolean {
+    return this.#options.facts.isAtOrBelow(watermark, dot)
   }
 
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
@@ -216,6 +228,14 @@ export class AntiEntropyReplica implements SessionReplica {
     }
   }
 
+  /** The reserve of a nearly full disk is for the last differences of a filled replica, not for a whole partition. */
+  #fitsReserve({ key }: ShippedRow): boolean {
+    const { trees, writesRefused } = this.#options
+    return (
+      this.standingOf(trees.leafOf(key).partition) !== 'unfilled' && writesRefused('move') === null
+    )
+  }
+
   #take(
     { key, object }: ShippedRow,
     peer: string,
@@ -236,7 +256,9 @@ export class AntiEntropyReplica implements SessionReplica {
     return orNone(() => {
       const row = store.read(key)
       if (row === null) return null
-      if (dots === null) return { key, object: store.wholeObject(key, row) }
+      // The versions of a hot key may be superseded each time between the listing and this read.
+      const isOutdated = dots?.some((dot) => !hasDot(row.versions, dot))
+      if (dots === null || isOutdated) return { key, object: store.wholeObject(key, row) }
       const isWanted = ({ dot }: Version) => dots.some((other) => compareDots(dot, other) === 0)
       return this.#ship(key, row.versions.filter(isWanted))
     })

@@ -62,9 +62,13 @@ export class ReplicaService {
   }
 
   replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
-    const { local, store } = this.#parts
+    const { local, store, cluster } = this.#parts
     const key = keyOf(bucket, name)
-    this.#checkWritable(() => local.kindOfIngest(key, object))
+    this.#checkWritable(() => {
+      const kind = local.kindOfIngest(key, object)
+      // Only hints are synced, and a sender offers a full replica only the hints that a membership change waits for.
+      return kind === 'value' && synced && cluster.ring.phase !== 'settled' ? 'move' : kind
+    })
     const reply = local.receive(key, decodeForeignObject(object), sender, object).then(acknowledge)
     return synced ? reply.then(() => store.sync()).then(() => reply) : reply
   }

@@ -1,8 +1,11 @@
 import { merge } from './merge.ts'
 import { type ConflictMode, hasDot, type Versions } from './version.ts'
 
-/** A nearly full disk refuses values but accepts deletes, which free space. */
-export type WriteKind = 'value' | 'delete'
+/**
+ * A nearly full disk refuses values. It accepts deletes, and a `move`, which is a value that a membership change needs
+ * on this replica. Both lead to free space.
+ */
+export type WriteKind = 'value' | 'move' | 'delete'
 
 export function kindOfWrite({ value }: { readonly value: Uint8Array | null }): WriteKind {
   return value === null ? 'delete' : 'value'

@@ -133,7 +133,7 @@ class RegionLife {
           const content = peer.facts.fact(one.kind, one.name)
           if (content !== null) self.facts.learn(one, content)
         }
-        const proof = { peer: peer.id, partitions, table }
+        const proof = { peer: peer.id, isOneWay: false, partitions, table }
         self.facts.prepareProof(proof)
         self.facts.noteProof({ ...proof, watermarks: offers })
       }

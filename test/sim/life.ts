@@ -4,6 +4,7 @@ import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
 import type { Version } from '../../storage/versions/version.ts'
+import { changeThatNeverEnds } from './checks/change-ends.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
 import { dotsWithTwoPayloads, orphanedValues } from './checks/disk-check.ts'
 import { keyNamed, versionsOf, writesHandedOver, writesOnDisk } from './checks/disk-inspection.ts'
@@ -273,6 +274,9 @@ class Life {
     if (this.#faults.tampered === 0)
       for (const detail of orphanedValues(ordered)) this.#violate('leak', detail)
     this.#checkBounds(0)
+    if (this.#violations.length > 0) return
+    const stuck = await changeThatNeverEnds(this.#cluster)
+    if (stuck !== null) this.#violate(stuck.invariant, stuck.detail)
   }
 
   /** Checks that replicas converge and go quiet without client traffic. */

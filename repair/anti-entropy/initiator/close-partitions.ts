@@ -13,11 +13,11 @@ const voided = 'a row was found corrupt, or an old version arrived, during the s
  */
 export async function closePartitions(context: SessionContext): Promise<void> {
   const { replica, worker } = context
-  const { peer, table } = context.spec
+  const { peer, table, catchesUp: isOneWay = false } = context.spec
   const candidates = context.inPhase('equal').map(({ partition }) => partition)
   if (candidates.length === 0 && context.quarantined.length === 0) return
   const equal = await worker.run(() =>
-    replica.prepareProof({ peer, partitions: candidates, table })
+    replica.prepareProof({ peer, partitions: candidates, table, isOneWay })
   )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
     context.progressOf(partition).end('later', voided)
@@ -37,13 +37,13 @@ export async function closePartitions(context: SessionContext): Promise<void> {
 
   const proven = new Set(decodeRanges(response.value.provenRanges))
   const partitions = equal.filter((partition) => proven.has(partition))
-  const note = { peer, partitions, table, watermarks: context.facts.watermarks }
+  const note = { peer, partitions, table, isOneWay, watermarks: context.facts.watermarks }
   const recorded = new Set(
     partitions.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
   )
   for (const partition of equal) {
     const progress = context.progressOf(partition)
-    if (recorded.has(partition)) progress.end('equal')
+    if (recorded.has(partition)) progress.end(isOneWay ? 'caughtUp' : 'equal')
     else
       progress.end('later', proven.has(partition) ? voided : 'the peer could not record the proof')
   }

@@ -100,10 +100,8 @@ export class LeafRepair {
       if (round === 'first') this.#matching.push(leaf)
       return []
     }
-    const { table } = spec
-    // No difference is young until one pass has brought all writes of earlier ring epochs.
-    const shipsAll = spec.catchesUp && !progress.hasHadWholePass
-    const connectedSinceMs = shipsAll ? Number.POSITIVE_INFINITY : spec.connectedSinceMs
+    if (spec.catchesUp) return this.#planCatchUp(difference, nowMs)
+    const { table, connectedSinceMs } = spec
     const transfers = planTransfers(difference, { replica, session, nowMs, connectedSinceMs })
     if (transfers.length === 0 && collectable.length === 0) {
       progress.obstacle = 'rows differ although neither replica lacks a version'
@@ -112,8 +110,6 @@ export class LeafRepair {
       if (youngMs === 0) continue
       // A version above the report table may differ, because the proof does not cover it.
       const isReported = dots.some((dot) => replica.isReported(table, progress.partition, dot))
-      // A membership change waits for this session, and needs no write that is younger than it.
-      if (spec.catchesUp && progress.hasHadWholePass && !isReported) continue
       this.#young.add(leaf)
       this.#youngMs = Math.max(this.#youngMs, youngMs)
       if (round === 'last' && isReported) {
@@ -121,6 +117,31 @@ export class LeafRepair {
       }
     }
     const due = transfers.filter(({ youngMs }) => youngMs === 0)
+    progress.countDifferences(due.length)
+    return due
+  }
+
+  /**
+   * Fetches every version that this node lacks, however young. Ships only versions that the peer may have deleted, so
+   * that its peer check judges them before this node adopts its watermark.
+   */
+  #planCatchUp(difference: LeafDifference, nowMs: number): RowTransfer[] {
+    const { replica, facts, id: session, spec } = this.#context
+    const progress = this.#progressOf(difference.leaf)
+    const { partition } = progress
+    const rules = { replica, session, nowMs, connectedSinceMs: Number.POSITIVE_INFINITY }
+    const due = planTransfers(difference, rules).flatMap((transfer) => {
+      const isSuspect = transfer.ship?.dots?.some((dot) => facts.mayHaveDeleted(partition, dot))
+      // The reported writes are a fixed set, so the passes that confirm them come to an end.
+      if (
+        isSuspect ||
+        transfer.fetch.some((dot) => replica.isReported(spec.table, partition, dot))
+      ) {
+        progress.hasOnlyNewWrites = false
+      }
+      if (isSuspect) return transfer
+      return transfer.fetch.length > 0 ? { ...transfer, ship: null } : []
+    })
     progress.countDifferences(due.length)
     return due
   }

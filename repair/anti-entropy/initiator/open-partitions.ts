@@ -40,15 +40,19 @@ export async function openPartitions(
     else if (!allows(replica.standingOf(partition), 'compare') && !spec.catchesUp) {
       trees.delete(partition)
       progress.end('later', 'this node is still being filled')
-    } else progress.startPass(tree.keys)
+    } else progress.startPass(tree.keys, spec.catchesUp === true)
   }
   if (trees.size === 0) return noDifferences
 
-  const mayStream = (partition: number) => !spec.dryRun && context.progressOf(partition).mayStream
   // A new replica gets the writes of clients from the start, so it is never quite empty.
   const isEmpty = ({ partition, keys }: PartitionSnapshot) =>
     keys === 0 ||
     (replica.standingOf(partition) === 'unfilled' && !context.progressOf(partition).hasHadWholePass)
+  const mayStream = (tree: PartitionSnapshot) =>
+    !spec.dryRun &&
+    context.progressOf(tree.partition).mayStream &&
+    (!spec.catchesUp || isEmpty(tree))
+  const unstreamed = [...trees.values()].filter((tree) => !mayStream(tree))
   const table = { kind: 'table', name: spec.table, partitions: [] } as const
   const value = {
     nowMs: BigInt(Math.floor(nowMs)),
@@ -56,10 +60,10 @@ export async function openPartitions(
     offers: encodeOffers([table, ...filterOffers(offers, (partition) => trees.has(partition))]),
     partitionRanges: encodeRanges([...trees.keys()]),
     roots: [...trees.values()].map((tree) =>
-      isEmpty(tree) && mayStream(tree.partition) ? noBytes : tree.root.subarray(0, rootBytes)
+      isEmpty(tree) && mayStream(tree) ? noBytes : tree.root.subarray(0, rootBytes)
     ),
     catchesUp: spec.catchesUp === true,
-    noStreamRanges: encodeRanges([...trees.keys()].filter((partition) => !mayStream(partition)))
+    noStreamRanges: encodeRanges(unstreamed.map(({ partition }) => partition))
   }
   const response = await context.request({ case: 'open', value })
   if (response === null) {

@@ -31,6 +31,8 @@ export class PartitionProgress {
   deferrals = 0
   /** Rows were transferred in this pass, and the roots have not been found equal since. */
   needsRecheck = false
+  /** A catch-up has transferred only writes that are newer than its report table in this pass. */
+  hasOnlyNewWrites = false
   /** False once a stream has fallen short. Only a comparison tells collectable rows from unreadable ones. */
   mayStream = true
   /** A pass has ended in which every row that differed was transferred or young. */
@@ -91,9 +93,10 @@ export class PartitionProgress {
     this.#rowsToStream = rows
   }
 
-  startPass(keys: number): void {
+  startPass(keys: number, catchesUp: boolean): void {
     this.phase = 'comparing'
     this.needsRecheck = false
+    this.hasOnlyNewWrites = catchesUp
     this.obstacle = ''
     this.#missing = ''
     if (++this.passes === 1) this.keys = keys
@@ -103,11 +106,12 @@ export class PartitionProgress {
     this.hasHadWholePass ||= this.#missing === ''
     if (this.obstacle !== '') this.end('differs', this.obstacle)
     else if (dryRun && this.#shipped.differences > 0) this.end('differs', foundByDryRun)
-    else this.phase = this.needsRecheck ? 'again' : 'equal'
+    else this.phase = this.needsRecheck && !this.hasOnlyNewWrites ? 'again' : 'equal'
     if (this.phase === 'again') this.#reason = 'the partition kept changing'
   }
 
   endStream(): void {
+    this.hasOnlyNewWrites = false
     if (this.phase === 'comparing' && this.#rowsToStream > 0) {
       this.needsRecheck = true
       this.mayStream = false
@@ -132,6 +136,7 @@ export class PartitionProgress {
   /** Records that a listed row was not transferred. The next pass shows whether it changed or is unreadable. */
   miss(reason: string): void {
     this.needsRecheck = true
+    this.hasOnlyNewWrites = false
     this.#missing = reason
   }
 

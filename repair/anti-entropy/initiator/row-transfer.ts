@@ -134,7 +134,8 @@ export async function ingestRows(context: SessionContext, rows: Rows | undefined
       if (progress?.phase !== 'comparing') return false
       accepted.push({ position, bytes: rowBytes(row), progress })
       return true
-    })
+    }),
+    context.spec.catchesUp === true
   )
   const decoded = outcomes.some(({ kind }) => kind === 'quarantined') ? [...decodeRows(rows)] : []
   for (const [i, { position, bytes, progress }] of accepted.entries()) {

@@ -35,8 +35,9 @@ export interface SessionSpec {
   /** Counts differences, but ships and proves nothing. */
   readonly dryRun?: boolean
   /**
-   * Requires a peer that is not behind, and fetches every write that it had at the start, however young. Only such a
-   * session fills a partition or proves a new layout.
+   * Makes the session a catch-up, which fills a partition or completes a layout. It fetches every write that the peer
+   * had at the start, and requires a peer that is not behind. It does not wait for the two to be equal: clients may
+   * keep writing, and the peer's disk may be full. It therefore records no proof of the pair.
    */
   readonly catchesUp?: boolean
   /** Partitions whose trees both sides first recompute from the rows. */

@@ -52,6 +52,7 @@ export class ResponderSession {
   readonly #leaves: ResponderLeaves
   /** The open partitions. This session holds their locks. */
   readonly #partitions = new Map<number, { snapshot: number; tree: PartitionSnapshot }>()
+  #isOneWay = false
 
   constructor(ports: SessionPorts, peer: string, id: Uint8Array) {
     const proven: number[] = []
@@ -120,6 +121,7 @@ export class ResponderSession {
     check(request.roots.length === partitions.length, 'the number of roots is wrong')
     // A session that has ended would never release its locks.
     this.worker.checkRunning()
+    this.#isOneWay ||= request.catchesUp
     const abstentions = new Map(
       partitions.map((p) => [p, abstention(replica, p, request.catchesUp)])
     )
@@ -174,7 +176,7 @@ export class ResponderSession {
     const fetches = decodeFetches(request, trees)
     for (const row of shipped)
       check(trees.has(this.#partitionOf(row)), 'a row is in no open partition')
-    const outcomes = shipped.length === 0 ? [] : await this.worker.ingest(shipped)
+    const outcomes = shipped.length === 0 ? [] : await this.worker.ingest(shipped, this.#isOneWay)
     this.report.rowsReceived += shipped.length
     this.report.bytesReceived += sum(shipped.map(rowBytes))
 
@@ -254,12 +256,14 @@ export class ResponderSession {
     const equal = decodeRanges(request.equalRanges).filter(
       (p) => isKnown && this.#partitions.has(p)
     )
-    const proof = { peer: report.peer, partitions: equal, table }
+    const proof = { peer: report.peer, partitions: equal, table, isOneWay: this.#isOneWay }
     const prepared = equal.length === 0 ? [] : await worker.run(() => replica.prepareProof(proof))
     await worker.run(() => replica.sync())
-    const note = { ...proof, partitions: prepared, watermarks: this.#facts.watermarks }
+    // In a catch-up, this node has not received the initiator's rows, so it must not adopt its watermarks.
+    const watermarks = this.#isOneWay ? [] : this.#facts.watermarks
+    const note = { ...proof, partitions: prepared, watermarks }
     const proven = prepared.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
-    report.proven = report.proven.concat(proven)
+    if (!this.#isOneWay) report.proven = report.proven.concat(proven)
     this.#release([...proven, ...finished])
     return { step: { case: 'close', value: { provenRanges: encodeRanges(proven) } } }
   }

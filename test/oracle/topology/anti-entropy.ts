@@ -2,31 +2,56 @@ import type { Cluster } from './cluster.ts'
 import { ingest } from './ingest.ts'
 import { union } from './layouts.ts'
 import type { Node } from './node.ts'
-import { areIdentical, greatest, isCollectable } from './versions.ts'
+import { areIdentical, greatest, isAtOrBelow, isCollectable, knows } from './versions.ts'
 import { collect, concludeWatermark, recordProof, report } from './watermarks.ts'
 
 /**
- * An anti-entropy session. Returns true if it ends equal, with both sides filled. An unfilled holder
- * takes part only in the sessions that it starts, and only the initiator gets credit.
+ * A session in one direction: the initiator fetches what the responder has. It sends only the versions at or below the
+ * responder's watermark, which it is about to adopt. Returns true if the initiator has caught up.
  */
-export function session(cluster: Cluster, initiator: Node, responder: Node): boolean {
+export function catchUp(cluster: Cluster, initiator: Node, responder: Node): boolean {
   const { rules } = cluster
-  if (initiator === responder || !cluster.canTalk(initiator, responder)) return false
-  if (!initiator.isHolder || !responder.isHolder || !responder.disk.isFilled) return false
-  const givesCredit = cluster.isCurrent(responder) || !rules.onlyCurrentFill
-  if (!equalize(cluster, initiator, responder)) return false
+  if (!mayMeet(cluster, initiator, responder)) return false
+  if (!cluster.isCurrent(responder) && rules.onlyCurrentFill) return false
   const [ours, theirs] = [initiator.disk, responder.disk]
-  if (givesCredit) {
-    if (!ours.isFilled) cluster.log?.(`${responder} fills ${initiator}`)
-    ours.isFilled = true
-    const { equal } = cluster.recordOf(initiator.view, rules.sessionsOfOneEpoch)
-    equal.set(initiator.id, union(equal.get(initiator.id) ?? [], [responder.id]))
-  }
-  if (!ours.isFilled) return false
+  const lackedBy = (to: Node, from: Node) =>
+    from.disk.row.filter(
+      (v) => !knows(to.disk.row, v) && ![ours, theirs].some((d) => isCollectable(d.watermark, v))
+    )
+  const suspects = () =>
+    lackedBy(responder, initiator).filter(
+      (v) => rules.catchUpChecksOldVersions && isAtOrBelow(theirs.watermark, v)
+    )
+  ingest(cluster, responder, suspects(), initiator)
+  const offered = theirs.row.filter(
+    (v) => !ours.row.includes(v) && !isCollectable(ours.watermark, v)
+  )
+  ingest(cluster, initiator, offered, responder)
+  if (suspects().length + lackedBy(initiator, responder).length > 0) return false
+  if (!ours.isFilled) cluster.log?.(`${responder} fills ${initiator}`)
+  ours.isFilled = true
+  ours.watermark = greatest(ours.watermark, theirs.watermark)
+  ours.floor = greatest(ours.floor, theirs.floor)
+  const { equal } = cluster.recordOf(initiator.view, rules.sessionsOfOneEpoch)
+  equal.set(initiator.id, union(equal.get(initiator.id) ?? [], [responder.id]))
+  return true
+}
+
+/** A catch-up, followed by a session in both directions. Returns true if the two end equal and filled. */
+export function session(cluster: Cluster, initiator: Node, responder: Node): boolean {
+  if (!mayMeet(cluster, initiator, responder)) return false
+  catchUp(cluster, initiator, responder)
+  const [ours, theirs] = [initiator.disk, responder.disk]
+  if (!ours.isFilled || !equalize(cluster, initiator, responder)) return false
   ours.watermark = theirs.watermark = greatest(ours.watermark, theirs.watermark)
   ours.floor = theirs.floor = greatest(ours.floor, theirs.floor)
   recordProof(cluster, initiator, responder)
   return true
+}
+
+function mayMeet(cluster: Cluster, initiator: Node, responder: Node): boolean {
+  if (initiator === responder || !cluster.canTalk(initiator, responder)) return false
+  return initiator.isHolder && responder.isHolder && responder.disk.isFilled
 }
 
 /** Trades versions. Returns true if the rows are equal, apart from collectable tombstones. */

@@ -1,12 +1,14 @@
 import type { Rule } from './rules.ts'
 import type { Script, Steps } from './script.ts'
+import type { Version } from './versions.ts'
 
 /** A value is deleted and collected. Only the backup of node 0 still has it. */
-function deleteAfterBackup(steps: Steps): void {
+function deleteAfterBackup(steps: Steps): Version {
   const value = steps.write(0, { to: [1, 2] })
   steps.backUp(0)
   steps.write(0, { to: [1, 2], deletes: value })
   steps.prove(0)
+  return value
 }
 
 /** Two new replicas get a deleted value from an old disk. They must not outvote node 1. */
@@ -92,7 +94,26 @@ export const changeScripts = {
   },
 
   onlyCurrentFill: fillFromOldDisk,
-  unfilledAbstain: fillFromOldDisk,
+
+  // An old message gives a deleted value to two new replicas. They must not outvote node 1.
+  unfilledAbstain(steps) {
+    const value = deleteAfterBackup(steps)
+    steps.die(2)
+    steps.replaceDisk(0)
+    steps.announce(1, [3, 4, 5], { dead: [2] })
+    steps.putInForce(1)
+    for (const id of [3, 4]) steps.arrive(id, value)
+    steps.sessions(3, 1)
+  },
+
+  // An old message gives a deleted value to two new replicas, which then adopt the watermark.
+  catchUpChecksOldVersions(steps) {
+    const value = deleteAfterBackup(steps)
+    steps.announce(0, [0, 3, 4])
+    steps.putInForce(0)
+    for (const id of [3, 4]) steps.arrive(id, value)
+    for (const id of [3, 4]) steps.catchUp(id, 0)
+  },
 
   fillsItselfAsLastResort(steps) {
     for (const id of [0, 1, 2]) steps.replaceDisk(id)

@@ -1,4 +1,4 @@
-import { fillItself, provingRound, session, sessionsOfAllPairs } from './anti-entropy.ts'
+import { catchUp, fillItself, provingRound, session } from './anti-entropy.ts'
 import { announce, cancel, complete, putInForce, settle, stateNoLeftovers } from './changes.ts'
 import type { Clients } from './clients.ts'
 import { allIds, type Cluster } from './cluster.ts'
@@ -62,7 +62,8 @@ export function repairEvents(cluster: Cluster): WeightedEvent[] {
   }
   return [
     [14, gossip],
-    [12, (_, holder, other) => session(cluster, holder, other)],
+    [6, (_, holder, other) => session(cluster, holder, other)],
+    [6, (_, holder, other) => catchUp(cluster, holder, other)],
     [2, (_, holder) => fillItself(cluster, holder)],
     [10, deliverOne],
     [6, (node, holder) => handOver(cluster, node, holder)],
@@ -91,7 +92,9 @@ export function changeEvents(cluster: Cluster): WeightedEvent[] {
   }
   const compareAndComplete = (_: Cluster, node: Node) => {
     const holders = cluster.among(node.view.holders).filter(() => !cluster.oneIn(6))
-    if (node.view.inForce.length > 1) sessionsOfAllPairs(cluster, holders)
+    if (node.view.inForce.length > 1) {
+      for (const a of holders) for (const b of holders) catchUp(cluster, a, b)
+    }
     complete(cluster, node)
   }
   return [

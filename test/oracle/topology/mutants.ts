@@ -12,9 +12,9 @@ import { play, type Script } from './script.ts'
 export const evidence: Readonly<Record<Rule, Script | number>> = {
   ...changeScripts,
   ...handoverScripts,
-  quorumInEveryLayout: 296,
+  quorumInEveryLayout: 22,
   writesTravelMerged: 1,
-  deadAreNotAsked: 1,
+  deadAreNotAsked: 2,
   peerCheck: 23
 }
 

@@ -1,4 +1,4 @@
-/** The rules for changing the members. A mutant switches one off; see `mutants.ts`. */
+/** The rules of a membership change. A mutant switches one off; see `mutants.ts`. */
 export const soundRules = {
   // Epochs and quorums.
   /** A node refuses a message of another epoch. */
@@ -25,6 +25,8 @@ export const soundRules = {
   onlyCurrentServeReads: true,
   /** A replica that is behind fills no other, and a session with it does not count. */
   onlyCurrentFill: true,
+  /** A replica that catches up sends the versions at or below its source's watermark to a peer check. */
+  catchUpChecksOldVersions: true,
   /** A holder calls itself filled if all other living holders are unfilled too. */
   fillsItselfAsLastResort: true,
   /** An absent version at or below the watermark needs a peer check. */
@@ -37,7 +39,7 @@ export const soundRules = {
   // Completion.
   /** Only the sessions of the present epoch count. */
   sessionsOfOneEpoch: true,
-  /** A new replica must have been equal with a majority of each older layout in force. */
+  /** A new replica must have caught up with a majority of each older layout in force. */
   majorityOfEachOldLayout: true,
   /** A majority of the new replicas must have done so. */
   majorityOfNewLayout: true,

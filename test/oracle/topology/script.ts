@@ -1,4 +1,4 @@
-import { provingRound, session, sessionsOfAllPairs } from './anti-entropy.ts'
+import { catchUp, provingRound, session, sessionsOfAllPairs } from './anti-entropy.ts'
 import {
   announce,
   cancel,
@@ -94,6 +94,10 @@ export class Steps {
   sessions(initiator: NodeId, ...responders: NodeIds): void {
     const cluster = this.#cluster
     for (const peer of cluster.among(responders)) session(cluster, cluster.node(initiator), peer)
+  }
+
+  catchUp(initiator: NodeId, responder: NodeId): void {
+    catchUp(this.#cluster, this.#cluster.node(initiator), this.#cluster.node(responder))
   }
 
   report(by: NodeId): void {

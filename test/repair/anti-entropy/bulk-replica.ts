@@ -244,6 +244,9 @@ export class BulkReplica implements SessionReplica {
   isReported(): boolean {
     return true
   }
+  isAtOrBelow(): boolean {
+    return false
+  }
   offers() {
     return []
   }

@@ -254,6 +254,10 @@ export class MemoryReplica implements SessionReplica {
     return this.reported(dot)
   }
 
+  isAtOrBelow(): boolean {
+    return false
+  }
+
   offers(partitions: readonly number[]): readonly FactOffer[] {
     return this.watermark === null ? [] : [{ kind: 'watermark', name: this.watermark, partitions }]
   }

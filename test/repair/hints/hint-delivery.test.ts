@@ -68,6 +68,7 @@ class Bench {
       partitionOf: () => 7,
       replicasOf: () => this.replicas,
       isMajority: (_key, ids) => 2 * ids.length > this.replicas.length,
+      isLeaving: () => false,
       ringEpoch: () => this.epoch,
       canTake: (id) => this.able.has(id),
       isUp: (id) => this.able.has(id),

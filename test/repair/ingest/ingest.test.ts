@@ -54,7 +54,7 @@ test('a session proves nothing if an empty replica takes an old version from els
   const provenAround = async (arriving: Versions) => {
     const table = facts.offers([0], 'n2')[0]?.name ?? ''
     await ingest.receive(key, arriving, 'n9')
-    return facts.prepareProof({ peer: 'n2', partitions: [0], table })
+    return facts.prepareProof({ peer: 'n2', isOneWay: false, partitions: [0], table })
   }
   assert.deepEqual(await provenAround(fresh), [0], 'a new write')
   assert.deepEqual(await provenAround(deleted), [])

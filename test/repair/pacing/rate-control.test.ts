@@ -66,7 +66,7 @@ describe('rate control', () => {
     const { state, bytesPerSecond, reason } = control.step({ ...slow(400), isUrgent: true })
     assert.equal(state, 'slowed')
     assert.ok(bytesPerSecond > 0 && bytesPerSecond < 100_000)
-    assert.match(reason, /foreground p99 400 ms is above 50 ms; .*answers no reads/)
+    assert.match(reason, /foreground p99 400 ms is above 50 ms; not pausing while a node is behind/)
     assert.equal(control.step(slow(400)).state, 'paused')
   })
 

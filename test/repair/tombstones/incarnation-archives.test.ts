@@ -60,7 +60,7 @@ test('a node neither accepts nor proves an archive until it has all of it', () =
   const watermarks = new Watermarks({ selfId: 'n1', partitions: 1, replicasOf, onChange() {} })
   const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const table = new Map([[nested, { member: '#2', upTo: ended, lower: new Map() }]])
-  const proof = { peer: 'n2', partitions: [0], table: nameOfTable(table) }
+  const proof = { peer: 'n2', isOneWay: false, partitions: [0], table: nameOfTable(table) }
   for (const id of [nested, first]) {
     facts.learn({ kind: 'table', name: proof.table, partitions: [0] }, packTable(table))
     assert.deepEqual(watermarks.reports.missingArchives(table), [id])

@@ -50,7 +50,7 @@ test('a session whose table was evicted fails to prepare its proof', () => {
     const table = tableOf(upTo)
     facts.learn({ kind: 'table', name: nameOfTable(table), partitions }, packTable(table))
   }
-  const note = { peer: 'n2', partitions, table: begun?.name ?? '' }
+  const note = { peer: 'n2', isOneWay: false, partitions, table: begun?.name ?? '' }
   assert.throws(() => facts.prepareProof(note), /took too long/)
 })
 
@@ -58,7 +58,7 @@ test('a long session keeps its table on both sides while it prepares proofs', ()
   const [n1, n2] = [node('n1'), node('n2')]
   const [begun] = tell(n1, n2, 'n1', 'n2').offers
   assert.ok(begun)
-  const note: PreparedProof = { peer: 'n2', partitions, table: begun.name }
+  const note: PreparedProof = { peer: 'n2', isOneWay: false, partitions, table: begun.name }
   for (let upTo = 1; upTo <= 200; upTo++) {
     const table = tableOf(upTo)
     for (const { facts } of [n1, n2]) {
@@ -94,7 +94,7 @@ describe('after a membership change', () => {
     const n3 = node('n3')
     const { offers } = tell(afterChange(), n3, 'n1', 'n3')
     const table = offers.find(({ kind }) => kind === 'table')?.name ?? ''
-    n3.facts.noteProof({ peer: 'n1', partitions, table, watermarks: offers })
+    n3.facts.noteProof({ peer: 'n1', isOneWay: false, partitions, table, watermarks: offers })
     assert.deepEqual([isBehind(n3, 9), isBehind(n3, 10)], [false, true])
   })
 })
@@ -113,7 +113,7 @@ describe('a fact in a session', () => {
     const table = offers.find(({ kind }) => kind === 'table')?.name ?? ''
     assert.equal(n3.facts.isReported(table, 0, { actor, counter: 9 }), true)
     assert.equal(n3.facts.isReported(table, 0, { actor, counter: 10 }), false)
-    n3.facts.noteProof({ peer: 'n1', partitions, table, watermarks: [] })
+    n3.facts.noteProof({ peer: 'n1', isOneWay: false, partitions, table, watermarks: [] })
     assert.equal(n3.watermarks.atOrBelow(2, { actor, counter: 8 }), true)
     assert.equal(n3.watermarks.atOrBelow(2, { actor, counter: 9 }), false)
     assert.deepEqual(tell(n1, n3, 'n1', 'n3').unknown, [])
@@ -124,7 +124,7 @@ describe('a fact in a session', () => {
     n1.watermarks.reports.learn(tableOf(9))
     const note = () => {
       const [offer] = n1.facts.offers(partitions, 'n2')
-      return { peer: 'n2', partitions, table: offer?.name ?? '', watermarks: [] }
+      return { peer: 'n2', isOneWay: false, partitions, table: offer?.name ?? '', watermarks: [] }
     }
     const begun = note()
     n1.watermarks.markDamaged(1)
@@ -146,7 +146,7 @@ describe('a fact in a session', () => {
     const { offers } = tell(n1, n3, 'n1', 'n3')
     assert.equal(n3.watermarks.isBehind(1), true)
     const table = offers.find(({ kind }) => kind === 'table')?.name ?? ''
-    n3.facts.noteProof({ peer: 'n1', partitions: [1], table, watermarks: offers })
+    n3.facts.noteProof({ peer: 'n1', isOneWay: false, partitions: [1], table, watermarks: offers })
     assert.equal(n3.watermarks.isBehind(1), false)
     assert.equal(n3.watermarks.atOrBelow(1, { actor, counter: 9 }), true)
     assert.equal(n3.watermarks.isBehind(0), true)

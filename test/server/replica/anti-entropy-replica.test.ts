@@ -68,7 +68,7 @@ describe('rows of a session that ends', () => {
     const { row } = await rowFrom('late')
     put(replica.store, keyOf('large'), writeOf('x'.repeat(9 * 1024 * 1024)))
     let isWanted = true
-    const received = side.receive([row], 'n2', () => isWanted)
+    const received = side.receive([row], 'n2', () => isWanted, false)
     isWanted = false
     await assert.rejects(received, /was ended/)
     assert.equal(replica.store.read(row.key), null)
@@ -82,7 +82,7 @@ describe('rows of a session that ends', () => {
     for (const vote of ['lacks', 'has'] as const) {
       replica.answers.set('n3', { vote, floor })
       let isWanted = true
-      const received = side.receive([row], 'n2', () => isWanted)
+      const received = side.receive([row], 'n2', () => isWanted, false)
       isWanted = false
       const [outcome] = await Promise.all(await received)
       assert.equal(outcome?.kind, 'refused')
@@ -90,7 +90,7 @@ describe('rows of a session that ends', () => {
     assert.equal(replica.asked.length, 2)
     assert.equal(replica.store.read(row.key), null)
     assert.deepEqual(await replica.quarantine.list(10), [])
-    const [outcome] = await Promise.all(await side.receive([row], 'n2', () => true))
+    const [outcome] = await Promise.all(await side.receive([row], 'n2', () => true, false))
     assert.equal(outcome?.kind, 'taken', 'the same is taken where it is wanted')
   })
 })
@@ -109,7 +109,7 @@ test('a row that fails leaves no unhandled rejection of another row', async () =
   const note = (reason: unknown) => unheard.push(reason)
   process.on('unhandledRejection', note)
   try {
-    const received = side.receive([row, row], 'n2', () => true)
+    const received = side.receive([row, row], 'n2', () => true, false)
     setImmediate(() => asked.reject(broken))
     await assert.rejects(received, broken)
     // Node.js reports unhandled rejections after the microtasks of a tick.
