@@ -117,7 +117,11 @@ export class Peers {
         this.#cluster.meet(identityOf(peer))
         this.#discovery.dialBack(peer, acceptor.connection.channel)
       },
-      onGone: (acceptor) => this.#accepted.delete(acceptor),
+      onGone: (acceptor) => {
+        this.#accepted.delete(acceptor)
+        if (acceptor.connection.channel !== 'small') return
+        this.#linked.get(acceptor.peer?.nodeId ?? '')?.hints.lostAnnouncements()
+      },
       onRefused: (remote, code, detail) => this.#refusals.refused(remote, code, detail, 'incoming')
     }
     const accept: ports.Acceptor = (connection) => new PeerAcceptor(connection, options)

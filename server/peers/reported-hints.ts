@@ -27,6 +27,11 @@ export class ReportedHints {
     if (this.#announcedMs <= askedMs) this.#announced = []
   }
 
+  /** The peer's link to this node has closed. The peer cannot announce a new hint until it has pinged again. */
+  lostAnnouncements(): void {
+    this.#announcedMs = Number.NEGATIVE_INFINITY
+  }
+
   /** Whether the peer has reported since `sinceMs` that it holds no hints. */
   areNone(sinceMs: number): boolean {
     return this.#knownMs >= sinceMs && this.#answered.length === 0 && this.#announced.length === 0

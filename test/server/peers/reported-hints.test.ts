@@ -9,3 +9,14 @@ test('a peer may hold hints until its own ping shows that it would announce them
   hints.announced([], 200)
   assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [true, false])
 })
+
+test('a peer may hold hints while its link to this node is closed', () => {
+  const hints = new ReportedHints()
+  hints.announced([], 100)
+  hints.answered([], 200)
+  hints.lostAnnouncements()
+  hints.answered([], 300)
+  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [false, true])
+  hints.announced([], 400)
+  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [true, false])
+})
