@@ -23,6 +23,9 @@ export const smallMessageBytesMax = 64 * kibi
 /** The frames of one tick share a message up to this size. */
 export const batchBytesMax = 256 * kibi
 
+/** The most frames in one message. An empty frame has two bytes, but takes far more memory once it is decoded. */
+export const batchFramesMax = 8192
+
 /** How long a frame may wait for others. Anti-entropy takes an older difference for a lost write. */
 export const lingerMsMax = 1000
 

@@ -1,4 +1,9 @@
-import { batchBytesMax, lingerMsMax, smallMessageBytesMax } from '../../core/limits.ts'
+import {
+  batchBytesMax,
+  batchFramesMax,
+  lingerMsMax,
+  smallMessageBytesMax
+} from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import { compressMessage } from './codec/compression.ts'
 import { type EncodedFrame, encodeLinkMessage } from './codec/frame-codec.ts'
@@ -99,7 +104,7 @@ export class FrameSender {
       let count = 0
       let bytes = 0
       for (const frame of this.#frames) {
-        if (count > 0 && bytes + frame.bytes > batchBytesMax) break
+        if (count === batchFramesMax || (count > 0 && bytes + frame.bytes > batchBytesMax)) break
         bytes += frame.bytes
         count++
       }

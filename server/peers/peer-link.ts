@@ -204,6 +204,7 @@ export class PeerLink {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
       sender.route = this.#options.routeTo?.(outcome) ?? null
       this.#enter({ ...outcome, connection, sender })
+      connection.trust?.()
       connection.allowIdle?.()
       this.#backoffMs = backoffMsMin
       this.refusal = null

@@ -1,5 +1,6 @@
 import { ByteWriter, noBytes, varintRoom } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
+import { batchFramesMax } from '../../../core/limits.ts'
 import { FrameSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { inflateMessage } from './compression.ts'
 import type { Frame, Request, Response } from './frames.ts'
@@ -84,8 +85,11 @@ export function decodeLinkMessage(
 ): Frame[] {
   const fields = new FieldReader(inflateMessage(message))
   const frames: Frame[] = []
+  let count = 0
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field !== framesField) continue
+    if (++count > batchFramesMax)
+      throw new DecodeError(`a message has more than ${batchFramesMax} frames`)
     const part = fields.message()
     const bytes = part.remaining
     const frame = decodeFrame(part)
@@ -112,7 +116,9 @@ function decodeFrame(fields: FieldReader): Frame | number {
     else if (field === epochField) epoch = fields.string()
     else {
       const kind = kindOfField.get(field)
-      if (kind !== undefined) body = decodeBody(kind, fields)
+      if (kind === undefined) continue
+      if (body !== null) throw new DecodeError(`frame ${id} has several bodies`)
+      body = decodeBody(kind, fields)
     }
   }
   return body === null ? id : { id, epoch, body }

@@ -1,4 +1,5 @@
 import { ByteWriter, noBytes } from '../../../core/bytes.ts'
+import { metaEntriesMax, siblingsCeiling } from '../../../core/limits.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { decodeColdBody, encodeColdBody } from './cold-codec.ts'
@@ -17,6 +18,7 @@ import {
   type FieldReader,
   lengthOfBool,
   lengthOfBytes,
+  withRoom,
   writeBool,
   writeBytes,
   writeMessage,
@@ -253,7 +255,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 3) body.tombstone = fields.bool()
     else if (field === 4) body.value = fields.bytes()
     else if (field === 5) body.contentType = fields.string()
-    else if (field === 6) meta.push(decodeMeta(fields.message()))
+    else if (field === 6)
+      withRoom(meta, metaEntriesMax, 'meta entries').push(decodeMeta(fields.message()))
     else if (field === 7) body.ttlMs = fields.uint()
     else if (field === 8) body.context = fields.bytes()
     else if (field === 10) body.coversAllHeld = fields.bool()
@@ -266,7 +269,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 17) body.notAfterMs = fields.uint()
     else if (field === 18) body.headsOnly = fields.bool()
     else if (field === 90) body.expiresAtMs = fields.uint()
-    else if (field === 91) siblings.push(decodeSibling(fields.message()))
+    else if (field === 91)
+      withRoom(siblings, siblingsCeiling, 'siblings').push(decodeSibling(fields.message()))
   }
   return body
 }
@@ -277,7 +281,8 @@ function decodeSibling(fields: FieldReader): Sibling {
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) sibling.value = fields.bytes()
     else if (field === 2) sibling.contentType = fields.string()
-    else if (field === 3) meta.push(decodeMeta(fields.message()))
+    else if (field === 3)
+      withRoom(meta, metaEntriesMax, 'meta entries').push(decodeMeta(fields.message()))
     else if (field === 4) sibling.expiresAtMs = fields.uint()
   }
   return sibling

@@ -1,7 +1,9 @@
 import { ByteWriter, noBytes } from '../../../core/bytes.ts'
+import { membersMax } from '../../../core/limits.ts'
 import type { Receiver, Relayed, RelayRequest } from './frames.ts'
 import {
   type FieldReader,
+  withRoom,
   writeBool,
   writeBytes,
   writeMessage,
@@ -47,7 +49,8 @@ export function decodeRelay(fields: FieldReader): RelayRequest {
     else if (field === 2) body.key = fields.bytes()
     else if (field === 3) body.object = fields.bytes()
     else if (field === 4) body.synced = fields.bool()
-    else if (field === 5) receivers.push(decodeReceiver(fields.message()))
+    else if (field === 5)
+      withRoom(receivers, membersMax, 'receivers').push(decodeReceiver(fields.message()))
     else if (field === 6) body.timeoutMs = fields.uint()
     else if (field === 7) body.awaited = fields.bool()
     else if (field === 8) body.lingerMs = fields.uint()

@@ -52,6 +52,12 @@ export function writeMessageHead(writer: ByteWriter, field: number, bytes: numbe
   writer.varint((field << 3) | lengthDelimitedType).varint(bytes)
 }
 
+/** Checks that a repeated field has room for one more entry, before the entry is decoded. Errors: DecodeError. */
+export function withRoom<T>(entries: T[], entriesMax: number, what: string): T[] {
+  if (entries.length < entriesMax) return entries
+  throw new DecodeError(`a message has more than ${entriesMax} ${what}`)
+}
+
 /** Iterates over the fields of a message. It skips unread fields, so later releases can add fields. */
 export class FieldReader {
   readonly #reader: ByteReader

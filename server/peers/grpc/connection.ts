@@ -15,8 +15,8 @@ interface GrpcConnectionOptions extends GrpcTransportOptions {
   readonly isHeard: () => boolean
   /** Ends the stream and frees its resources. Called once. */
   readonly hangUp: (reason: string) => void
-  /** Lifts the message size limit for unauthenticated peers. */
-  readonly widen?: () => void
+  /** Lifts the limits for unauthenticated peers. */
+  readonly onTrust: () => void
 }
 
 /** `send` signals backpressure while more than this is queued. */
@@ -71,7 +71,7 @@ export class GrpcConnection implements Connection {
   }
 
   trust(): void {
-    this.#options.widen?.()
+    this.#options.onTrust()
   }
 
   allowIdle(): void {

@@ -4,7 +4,7 @@ import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { TlsRefusal } from '../../tls/endpoint.ts'
 import { GrpcConnection } from './connection.ts'
-import { DialCredentials } from './internals.ts'
+import { DialCredentials, widenDialedMessages } from './internals.ts'
 import {
   channelHeader,
   connectTimeoutMsDefault,
@@ -37,7 +37,8 @@ export function dialGrpc(
     channel,
     remote: address,
     isHeard: () => credentials.isHeard(),
-    hangUp: () => release()
+    hangUp: () => release(),
+    onTrust: () => widenDialedMessages(connection.stream, options.messageBytesMax)
   })
   connection.events = events
   try {

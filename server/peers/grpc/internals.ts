@@ -1,4 +1,4 @@
-// The three things that grpc-js 1.14 has no public interface for. Check them after an upgrade.
+// The four things that grpc-js 1.14 has no public interface for. Check them after an upgrade.
 
 import type { Http2Session } from 'node:http2'
 import type { Socket } from 'node:net'
@@ -30,6 +30,23 @@ export function limitMessages(stream: object, bytesMax: number): void {
   if (call?.decoder === undefined) return
   call.incomingEncoding = 'identity'
   call.decoder.maxReadMessageLength = bytesMax
+}
+
+/** A dialed stream is a chain of calls. The last one decodes the messages. */
+interface CallChain extends PrivateCall {
+  readonly call?: CallChain
+  readonly nextCall?: CallChain
+  readonly child?: CallChain | null
+  readonly underlyingCalls?: readonly CallChain[]
+}
+
+/** Raises the message size limit of one dialed stream, which is open. */
+export function widenDialedMessages(stream: object | null, bytesMax: number): void {
+  let link: CallChain | null | undefined = stream
+  while (link && link.decoder === undefined) {
+    link = link.call ?? link.nextCall ?? link.child ?? link.underlyingCalls?.[0]
+  }
+  if (link?.decoder !== undefined) link.decoder.maxReadMessageLength = bytesMax
 }
 
 /** Resolves with the socket for HTTP/2. Passes each socket to `capture` as soon as it exists. */

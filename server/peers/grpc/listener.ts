@@ -13,7 +13,8 @@ import {
   connectTimeoutMsDefault,
   exchangePath,
   type GrpcTransportOptions,
-  passThrough
+  passThrough,
+  unauthenticatedBytesMax
 } from './options.ts'
 
 type AcceptedStream = ServerDuplexStream<Uint8Array, Uint8Array>
@@ -24,14 +25,13 @@ interface AcceptedSocket {
   /** Drops the socket unless a stream is opened on it in time. */
   readonly idleTimer: NodeJS.Timeout
   connection: GrpcConnection | null
+  readonly host: string
 }
 
 // The time a peer has to read the close reason before its socket is destroyed.
 const closeGraceMs = 1000
 const openFilesShare = 0.2
 const connectionsMax = 4096
-/** The message size limit until the handshake is complete. */
-const unauthenticatedBytesMax = 128 * 1024
 
 /**
  * A gRPC server with one method. It accepts the sockets itself, so that it can report why a bind failed, drop idle
@@ -44,6 +44,9 @@ export class GrpcListener implements Listener {
   readonly #netServer: NetServer
   // By remote address and port, as `getPeer` reports them.
   readonly #sockets = new Map<string, AcceptedSocket>()
+  /** The sockets whose peer is not authenticated yet, by host, the oldest first. */
+  readonly #strangers = new Map<string, Set<AcceptedSocket>>()
+  #strangerCount = 0
   address = ''
   #isClosing = false
 
@@ -63,7 +66,10 @@ export class GrpcListener implements Listener {
       if (options.tls) options.tls.accept(socket, serve)
       else serve(socket)
     })
-    this.#netServer.maxConnections = connectionsWithin(openFilesShare, connectionsMax)
+    this.#netServer.maxConnections = connectionsWithin(
+      openFilesShare,
+      options.connectionsMax ?? connectionsMax
+    )
   }
 
   /** Errors: `bad_parameter` if the address is malformed, in use, or not local. */
@@ -96,13 +102,38 @@ export class GrpcListener implements Listener {
     const key = `${socket.remoteAddress}:${socket.remotePort}`
     const timeoutMs = this.#options.connectTimeoutMs ?? connectTimeoutMsDefault
     const idleTimer = setTimeout(() => accepted.socket.destroy(), timeoutMs).unref()
-    const accepted: AcceptedSocket = { socket, idleTimer, connection: null }
+    const host = socket.remoteAddress ?? ''
+    const accepted: AcceptedSocket = { socket, idleTimer, connection: null, host }
     this.#sockets.set(key, accepted)
+    this.#addStranger(accepted)
     socket.once('close', () => {
       clearTimeout(idleTimer)
       this.#sockets.delete(key)
+      this.#removeStranger(accepted)
     })
     return accepted
+  }
+
+  /**
+   * Unauthenticated sockets get half of the connections. Beyond that, the host that has the most loses its oldest one.
+   * Otherwise a host without the secret could take all connections, and no peer could link to this node.
+   */
+  #addStranger(accepted: AcceptedSocket): void {
+    const own = this.#strangers.get(accepted.host) ?? new Set()
+    this.#strangers.set(accepted.host, own.add(accepted))
+    if (++this.#strangerCount <= this.#netServer.maxConnections / 2) return
+    const [oldest = accepted] = this.#strangers
+      .values()
+      .reduce((most, sockets) => (sockets.size > most.size ? sockets : most))
+    this.#removeStranger(oldest)
+    oldest.socket.destroy()
+  }
+
+  #removeStranger(accepted: AcceptedSocket): void {
+    const own = this.#strangers.get(accepted.host)
+    if (own?.delete(accepted) !== true) return
+    this.#strangerCount--
+    if (own.size === 0) this.#strangers.delete(accepted.host)
   }
 
   #accept(stream: AcceptedStream): void {
@@ -115,11 +146,12 @@ export class GrpcListener implements Listener {
       endStream(stream, status.INVALID_ARGUMENT, `${channelHeader} must be small or bulk`)
     } else {
       clearTimeout(accepted.idleTimer)
-      accepted.connection = this.#connect(stream, accepted.socket, channel)
+      accepted.connection = this.#connect(stream, accepted, channel)
     }
   }
 
-  #connect(stream: AcceptedStream, socket: Socket, channel: Channel): GrpcConnection {
+  #connect(stream: AcceptedStream, accepted: AcceptedSocket, channel: Channel): GrpcConnection {
+    const { socket } = accepted
     const watch = new SocketWatch(socket)
     const connection = new GrpcConnection({
       ...this.#options,
@@ -127,9 +159,12 @@ export class GrpcListener implements Listener {
       remote: stream.getPeer(),
       isHeard: () => watch.hasMoved(),
       hangUp: (reason) => hangUp(stream, socket, reason),
-      widen: () => limitMessages(stream, this.#options.messageBytesMax)
+      onTrust: () => {
+        this.#removeStranger(accepted)
+        limitMessages(stream, this.#options.messageBytesMax)
+      }
     })
-    limitMessages(stream, Math.min(unauthenticatedBytesMax, this.#options.messageBytesMax))
+    limitMessages(stream, unauthenticatedBytesMax(this.#options))
     connection.stream = stream
     connection.events = this.#acceptor(connection)
     if (connection.isClosed) return connection

@@ -8,10 +8,17 @@ export interface GrpcTransportOptions {
   /** The interval between two beats of `Keepalive`. */
   readonly keepaliveMs: number
   readonly connectTimeoutMs?: number
+  /** The most connections that a listener accepts. */
+  readonly connectionsMax?: number
   readonly tls?: TlsEndpoint | null
 }
 
 export const connectTimeoutMsDefault = 5000
+
+/** The message size limit of both sides until the handshake is complete. */
+export function unauthenticatedBytesMax({ messageBytesMax }: GrpcTransportOptions): number {
+  return Math.min(128 * 1024, messageBytesMax)
+}
 
 export const exchangePath = '/anneal.peer.v1.PeerLink/Exchange'
 export const channelHeader = 'anneal-channel'
@@ -34,6 +41,8 @@ export function commonOptions({ messageBytesMax }: GrpcTransportOptions): Channe
 export function dialOptions(options: GrpcTransportOptions): ChannelOptions {
   return {
     ...commonOptions(options),
+    // `widenDialedMessages` lifts this for plain messages. It goes on limiting what a message may inflate to.
+    'grpc.max_receive_message_length': unauthenticatedBytesMax(options),
     'grpc.enable_retries': 0,
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 2000,

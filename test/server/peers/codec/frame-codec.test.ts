@@ -238,3 +238,28 @@ describe('malformed messages', () => {
     }
   })
 })
+
+describe('lists in a message have a limit', () => {
+  const field = (number: number, content: Uint8Array = Buffer.alloc(0)) =>
+    new ByteWriter()
+      .varint(number * 8 + 2)
+      .lengthPrefixed(content)
+      .finish()
+  const repeated = (entry: Buffer) => Buffer.concat(Array(100_000).fill(entry))
+  const { coordinate, relay, read } = FrameSchema.field
+  const messages = {
+    frames: repeated(field(1, field(read.number))),
+    bodies: messageOf(repeated(field(read.number))),
+    receivers: messageOf(field(relay.number, repeated(field(5)))),
+    'meta entries': messageOf(field(coordinate.number, repeated(field(6)))),
+    siblings: messageOf(field(coordinate.number, repeated(field(91))))
+  }
+  for (const [what, message] of Object.entries(messages)) {
+    test(`too many ${what} are refused`, () => {
+      assert.throws(
+        () => decodeLinkMessage(message),
+        new RegExp(`(more than \\d+|several) ${what}`)
+      )
+    })
+  }
+})

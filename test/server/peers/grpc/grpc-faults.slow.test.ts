@@ -131,6 +131,7 @@ describe('gRPC transport: a peer that is gone', () => {
         line.close()
       })
       await journal.until(() => dialed.recorder.isOpen && accepted.isOpen)
+      dialed.connection.trust?.()
       const ends = {
         dialer: dialed,
         acceptor: { connection: acceptedConnection, recorder: accepted }

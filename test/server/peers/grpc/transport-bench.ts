@@ -63,8 +63,11 @@ export class TransportBench {
   }
 
   dial(address: string, channel: Channel = 'small'): Recorded {
-    const recorder = new Recorder(this.journal)
-    return { connection: this.harness.dialer.dial(address, channel, recorder), recorder }
+    const recorder = new Recorder(this.journal, ({ kind }) => {
+      if (kind === 'open') connection.trust?.()
+    })
+    const connection = this.harness.dialer.dial(address, channel, recorder)
+    return { connection, recorder }
   }
 
   /** Dials and waits until both sides are open. */
