@@ -1,6 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { contentTypeBytesMax } from '../../../core/limits.ts'
+import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
+import type { Meta } from '../../../storage/versions/version.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { Config } from '../../config/schema.ts'
 
@@ -14,10 +15,16 @@ export function checkValueSize({ value }: Content, { maxValueBytes }: Config['li
 }
 
 /** Checks values that are written together. Errors: `value_too_large`, `bad_parameter`, `too_many_siblings`. */
-export function checkSiblings(siblings: readonly Content[], limits: Config['limits']): void {
+export function checkSiblings(
+  siblings: readonly (Content & { readonly meta: Meta })[],
+  limits: Config['limits']
+): void {
   for (const sibling of siblings) {
     checkValueSize(sibling, limits)
     checkContentType(sibling.contentType)
+    if (sibling.meta.length <= metaEntriesMax) continue
+    const message = `a value has ${sibling.meta.length} meta entries and may have ${metaEntriesMax}`
+    throw new AnnealError('bad_parameter', message, { metaEntriesMax })
   }
   const { maxSiblings: siblingsMax } = limits
   if (siblings.length > siblingsMax) {
