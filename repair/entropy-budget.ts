@@ -44,18 +44,25 @@ export class EntropyBudget {
     return sampleEveryMs
   }
 
-  /** The totals since the start, and the rates of the last half minute. */
+  /**
+   * The totals since the start, and the rates of the last half minute. A rate is 0 once its total has stopped rising,
+   * because the average would go on reporting writes or repairs that have ended.
+   */
   get byRegion() {
     const now = this.#now()
     const [first = now] = this.#samples
     const seconds = Math.max(1, (now.atMs - first.atMs) / 1000)
+    const recent = this.#samples.findLast(({ atMs }) => now.atMs - atMs >= sampleEveryMs) ?? first
     return [...now.byRegion].map(([region, totals]) => {
-      const before = first.byRegion.get(region) ?? nothing
+      const gainSince = ({ byRegion }: Sample, total: keyof Totals) =>
+        totals[total] - (byRegion.get(region) ?? nothing)[total]
+      const rateOf = (total: keyof Totals) =>
+        gainSince(recent, total) === 0 ? 0 : gainSince(first, total) / seconds
       return {
         region,
         ...totals,
-        divergingPerSecond: (totals.diverged - before.diverged) / seconds,
-        convergingPerSecond: (totals.converged - before.converged) / seconds
+        divergingPerSecond: rateOf('diverged'),
+        convergingPerSecond: rateOf('converged')
       }
     })
   }

@@ -16,7 +16,7 @@ export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
 /** The document of `anneal status --json`. */
 export function statusReport(status: ClusterStatus) {
   // The client leaves the fields of the overview open.
-  const overview = (status.overview as Overview | undefined) ?? overviewOfOlderNode(status)
+  const overview = status.overview as Overview
   const { nodes, ...rest } = overview
   const { name: cluster, id = null, epoch } = status.cluster
   const texts = (isProblem: boolean) =>
@@ -39,47 +39,5 @@ export function statusReport(status: ClusterStatus) {
     notes: texts(false),
     members,
     ...rest
-  }
-}
-
-/** A node before release 0.3 only knows which members it reaches. */
-function overviewOfOlderNode({ node, cluster }: ClusterStatus): Overview {
-  const members = cluster.members.filter(({ state }) => state !== 'removed')
-  const down = members.filter(({ up, waiting }) => !up && !waiting)
-  const problems = [node.reason, node.diskFull, ...down.map(({ id }) => `${id} is down`)]
-  const findings = problems.flatMap((text) =>
-    text
-      ? [{ severity: 'problem', kind: 'reachability', text, advice: 'check the logs' } as const]
-      : []
-  )
-  const text = `${node.id} runs ${node.version}, which does not describe the whole cluster`
-  const unknown = {
-    ...{ version: null, epoch: null, uptimeSeconds: null, keys: null, dataBytes: null, cpu: null },
-    ...{ diskFreeBytes: null, diskBytes: null, memoryBytes: null, requestsPerSecond: null },
-    certificateSeconds: null,
-    ...{ hints: null, repair: null, partitionsOwned: 0, partitionsHeld: 0, downAsSeenBy: [] }
-  }
-  const state = findings.length > 0 ? 'degraded' : 'healthy'
-  const summary = `${node.id} reaches ${members.length - down.length} of ${members.length} members`
-  return {
-    health: { state, summary, unreadable: 0, unwritable: 0, copiesMissing: 0 },
-    replicas: {
-      summary: text,
-      partitions: 0,
-      differing: 0,
-      unverified: 0,
-      verifiedAt: null,
-      keys: 0
-    },
-    findings: [
-      ...findings,
-      { severity: 'warning', kind: 'versions', text, advice: 'ask an upgraded node' }
-    ],
-    nodes: members.map(({ up, state: membership, waiting = false, ...member }) => ({
-      ...member,
-      ...unknown,
-      ...{ membership, waiting, state: up ? 'up' : 'down' }
-    })),
-    ...{ repairs: [], change: null, waits: [], entropy: [], history: [] }
   }
 }

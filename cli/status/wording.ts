@@ -24,18 +24,15 @@ export function ago(time: string): string {
   return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
 }
 
-export function showReplicas({ summary, verifiedAt, differing }: Overview['replicas']): string {
-  return verifiedAt === null || differing > 0
-    ? summary
-    : `${summary}; last verified ${ago(verifiedAt)}`
+export function showReplicas({ summary, verifiedAt }: Overview['replicas']): string {
+  return verifiedAt === null ? summary : `${summary}; last verified ${ago(verifiedAt)}`
 }
 
 type Repair = Overview['repairs'][number]
 
 /** A line for each repair, and one for all background sessions that have found nothing. */
 export function showRepairs(repairs: readonly Repair[]): string[] {
-  const isRoutine = ({ id, differences, progress }: Repair) =>
-    id === null && differences + progress === 0
+  const isRoutine = ({ id, differences, rows }: Repair) => id === null && differences + rows === 0
   const routine = repairs.filter(isRoutine).length
   const comparing = `${amount(routine, 'pair')} of nodes ${routine === 1 ? 'is' : 'are'} comparing in the background`
   return [

@@ -44,7 +44,7 @@ byId('cancel-change').addEventListener('click', () =>
  * @param {Snapshot} snapshot
  */
 export function showActivity({ summary: { repairs, change, waits }, state }) {
-  const isRoutine = (/** @type {Repair} */ r) => r.id === null && r.differences + r.progress === 0
+  const isRoutine = (/** @type {Repair} */ r) => r.id === null && r.differences + r.rows === 0
   const routine = repairs.filter(isRoutine).length
   const isIdle = repairs.length === 0 && change === null
   ownRepair = repairs.find(({ id, node }) => id !== null && node === state.node)?.id ?? ''

@@ -41,14 +41,13 @@ export function showSummary({ summary, nodes, state }) {
     `${running.length} of ${plural(members.length, 'node')} up · ${plural(replicas.keys, 'key')}`,
     state.refreshSeconds > 2 ? ` · updated every ${state.refreshSeconds} s` : null
   )
-  const isVerified = replicas.verifiedAt !== null && replicas.differing === 0
   show(
     'equal',
     element('p', { class: 'answer' }, sentence(replicas.summary)),
     ...entropy.map((each) => note(sentence(each.summary))),
-    isVerified
-      ? note(`Every partition was verified within the last ${age(replicas.verifiedAt, state.at)}.`)
-      : null
+    replicas.verifiedAt === null
+      ? null
+      : note(`Last verified ${age(replicas.verifiedAt, state.at)} ago.`)
   )
   const isPaused = nodes.some(({ id, repair }) => id === state.node && repair?.isPaused)
   show('open-pause', isPaused ? 'Resume…' : 'Pause…')

@@ -46,8 +46,7 @@ export function workOf(counters: SessionCounters, dryRun: boolean, rowsQueued = 
 
 /** Estimates how far a repair is, and its remaining time at the recent rate. Times are monotonic. */
 export class ProgressEstimate {
-  /** From 0 to 0.99. */
-  fraction = 0
+  #fraction = 0
   readonly #startedMs: number
   #samples: readonly { readonly atMs: number; readonly done: number }[]
   #work: Work = { done: 0, left: 0 }
@@ -78,13 +77,22 @@ export class ProgressEstimate {
     const workedMs = Math.max(rateAfterMs, nowMs - this.#idleUntilMs)
     const behind = (done + this.#warmUpWork) * (1 + treesMs / workedMs)
     const fraction = Math.min(0.99, behind / (behind + left))
-    if (fraction > this.fraction || fraction < this.fraction - setbackMin) this.fraction = fraction
+    if (fraction > this.#fraction || fraction < this.#fraction - setbackMin)
+      this.#fraction = fraction
     if (nowMs - (this.#samples.at(-1)?.atMs ?? 0) < windowMs / samplesPerWindow) return
     const samples = [...this.#samples, { atMs: nowMs, done }]
     // Keep one sample from before the window, so that a slow run still has two.
     this.#samples = samples.slice(
       Math.max(0, samples.findIndex(({ atMs }) => atMs >= nowMs - windowMs) - 1)
     )
+  }
+
+  /**
+   * Returns how far the repair is, from 0 to 0.99. Equal partitions cost no work, so the work alone could say 0 % of a
+   * repair that has finished all but one of its partitions. The result is at least the share of finished partitions.
+   */
+  fraction(partitions: { readonly done: number; readonly total: number }): number {
+    return Math.max(this.#fraction, Math.min(0.99, partitions.done / Math.max(1, partitions.total)))
   }
 
   /** Returns null before the first work, and while the repair makes no progress. */

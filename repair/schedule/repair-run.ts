@@ -78,13 +78,14 @@ export class RepairRun {
 
   status() {
     const { id, mode, dryRun, skipped, peers, clock } = this.#options
-    const total = peers.reduce((sum, { partitions }) => sum + partitions.length, 0)
+    const total = this.#work.reduce((sum, work) => sum + work.total, 0)
     const left = this.#work.reduce((sum, { remaining }) => sum + remaining.size, 0)
     const inSessions = this.unfinished.map(({ session }) => session?.partitions ?? 0)
     const handled = this.unfinished.reduce((sum, work) => sum + work.handled, 0)
     const reasons = this.#work
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
       .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
+    const partitions = { done: total - Math.max(left - handled, Math.sign(left)), total }
     return {
       id,
       mode,
@@ -93,8 +94,8 @@ export class RepairRun {
       /** Why the run failed or waits; otherwise empty. */
       reason: this.#state === 'cancelled' ? '' : reasons.join('; '),
       /** Counts pairs of a partition and a peer. */
-      partitions: { done: total - Math.max(left - handled, Math.sign(left)), total },
-      progress: this.#state === 'done' ? 1 : this.#estimate.fraction,
+      partitions,
+      progress: this.#state === 'done' ? 1 : this.#estimate.fraction(partitions),
       underWay: inSessions.reduce((sum, each) => sum + each, 0) - handled,
       counters: this.#counters,
       peers: peers.map((peer) => peer.id),
@@ -142,6 +143,8 @@ export class RepairRun {
 export class PeerWork {
   readonly peer: string
   readonly remaining: Set<number>
+  /** The number of partitions that the run has compared with this peer, or has yet to. */
+  total: number
   /** The running session and the number of partitions it has not finished. */
   session: { partitions: number; counters: SessionCounters; progress: SessionProgress } | null =
     null
@@ -163,6 +166,7 @@ export class PeerWork {
     this.#options = options
     this.peer = peer
     this.remaining = new Set(partitions)
+    this.total = partitions.length
     this.#toRecompute = new Set(options.mode === 'full' ? partitions : [])
     this.#treeSizes = new Map([...this.#toRecompute].map((id) => [id, options.keysIn(id)]))
     this.#lastUpMs = options.clock.monotonic()
@@ -203,10 +207,12 @@ export class PeerWork {
     return this.session?.progress ?? noProgress
   }
 
-  /** Drops the partitions that the two nodes no longer share after a membership change. */
+  /** Drops the partitions that the two nodes no longer share after a membership change. They do not count as compared. */
   keepOnly(shared: readonly number[]): void {
-    for (const partition of this.remaining.difference(new Set(shared)))
+    for (const partition of this.remaining.difference(new Set(shared))) {
       this.remaining.delete(partition)
+      this.total--
+    }
   }
 
   /** Gives up on a peer that stays down. */

@@ -43,7 +43,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     repairs: runningRepairs(liveness),
     change: view.change,
     waits: waitsOf(view, liveness),
-    entropy: entropyOf(liveness),
+    entropy: entropyOf(liveness, replicas),
     nodes: view.members.map((member, i) => ({
       ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
       partitionsOwned: owned.get(member.id)?.length ?? 0

@@ -40,7 +40,10 @@ const replicas = Type.Object({
   partitions: Type.Integer(),
   differing: count('Partitions in which a replica is known to lack something'),
   unverified: count('Partitions whose running replicas were never found equal'),
-  verifiedAt: nullable(dateTime, { description: 'The oldest verification of any partition' }),
+  verifiedAt: nullable(dateTime, {
+    description:
+      'The oldest verification of any partition; null while a replica is down, differs or has hints waiting'
+  }),
   keys: count('Keys in the cluster, with the tombstones that are not collected yet')
 })
 
@@ -72,7 +75,7 @@ const entropy = Type.Object({
   backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
   divergingPerSecond: Type.Number({ description: 'Over the last half minute' }),
   convergingPerSecond: Type.Number(),
-  etaSeconds: figure('At these rates; null if the backlog does not shrink, or a repair is running'),
+  etaSeconds: figure('At these rates; null if the backlog does not shrink, or a member is down'),
   summary: Type.String()
 })
 
@@ -133,7 +136,10 @@ export const overviewSchema = Type.Object(
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
     change: membershipSchema.properties.change,
     waits: Type.Array(wait),
-    entropy: Type.Array(entropy, { description: 'The pairs of regions that have a backlog' }),
+    entropy: Type.Array(entropy, {
+      description:
+        'The pairs of regions that have a backlog; empty while replicas differ, since the backlog is not known then'
+    }),
     nodes: Type.Array(node),
     history: Type.Array(event, { description: 'The newest first' })
   },

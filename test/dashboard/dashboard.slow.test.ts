@@ -148,7 +148,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#history', /n3 is down.*resolved/s)
     await ask('dry')
     await untilText(page, '#history', /dry run on n1.*0 differences.*done/s)
-    await untilText(page, '#equal', /No difference is known\..*verified within/s)
+    await untilText(page, '#equal', /No difference is known\..*Last verified/s)
     assert.equal(await page.locator('#map .fresh').count(), 3 * 32)
   })
 

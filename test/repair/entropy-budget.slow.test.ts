@@ -29,10 +29,21 @@ test('the entropy budget follows a cut between two regions, from every node', as
   )
   assert.ok(Math.abs((growing?.divergingPerSecond ?? 0) - 20) < 1, growing?.summary)
 
+  await sim.time.advance(15_000)
+  const [stopped] = await entropyOn('n2')
+  assert.deepEqual(
+    [stopped?.backlog, stopped?.divergingPerSecond],
+    [800, 0],
+    'the writes have ended'
+  )
+
   sim.network.healAll()
   await sim.time.advance(45_000)
   const [shrinking] = await entropyOn('n4')
-  assert.match(shrinking?.summary ?? '', /^between eu and us: \d+ rows behind; .* equal in \d+ /)
+  assert.match(
+    shrinking?.summary ?? '',
+    /^between eu and us: at least \d+ rows behind; .* equal in \d+ /
+  )
   const sinceMs = sim.time.nowMs
   await cluster.until(
     'the rows have arrived',

@@ -1,45 +1,75 @@
 import type { Overview } from '../schemas.ts'
-import { amount, roughDuration } from '../wording.ts'
+import { amount, names, roughDuration } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 
-/** Adds up the entropy budgets of all nodes by pair of regions. Leaves out the pairs that have no backlog. */
-export function entropyOf({ answered }: Liveness): Overview['entropy'] {
+type Figures = Pick<
+  Overview['entropy'][number],
+  'backlog' | 'divergingPerSecond' | 'convergingPerSecond'
+>
+
+/**
+ * Adds up the entropy budgets of all nodes by pair of regions, and leaves out the pairs that have no backlog.
+ *
+ * Returns nothing while replicas are known to differ. A session counts only the rows that it has listed so far, so the
+ * backlog would be far too small, and the rates would follow the session instead of the writes.
+ */
+export function entropyOf(
+  liveness: Liveness,
+  { differing }: Overview['replicas']
+): Overview['entropy'] {
+  const { answered, down } = liveness
+  const isRepairing = answered.some(({ answer }) =>
+    answer.repairs.some(({ kind, differences }) => kind !== 'move' && differences > 0)
+  )
+  if (isRepairing || differing > 0) return []
   const entries = answered.flatMap(({ region: own, answer }) =>
     (answer.figures?.entropy ?? []).map((entry) => ({
       ...entry,
       regions: [own, entry.region].sort()
     }))
   )
-  // A session finds its backlog in bursts, so the rates predict nothing. The repair has its own estimate.
-  const isRepairing = answered.some(({ answer }) =>
-    answer.repairs.some(({ kind, differences }) => kind !== 'move' && differences > 0)
-  )
   const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
   return pairs
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([, group]) => {
-      const sum = (field: 'backlog' | 'divergingPerSecond' | 'convergingPerSecond') =>
+      const sum = (field: keyof Figures) =>
         Number(group.reduce((total, entry) => total + entry[field], 0).toFixed(1))
-      const [backlog, diverging] = [sum('backlog'), sum('divergingPerSecond')]
-      const converging = sum('convergingPerSecond')
-      const etaSeconds =
-        converging > diverging && !isRepairing
-          ? Math.ceil(backlog / (converging - diverging))
-          : null
+      const backlog = sum('backlog')
+      if (backlog === 0) return []
       const regions = group[0]?.regions ?? []
-      const growth = Math.round(diverging - converging)
-      const trend = growth > 0 ? `growing by ${growth} a second` : 'not shrinking'
-      const end = etaSeconds === null ? trend : `equal in ${roughDuration(etaSeconds)}`
+      const figures = {
+        backlog,
+        divergingPerSecond: sum('divergingPerSecond'),
+        convergingPerSecond: sum('convergingPerSecond')
+      }
+      const absent = down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
+      const { etaSeconds, outlook } = outlookOf(figures, absent)
       // Between regions, the two rates tell whether the link is fast enough.
       const rates =
         regions[0] === regions[1]
           ? ''
-          : `${diverging} a second diverge and ${converging} converge; `
-      const outlook = isRepairing ? 'a repair is running' : rates + end
-      const summary = `${placeOf(regions)}${amount(backlog, 'row')} behind; ${outlook}`
-      const figures = { backlog, divergingPerSecond: diverging, convergingPerSecond: converging }
-      return backlog === 0 ? [] : [{ regions, ...figures, etaSeconds, summary }]
+          : `${figures.divergingPerSecond} a second diverge and ${figures.convergingPerSecond} converge; `
+      // A write whose hint was dropped is not counted.
+      const summary = `${placeOf(regions)}at least ${amount(backlog, 'row')} behind; ${rates}${outlook}`
+      return [{ regions, ...figures, etaSeconds, summary }]
     })
+}
+
+/** No rate says when a backlog ends while `absent` members are down, because it ends only after their return. */
+function outlookOf(figures: Figures, absent: readonly string[]) {
+  const shrinking = figures.convergingPerSecond - figures.divergingPerSecond
+  if (absent.length > 0) {
+    return { etaSeconds: null, outlook: `waiting for ${names(absent)} to come back` }
+  }
+  if (shrinking > 0) {
+    const etaSeconds = Math.ceil(figures.backlog / shrinking)
+    return { etaSeconds, outlook: `equal in ${roughDuration(etaSeconds)}` }
+  }
+  const growth = Math.round(-shrinking)
+  return {
+    etaSeconds: null,
+    outlook: growth > 0 ? `growing by ${growth} a second` : 'not shrinking'
+  }
 }
 
 function placeOf([a = '', b = '']: readonly string[]): string {

@@ -45,12 +45,17 @@ export function assessReplicas(
         ({ node }) => liveness.member(node)?.answer?.keys.counts[partition] ?? 0
       )
     )
+  // The comparisons cover only the running replicas, and none of the writes that wait as hints.
+  const isComplete =
+    known.length === 0 &&
+    states.every(({ copies }) => copies.every(({ state }) => state !== 'down'))
+  const isVerified = isComplete && oldestMs > 0 && Number.isFinite(oldestMs)
   const replicas: Overview['replicas'] = {
     summary: known.join(', and ') || `no difference is known${among}${rest}`,
     partitions: states.length,
     differing: differences.partitions,
     unverified,
-    verifiedAt: oldestMs > 0 && Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null,
+    verifiedAt: isVerified ? new Date(oldestMs).toISOString() : null,
     keys: states.reduce((sum, _, partition) => sum + keysIn(partition), 0)
   }
   const findings = [

@@ -78,14 +78,15 @@ export class OwnRepairs {
     this.#estimates.set(request, estimate)
     estimate.observe(workOf(counters, false), nowMs)
     const total = request.partitions.length
+    const done = total - unfinished.difference(session.progress().handled).size
     return {
       id: '',
       kind: request.catchesUp ? 'move' : 'background',
       peers: [peer],
       startedMs: startedAtMs,
-      partitionsDone: total - unfinished.difference(session.progress().handled).size,
+      partitionsDone: done,
       partitionsTotal: total,
-      progress: estimate.fraction,
+      progress: estimate.fraction({ done, total }),
       etaSeconds: estimate.etaSeconds(nowMs) ?? 0,
       ...trafficOf(counters),
       reason: '',

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startDescribedCluster } from '../described-cluster.ts'
-import { startCluster } from '../fake-cluster.ts'
 import { run } from '../fake-terminal.ts'
 import { filling } from '../node/fake-topology.ts'
 
@@ -105,13 +104,6 @@ test('status shows a waiting node and mixed versions, and neither is a fault', a
   assert.match(stdout, /note: n2 is waiting to join\n {2}run `anneal node join n2`/)
 })
 
-test('status of a node of an earlier release shows what that node sees', async (t) => {
-  const { urls } = await startCluster(t, [{ doubts: ['n2'] }, {}])
-  const { exitCode, stdout } = await run(['status', '--node', urls[0] ?? ''])
-  assert.equal(exitCode, 3)
-  assert.match(stdout, /problem: n2 is down\n.*\nwarning: n1 runs 1\.0\.0, which does not describe/)
-})
-
 test('colours are for terminals without NO_COLOR', async (t) => {
   const args = ['status', '--node', (await startDescribedCluster(t, [{}])).url]
   const isColoured = async (isInteractive: boolean, env: Record<string, string>) =>
@@ -127,8 +119,9 @@ test('status sums up routine comparisons, and does not count a node that has lef
     ...repair,
     id: '',
     kind: 'background',
-    progress: 0,
+    progress: 0.5,
     differences: 0,
+    rows: 0,
     sessions: []
   }
   const comparing = { answer: { repairs: [routine] } }

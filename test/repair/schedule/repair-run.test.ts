@@ -54,6 +54,20 @@ describe('a repair run', () => {
     assert.deepEqual([rowsSent, rowsReceived, differences, indexBytes], [3, 1, 4, 100])
   })
 
+  it('is as far as its finished partitions say, even if they cost no work', () => {
+    const { run, start } = setUp(twoPeers)
+    start('n2').end(doneOutcome([0, 1, 2]))
+    start('n3', [1]).end(doneOutcome([1]))
+    const { partitions, progress } = run.status()
+    assert.deepEqual([partitions, progress], [{ done: 4, total: 5 }, 0.8])
+  })
+
+  it('does not count a partition that has moved away as compared', () => {
+    const { run, workOf } = setUp(twoPeers)
+    workOf('n2').keepOnly([0])
+    assert.deepEqual(run.status().partitions, { done: 0, total: 3 })
+  })
+
   it('counts the partitions in running sessions', () => {
     const { run, start } = setUp(twoPeers)
     assert.equal(run.status().underWay, 0)

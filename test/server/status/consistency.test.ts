@@ -30,14 +30,14 @@ test('the sentence about the differences advances with the map', () => {
   assert.match(replicas.summary, /in 3 of 4 partitions \(2 are copied and being confirmed\)$/)
 })
 
-test('the rows that a repair finds are not shown as new divergence', () => {
+test('the rows that a repair finds are shown neither as the backlog nor as new divergence', () => {
   const { entropy } = overviewOf({}, {}, { answer: halfDone, figures: behind(937, 29.7, 1.4) })
-  assert.equal(entropy[0]?.summary, '937 rows behind; a repair is running')
+  assert.deepEqual(entropy, [])
   const summaryOf = (figures: ReturnType<typeof behind>) =>
     overviewOf({ figures }, {}).entropy[0]?.summary
-  assert.equal(summaryOf(behind(1, 32.1, 32)), '1 row behind; not shrinking')
-  assert.equal(summaryOf(behind(800, 52, 32)), '800 rows behind; growing by 20 a second')
-  assert.equal(summaryOf(behind(800, 0, 40)), '800 rows behind; equal in 20 s')
+  assert.equal(summaryOf(behind(1, 32.1, 32)), 'at least 1 row behind; not shrinking')
+  assert.equal(summaryOf(behind(800, 52, 32)), 'at least 800 rows behind; growing by 20 a second')
+  assert.equal(summaryOf(behind(800, 0, 40)), 'at least 800 rows behind; equal in 20 s')
 })
 
 test('a dry run is no reason why a difference stays', () => {
@@ -54,4 +54,21 @@ test('the sender of a repair is not blamed for a partition whose receipt is not 
   const repairs = halfDone.repairs.map((repair) => ({ ...repair, sessions }))
   const { health } = overviewOf({}, { answer: { repairs } }, { answer: { keys: halfDone.keys } })
   assert.match(health.summary, /, and n3 is catching up$/)
+})
+
+test('a backlog has no trend and no end while a member is down', () => {
+  for (const figures of [behind(40, 3, 0), behind(40, 0, 270)]) {
+    const [entropy] = overviewOf({ figures }, {}, { isDown: true }).entropy
+    assert.equal(entropy?.summary, 'at least 40 rows behind; waiting for n3 to come back')
+    assert.equal(entropy?.etaSeconds, null)
+  }
+})
+
+test('the replicas count as verified only if none is down, differs or has hints waiting', () => {
+  const hints = [{ target: 'n3', count: 1, bytes: 1, oldestSeconds: 1 }]
+  assert.notEqual(overviewOf({}, {}, {}).replicas.verifiedAt, null)
+  for (const third of [{ isDown: true }, { answer: halfDone }]) {
+    assert.equal(overviewOf({}, {}, third).replicas.verifiedAt, null)
+  }
+  assert.equal(overviewOf({ figures: { hints } }, {}, {}).replicas.verifiedAt, null)
 })
