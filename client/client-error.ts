@@ -118,7 +118,10 @@ const neverSent = new Set([
 /** Failures of the TLS handshake, which precedes the request. */
 const tlsAdvice: readonly (readonly [RegExp, string])[] = [
   [/^ERR_TLS_CERT_ALTNAME_INVALID$/, 'its certificate does not name this host'],
-  [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, 'its certificate is out of date'],
+  [
+    /^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/,
+    "its certificate or a CA on its path is out of date; check this machine's clock and ANNEAL_CACERT, then renew the node's certificate"
+  ],
   [
     /^(CERT_|UNABLE_TO_|(DEPTH_ZERO_)?SELF_SIGNED_CERT)/,
     "its certificate is not trusted; set ANNEAL_CACERT to the cluster's CA file"

@@ -114,8 +114,10 @@ export class OwnStatus {
       repairIntervalMs: repair.service.intervalMs,
       unreported: watermarks.withoutReport(cluster.ring.memberIds),
       tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({
-        expiresMs: files.current.expiresMs,
-        caExpiresMs: files.current.caExpiresMs ?? 0,
+        expiresMs: files.path.expiry.endMs,
+        certificateName: files.path.expiry.name,
+        caExpiresMs: files.path.caExpiry?.endMs ?? 0,
+        caName: files.path.caExpiry?.name ?? '',
         allowPlain,
         reloadFailure: files.failure ?? ''
       })),

@@ -100,7 +100,7 @@ const node = Type.Object({
   dataBytes: figure('The size of its data directory'),
   diskFreeBytes: figure('On the disk of its data directory'),
   diskBytes: figure('The size of that disk'),
-  certificateSeconds: figure('Until its first certificate expires; null without TLS'),
+  certificateSeconds: figure('Until a certificate or a CA on its path expires; null without TLS'),
   memoryBytes: figure('Resident'),
   cpu: figure('In cores'),
   requestsPerSecond: figure('Data requests of clients'),

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
+import { describeShown } from './certificate-path.ts'
 
 const problems = new WeakMap<Socket, string | null>()
 
@@ -11,10 +12,10 @@ export function clientCertificateProblem(socket: Socket): string | null {
 
 function problemOf(socket: Socket): string | null {
   // Node.js calls a resumed TLS 1.3 session authorized even if it never had a certificate.
-  if (!(socket instanceof TLSSocket) || socket.getPeerX509Certificate() === undefined) {
+  const shown = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
+  if (!(socket instanceof TLSSocket) || shown === undefined) {
     return 'the connection has no client certificate'
   }
-  return socket.authorized
-    ? null
-    : `the client certificate is refused (${socket.authorizationError})`
+  if (socket.authorized) return null
+  return `the client certificate is refused (${socket.authorizationError}): it is ${describeShown(shown)}`
 }

@@ -2,6 +2,7 @@ import { checkServerIdentity } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import type { Log } from '../../core/ports.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
+import { judgePath, nameIn, type PathReport } from './certificate-path.ts'
 import {
   type Credentials,
   type PemTexts,
@@ -17,6 +18,8 @@ export interface CredentialFilesOptions {
   readonly files: TlsFiles
   /** Whether peers use these files, so that the CA must accept the certificate for a server and for a client. */
   readonly isMutual: boolean
+  /** Whether the listener checks client certificates against the CA file. */
+  readonly verifiesClients: boolean
   /** The host under which the listener is advertised. */
   readonly host: string
   readonly log: Log
@@ -26,7 +29,10 @@ interface Checked extends Credentials {
   /** Why the CA file does not vouch for the certificate, or null. */
   readonly distrust: string | null
   readonly coversHost: boolean
+  path: PathReport
 }
+
+const ignoredShownMax = 10
 
 /** The credentials in force for one listener. Files that cannot be used never replace them. */
 export class CredentialFiles {
@@ -47,8 +53,11 @@ export class CredentialFiles {
     const checked = await check(options, await readTexts(files))
     if (!checked.coversHost) {
       const names = checked.leaf.subjectAltName ?? checked.leaf.subject
-      log.warn({ listener, host, names }, 'the certificate does not name the advertised host')
+      const advice = 'issue a certificate for this host, or advertise a host that it names'
+      const fields = { listener, host, names, certificate: nameIn(checked.chain[0]), advice }
+      log.warn(fields, 'the certificate does not name the advertised host')
     }
+    warnOfIgnored(options, checked.path)
     return new CredentialFiles(options, checked)
   }
 
@@ -56,7 +65,12 @@ export class CredentialFiles {
     return this.#current
   }
 
-  /** Takes up the files if they have changed. A failure is logged once, and again whenever an operator asks. */
+  /** The path on which clients verify the certificate in force. */
+  get path(): PathReport {
+    return this.#current.path
+  }
+
+  /** Reloads the files if they have changed. A failure is logged once, and again whenever an operator asks. */
   reload(isAskedFor: boolean): Promise<void> {
     this.#reloading = this.#reloading.then(() => this.#reload(isAskedFor))
     return this.#reloading
@@ -64,13 +78,17 @@ export class CredentialFiles {
 
   async #reload(isAskedFor: boolean): Promise<void> {
     const { listener, files, log } = this.#options
+    this.#judgeAgainIfEnded()
     try {
       const texts = await readTexts(files)
       const isNew = !isDeepStrictEqual(texts, this.#current.texts)
-      if (isNew) this.#current = this.#unlessWorse(await check(this.#options, texts))
+      if (isNew) {
+        this.#current = this.#unlessWorse(await check(this.#options, texts))
+        warnOfIgnored(this.#options, this.path)
+      }
       if (isNew || isAskedFor || this.failure !== null) {
-        const { leaf, expiresMs } = this.#current
-        const expires = new Date(expiresMs).toISOString()
+        const { leaf, path } = this.#current
+        const expires = new Date(path.expiry.endMs).toISOString()
         log.info({ listener, serial: leaf.serialNumber, expires }, 'TLS files reloaded')
       }
       this.failure = null
@@ -83,15 +101,27 @@ export class CredentialFiles {
     }
   }
 
+  /** An authority that clients may skip is announced while it is valid, but its end is not an outage. */
+  #judgeAgainIfEnded(): void {
+    const { endMs } = this.path.expiry
+    if (Date.now() < endMs) return
+    this.#current.path = pathOf(this.#options, this.#current)
+    if (this.path.expiry.endMs !== endMs) warnOfIgnored(this.#options, this.path)
+  }
+
   /** A certificate that loses the host name or the authority of its predecessor is most likely the wrong file. */
   #unlessWorse(next: Checked): Checked {
-    const { files, host } = this.#options
+    const { host } = this.#options
     const current = this.#current
     const refuse = (problem: string) =>
-      new TlsFileError(`${problem}, unlike the one in force; if that is meant, restart the node`)
+      new TlsFileError(
+        `${problem}; the files in force do not have this fault, so restart the node if it is meant`
+      )
     if (next.texts.cert === current.texts.cert) return next
     if (current.coversHost && !next.coversHost) {
-      throw refuse(`the certificate in ${files.cert} does not name ${host}`)
+      throw refuse(
+        `the certificate ${nameIn(next.chain[0])} does not name ${host}; issue one that does`
+      )
     }
     if (current.distrust === null && next.distrust !== null) throw refuse(next.distrust)
     return next
@@ -100,15 +130,36 @@ export class CredentialFiles {
 
 async function check(options: CredentialFilesOptions, texts: PemTexts): Promise<Checked> {
   const { files, isMutual, host } = options
-  const credentials = parseCredentials(files, texts, Date.now())
+  const credentials = parseCredentials(files, texts)
+  const path = pathOf(options, credentials)
   const { asServer, asClient } = await trialHandshake(credentials)
-  const refusal = (role: string, code: string) =>
-    `${files.ca} does not vouch for the certificate in ${files.cert} as ${role} (${code})`
-  const distrust = asServer === null ? null : refusal('a server', asServer)
+  // If OpenSSL has found a valid path, its verdict stands.
+  if (asServer !== null && path.outOfDate !== null) throw new TlsFileError(path.outOfDate)
+  const refusal = (role: string, code: string, usage: string) => {
+    const advice =
+      code === 'INVALID_PURPOSE'
+        ? `it and its CAs must allow the extended key usage ${usage}`
+        : 'check it with `openssl verify`, and have it issued again'
+    const what = `the certificate ${nameIn(credentials.chain[0])} as ${role} (${code})`
+    return `${files.ca} does not vouch for ${what}; ${path.gap ?? advice}`
+  }
+  const distrust = asServer === null ? null : refusal('a server', asServer, 'serverAuth')
   if (isMutual && distrust !== null) throw new TlsFileError(distrust)
   if (isMutual && asClient !== null) {
-    throw new TlsFileError(`${refusal('a client', asClient)}; it needs the key usage clientAuth`)
+    throw new TlsFileError(refusal('a client', asClient, 'clientAuth'))
   }
   const coversHost = checkServerIdentity(host, credentials.leaf.toLegacyObject()) === undefined
-  return { ...credentials, distrust, coversHost }
+  return { ...credentials, distrust, coversHost, path }
+}
+
+function pathOf({ verifiesClients }: CredentialFilesOptions, { chain, authorities }: Credentials) {
+  return judgePath({ chain, authorities, verifiesClients }, Date.now())
+}
+
+function warnOfIgnored({ listener, log }: CredentialFilesOptions, { ignored }: PathReport): void {
+  if (ignored.length === 0) return
+  const certificates = ignored.slice(0, ignoredShownMax)
+  const advice = 'remove or renew them; a client whose own path needs one of them cannot connect'
+  const fields = { listener, count: ignored.length, certificates, advice }
+  log.warn(fields, 'the TLS files have certificates that are out of date, but not on the path')
 }

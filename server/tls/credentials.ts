@@ -1,7 +1,8 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
+import { readFile, stat } from 'node:fs/promises'
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls'
 import type { TlsFiles } from '../config/tls-settings.ts'
+import { type Chain, type FiledCertificate, nameIn } from './certificate-path.ts'
 
 /** The contents of a listener's files. */
 export interface PemTexts {
@@ -10,16 +11,14 @@ export interface PemTexts {
   readonly ca: string | null
 }
 
-/** A certificate chain, its key and the trusted authorities, which were found complete and valid. */
+/** A certificate chain, its key and the trusted authorities, which were found complete. */
 export interface Credentials {
   readonly texts: PemTexts
   readonly leaf: X509Certificate
   readonly options: SecureContextOptions
   readonly context: SecureContext
-  /** The earliest end in the chain. */
-  readonly expiresMs: number
-  /** The end of the chain's authority, or the latest end in the CA file if that has another. */
-  readonly caExpiresMs: number | null
+  readonly chain: Chain
+  readonly authorities: readonly FiledCertificate[]
 }
 
 /** Why TLS files cannot be used. The message names the file. */
@@ -37,6 +36,8 @@ const protocol = {
   ].join(':')
 } as const
 
+/** Holds the CA bundle of an operating system several times. */
+const fileMiBMax = 2
 const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----[^-]*-----END \1-----/g
 const readErrors = new Map([
   ['ENOENT', 'there is no such file'],
@@ -51,62 +52,71 @@ export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> 
     throw new TlsFileError('the settings take the paths of files, not PEM text')
   }
   const read = (path: string) =>
-    readFile(path, 'utf8').catch(({ code = '', message }: NodeJS.ErrnoException) => {
+    readBounded(path).catch(({ code = '', message }: NodeJS.ErrnoException) => {
       throw new TlsFileError(`${path} cannot be read: ${readErrors.get(code) ?? message}`)
     })
   return { cert: await read(cert), key: await read(key), ca: ca === null ? null : await read(ca) }
 }
 
-/** Errors: TlsFileError for a file that is incomplete, out of date, or does not fit the others. */
-export function parseCredentials(files: TlsFiles, texts: PemTexts, nowMs: number): Credentials {
+async function readBounded(path: string): Promise<string> {
+  const stats = await stat(path)
+  if (!stats.isFile() && !stats.isDirectory()) throw new Error('it is not a regular file')
+  if (stats.size > fileMiBMax * 1024 * 1024) throw new Error(`it is larger than ${fileMiBMax} MiB`)
+  return readFile(path, 'utf8')
+}
+
+/** Errors: TlsFileError for a file that is incomplete or does not fit the others. */
+export function parseCredentials(files: TlsFiles, texts: PemTexts): Credentials {
   const chain = certificatesIn(files.cert, texts.cert)
-  const [leaf] = chain
   const authorities = texts.ca === null ? [] : certificatesIn(files.ca ?? '', texts.ca)
-  if (!leaf.checkPrivateKey(keyIn(files.key, texts.key))) {
-    throw new TlsFileError(`${files.key} is not the key of the certificate in ${files.cert}`)
+  const privateKey = keyIn(files.key, texts.key)
+  const owner = chain.find(({ certificate }) => certificate.checkPrivateKey(privateKey))
+  if (owner !== chain[0]) {
+    const advice =
+      owner === undefined
+        ? 'install the certificate and the key that were made together'
+        : `move ${nameIn(owner)} to the top of the file`
+    throw new TlsFileError(
+      `${files.key} is not the key of the certificate ${nameIn(chain[0])}; ${advice}`
+    )
   }
-  for (const { validFromDate: from, validToDate: to } of chain) {
-    const what = `a certificate in ${files.cert}`
-    if (to.getTime() <= nowMs) throw new TlsFileError(`${what} expired at ${to.toISOString()}`)
-    if (from.getTime() > nowMs) {
-      throw new TlsFileError(`${what} is not valid before ${from.toISOString()}`)
-    }
-  }
-  const issuers = authorities.filter((one) => chain.some((link) => link.checkIssued(one)))
-  const caEnds = (issuers.length > 0 ? issuers : authorities).map(endOf)
   const { cert, key, ca } = texts
   // Without a CA file no client is verified, so the public authorities need not be loaded.
   const options = { ...protocol, cert, key, ca: ca ?? [] }
   return {
     texts,
-    leaf,
+    leaf: chain[0].certificate,
     options,
-    context: orRefuse(`${files.cert} cannot be used`, () => createSecureContext(options)),
-    expiresMs: Math.min(...chain.map(endOf)),
-    caExpiresMs: caEnds.length === 0 ? null : Math.max(...caEnds)
+    context: orRefuse(`${nameIn(chain[0])} cannot be used; replace it`, () =>
+      createSecureContext(options)
+    ),
+    chain,
+    authorities
   }
 }
 
 /** OpenSSL ignores the rest of a file from the first broken block on. Half a list of authorities would lock peers out. */
-function certificatesIn(path: string, text: string): [X509Certificate, ...X509Certificate[]] {
+function certificatesIn(path: string, text: string): Chain {
   if (/^-/m.test(text.replaceAll(pemBlock, ''))) {
-    throw new TlsFileError(`${path} has an incomplete PEM block`)
+    throw new TlsFileError(`${path} has an incomplete PEM block; copy the whole file again`)
   }
   const [first, ...rest] = [...text.matchAll(pemBlock)]
     .filter(([, label]) => label === 'CERTIFICATE')
-    .map(([pem]) => orRefuse(`${path} has a damaged certificate`, () => new X509Certificate(pem)))
-  if (first === undefined) throw new TlsFileError(`${path} has no certificate in PEM format`)
+    .map(([pem], index) => {
+      const problem = `${path} has a damaged certificate at position ${index + 1}; replace or remove it`
+      return { certificate: orRefuse(problem, () => new X509Certificate(pem)), file: path }
+    })
+  if (first === undefined) {
+    const advice = 'check the path, or convert the file with `openssl x509`'
+    throw new TlsFileError(`${path} has no certificate in PEM format; ${advice}`)
+  }
   return [first, ...rest]
 }
 
 function keyIn(path: string, text: string): KeyObject {
-  const problem = `${path} has no complete, unencrypted private key in PEM format`
+  const problem = `${path} has no complete, unencrypted private key in PEM format; check the path, or convert the key with \`openssl pkey\``
   // Without a passphrase, OpenSSL would ask for one on the terminal.
   return orRefuse(problem, () => createPrivateKey({ key: text, passphrase: '' }))
-}
-
-function endOf(certificate: X509Certificate): number {
-  return certificate.validToDate.getTime()
 }
 
 function orRefuse<T>(problem: string, parse: () => T): T {

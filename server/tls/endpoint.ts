@@ -1,9 +1,10 @@
-import { constants } from 'node:crypto'
+import { constants, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { connect as connectTcp, isIP, type Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Log } from '../../core/ports.ts'
 import type { TlsListener } from '../config/tls-settings.ts'
+import { describeShown } from './certificate-path.ts'
 import type { CredentialFiles } from './credential-files.ts'
 import { type Credentials, reasonOf } from './credentials.ts'
 import { HandshakePacer } from './handshake-pacer.ts'
@@ -83,12 +84,20 @@ export class TlsEndpoint {
     const checked = { secureContext, host, servername, rejectUnauthorized: true }
     const secure = connect({ ...checked, socket, ALPNProtocols: ['h2'] })
     onSocket(secure)
+    // Node.js destroys the socket, and the certificate with it, before it reports a refusal.
+    let shown: Buffer | undefined
+    secure.prependOnceListener('secure', () => {
+      shown = secure.getPeerCertificate().raw
+    })
     try {
       return await reached(secure, 'secureConnect')
     } catch (thrown) {
       if (secure.authorizationError) {
-        const advice = 'check its certificate, and the CA file of this node'
-        throw new TlsRefusal(`the peer's certificate is refused (${reasonOf(thrown)}): ${advice}`)
+        const name = shown === undefined ? 'none' : describeShown(new X509Certificate(shown))
+        const advice = `renew it for the host ${host}, or put its valid CA into the CA file of this node`
+        throw new TlsRefusal(
+          `the peer's certificate is refused (${reasonOf(thrown)}): it has shown ${name}; ${advice}`
+        )
       }
       if (!notTls.has(codeOf(thrown))) throw thrown
     }

@@ -29,7 +29,15 @@ export async function openTls(
     const paths = filesOf(config, listener)
     if (paths === null) return null
     const isMutual = isDeepStrictEqual(paths, filesOf(config, 'peer'))
-    const options = { listener, files: paths, isMutual, host: hosts[listener], log }
+    const verifiesClients = listener === 'peer' || config.http.tls.clientAuth
+    const options = {
+      listener,
+      files: paths,
+      isMutual,
+      verifiesClients,
+      host: hosts[listener],
+      log
+    }
     const files = await CredentialFiles.open(options).catch((thrown: unknown) => {
       if (!(thrown instanceof TlsFileError)) throw thrown
       const setting = config[listener].tls.cert === null ? 'tls' : `${listener}.tls`
@@ -61,12 +69,12 @@ export function hasFailedReload(tls: NodeTls): boolean {
 /** The part of `/admin/status` that describes TLS. */
 export function describeTls(tls: NodeTls) {
   return endpointsOf(tls).map(({ options: { listener, files, allowPlain } }) => {
-    const { leaf, expiresMs, caExpiresMs } = files.current
+    const { expiry, caExpiry } = files.path
     return {
       listener,
-      serial: leaf.serialNumber,
-      expires: new Date(expiresMs).toISOString(),
-      caExpires: caExpiresMs === null ? null : new Date(caExpiresMs).toISOString(),
+      serial: files.current.leaf.serialNumber,
+      expires: new Date(expiry.endMs).toISOString(),
+      caExpires: caExpiry === null ? null : new Date(caExpiry.endMs).toISOString(),
       allowPlain,
       reloadFailure: files.failure
     }

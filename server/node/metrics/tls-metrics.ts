@@ -13,11 +13,12 @@ export function tlsMetrics({ tls, clock }: Node): MetricTable {
   const secondsUntil = (ms: number | null) => ms && Math.floor((ms - clock.now()) / 1000)
   return {
     anneal_tls_certificate_expiry_seconds: byListener(
-      'Time until the certificate in force expires',
-      ({ options }) => secondsUntil(options.files.current.expiresMs)
+      'Time until the certificate in force, or a CA on its path, expires',
+      ({ options }) => secondsUntil(options.files.path.expiry.endMs)
     ),
-    anneal_tls_ca_expiry_seconds: byListener('Time until the CA in force expires', ({ options }) =>
-      secondsUntil(options.files.current.caExpiresMs)
+    anneal_tls_ca_expiry_seconds: byListener(
+      'Time until a CA on the path of the certificate expires',
+      ({ options }) => secondsUntil(options.files.path.caExpiry?.endMs ?? null)
     ),
     anneal_tls_reload_failed: [
       '1 if the TLS files on disk cannot be used, and earlier ones are in force',

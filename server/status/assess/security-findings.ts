@@ -7,6 +7,10 @@ import { finding } from './node-findings.ts'
 const dayMs = 86_400_000
 /** As in the Prometheus alerts. */
 const warnDays = { certificate: 14, CA: 30 }
+const renewals = {
+  certificate: 'renew the certificate, which needs no restart',
+  CA: 'give the nodes and the clients a renewed copy of this CA, or rotate to a new CA'
+}
 const howToRotate = 'see docs/how-to/rotate-certificates-and-secrets.md'
 
 /** Reports certificates that end soon or were not taken up, and unfinished moves to TLS, tokens or another secret. */
@@ -16,20 +20,28 @@ export function securityFindings(answered: readonly Answered[], nowMs: number): 
 
 function certificates({ id, answer }: Answered, nowMs: number): Finding[] {
   // Both listeners usually have the same files.
-  const found = new Map<string, Finding['severity']>()
-  for (const { expiresMs, caExpiresMs, reloadFailure } of answer.facts.tls) {
-    if (reloadFailure !== '')
-      found.set(`${id} keeps its earlier files: ${reloadFailure}`, 'warning')
-    for (const what of ['certificate', 'CA'] as const) {
-      const endMs = what === 'CA' ? caExpiresMs : expiresMs
-      const days = Math.ceil((endMs - nowMs) / dayMs)
-      if (endMs === 0 || !(days <= warnDays[what])) continue
-      if (days <= 0) found.set(`the ${what} of ${id} has expired`, 'problem')
-      else found.set(`the ${what} of ${id} expires within ${amount(days, 'day')}`, 'warning')
-    }
+  const found = new Map<string, Finding>()
+  const add = (severity: Finding['severity'], text: string, advice: string) =>
+    found.set(text, finding(severity, 'certificates', text, `${advice}; ${howToRotate}`))
+  const announce = (what: keyof typeof warnDays, name: string, endMs: number) => {
+    const days = Math.ceil((endMs - nowMs) / dayMs)
+    const end = new Date(endMs).toJSON()
+    if (!(days <= warnDays[what])) return
+    const when = days <= 0 ? 'has expired' : `expires within ${amount(days, 'day')}`
+    const text = `the ${what} of ${id} ${when}: ${name}, valid until ${end}`
+    add(days <= 0 ? 'problem' : 'warning', text, renewals[what])
   }
-  const advice = `put valid TLS files in place, which needs no restart; ${howToRotate}`
-  return [...found].map(([text, severity]) => finding(severity, 'certificates', text, advice))
+  for (const tls of answer.facts.tls) {
+    if (tls.reloadFailure !== '') {
+      const advice = 'put valid TLS files in place, which needs no restart'
+      add('warning', `${id} keeps its earlier files: ${tls.reloadFailure}`, advice)
+    }
+    // A path that ends with its CA is not mended by a new certificate from that CA.
+    if (tls.expiresMs !== tls.caExpiresMs)
+      announce('certificate', tls.certificateName, tls.expiresMs)
+    if (tls.caExpiresMs !== 0) announce('CA', tls.caName, tls.caExpiresMs)
+  }
+  return [...found.values()]
 }
 
 function transitions(answered: readonly Answered[]): Finding[] {

@@ -18,20 +18,20 @@ const create = (dir: string, ...args: string[]) =>
 async function load(dir: string, name: string) {
   const path = (file: string) => join(root, dir, file)
   const files = { cert: path(`${name}.crt`), key: path(`${name}.key`), ca: path('ca.crt') }
-  const credentials = parseCredentials(files, await readTexts(files), Date.now())
+  const credentials = parseCredentials(files, await readTexts(files))
   return { ...credentials, ...(await trialHandshake(credentials)) }
 }
 
 test('OpenSSL accepts a node certificate in both roles, and a client certificate in one', async () => {
   const hosts = 'n1=10.0.0.1,fd00::a:1,::ffff:1.2.3.4,*.example.com'
   assert.equal((await create('roles', hosts, '--host', 'lb', '--days', '7')).exitCode, 0)
-  const { leaf, asServer, asClient, expiresMs } = await load('roles', 'n1')
+  const { leaf, asServer, asClient } = await load('roles', 'n1')
   assert.deepEqual([asServer, asClient], [null, null])
   for (const ip of ['10.0.0.1', 'fd00::a:1', '::ffff:102:304', '127.0.0.1', '::1']) {
     assert.ok(leaf.checkIP(ip), ip)
   }
   for (const host of ['n1', 'a.example.com', 'lb', 'localhost']) assert.ok(leaf.checkHost(host))
-  assert.equal(Math.round((expiresMs - Date.now()) / 86_400_000), 7)
+  assert.equal(Math.round((leaf.validToDate.getTime() - Date.now()) / 86_400_000), 7)
   assert.match((await create('roles', '--client', 'shop')).stdout, /^Used the CA/)
   const shop = await load('roles', 'shop')
   assert.deepEqual([shop.asServer, shop.asClient], ['INVALID_PURPOSE', null])

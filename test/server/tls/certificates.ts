@@ -54,7 +54,13 @@ export async function peerEndpoint(authority = newAuthority()): Promise<TlsEndpo
     listener: 'peer',
     log: { debug() {}, info() {}, warn() {}, error() {} }
   } as const
-  const options = { ...shared, files: paths, isMutual: true, host: 'localhost' }
+  const options = {
+    ...shared,
+    files: paths,
+    isMutual: true,
+    verifiesClients: true,
+    host: 'localhost'
+  }
   const files = await CredentialFiles.open(options)
   await rm(directory, { recursive: true })
   return new TlsEndpoint({ ...shared, files, allowPlain: false, clientCertificate: 'required' })
@@ -75,7 +81,10 @@ export function brokenTexts(authority: KeyPair, good: PemTexts) {
     [nodeTexts(authority, days(1, 2)), /is not valid before /],
     [nodeTexts(authority, { hosts: ['elsewhere'] }), /does not name 127\.0\.0\.1/],
     [nodeTexts(authority, { hosts: [] }), /as a server \(INVALID_PURPOSE\)/],
-    [nodeTexts(createAuthority(days(-2, -1))), /CERT_HAS_EXPIRED/],
+    [
+      nodeTexts(createAuthority(days(-2, -1))),
+      /the CA "CN=Anneal CA .*\.ca expired at .*; replace it/
+    ],
     [{ key: half(good.key) }, /\.key has no complete, unencrypted private key/],
     [{ cert: good.cert.replace(/\nMII./, '\nAAAA') }, /\.crt has a damaged certificate/],
     [{ cert: good.key }, /\.crt has no certificate/],

@@ -17,7 +17,14 @@ async function open(name: string, isMutual: boolean) {
   await writeTexts(paths, good)
   const errors: object[] = []
   const log = { debug() {}, info() {}, warn() {}, error: (fields: object) => errors.push(fields) }
-  const options = { listener: name, files: paths, isMutual, host: '127.0.0.1', log }
+  const options = {
+    listener: name,
+    files: paths,
+    isMutual,
+    verifiesClients: isMutual,
+    host: '127.0.0.1',
+    log
+  }
   return { paths, errors, files: await CredentialFiles.open(options) }
 }
 

@@ -148,7 +148,7 @@ test('a node with a certificate of the old CA says why it has no peers', async (
   await writeTexts(n3.paths, nodeTexts(oldCa))
   n3.spawn([...n3.tlsSettings, 'tls.allowPlain=true'])
   const { detail } = await n3.logged(/peer refused/)
-  assert.match(String(detail), /the peer's certificate is refused .* CA file/)
+  assert.match(String(detail), /the peer's certificate is refused .* shown "CN=node" .* CA file/)
   await writeTexts(n3.paths, nodeTexts(newCa))
   await n3.reload()
   await settled()

@@ -15,7 +15,14 @@ const oldHints = {
 const paused = { facts: { repairState: 'paused', repairReason: 'paused by an operator' } }
 const inDays = (days: number) => Date.now() + days * 86_400_000
 const tls = (more = {}) => {
-  const sound = { expiresMs: inDays(90), caExpiresMs: 0, allowPlain: false, reloadFailure: '' }
+  const sound = {
+    expiresMs: inDays(90),
+    caExpiresMs: 0,
+    certificateName: 'n1.crt',
+    caName: 'root.crt',
+    allowPlain: false,
+    reloadFailure: ''
+  }
   return { facts: { tls: [1, 2].map(() => ({ ...sound, ...more })) } }
 }
 const three = (node: FakeNode) => [node, node, node]
@@ -24,7 +31,18 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
   ['a sound cluster', three({}), 'healthy'],
   ['a cluster with TLS', three(tls()), 'healthy'],
   ['an expired certificate', [tls({ expiresMs: 1 })], 'degraded', /certificate of n1 has expired/],
-  ['an old CA', [tls({ caExpiresMs: inDays(20) })], 'healthy', /CA of n1 expires within 20 days/],
+  [
+    'an old CA',
+    [tls({ caExpiresMs: inDays(20) })],
+    'healthy',
+    /CA of n1 expires within 20 days: root\.crt, valid until 2/
+  ],
+  [
+    'a path that ends with its root',
+    [tls({ expiresMs: 1, caExpiresMs: 1 })],
+    'degraded',
+    /CA of n1 has expired: root/
+  ],
   [
     'an unfinished move to TLS',
     [tls({ allowPlain: true }), { facts: { isChangingSecret: true } }],

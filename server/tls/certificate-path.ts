@@ -1,0 +1,221 @@
+import { X509Certificate } from 'node:crypto'
+import { rootCertificates } from 'node:tls'
+
+/** A certificate, and the file in which the operator finds it. */
+export interface FiledCertificate {
+  readonly certificate: X509Certificate
+  readonly file: string
+}
+
+/** The contents of a certificate file. The node's own certificate comes first. */
+export type Chain = readonly [FiledCertificate, ...FiledCertificate[]]
+
+export interface PathInputs {
+  readonly chain: Chain
+  /** The contents of the CA file. */
+  readonly authorities: readonly FiledCertificate[]
+  /** Whether the listener checks client certificates against the CA file. */
+  readonly verifiesClients: boolean
+}
+
+/** The time from which connections fail, and the certificate that causes it. */
+export interface Expiry {
+  readonly endMs: number
+  readonly name: string
+}
+
+export interface PathReport {
+  /** The end of the whole path, from the node's certificate to the root. */
+  readonly expiry: Expiry
+  /** The end of the authorities on the path. Null if the files have none. */
+  readonly caExpiry: Expiry | null
+  /** Names a certificate on the path that is out of date, with advice. Null if there is none. */
+  readonly outOfDate: string | null
+  /** Says what the CA file lacks to complete the path, with advice. Null if the path is complete. */
+  readonly gap: string | null
+  /** The other certificates of the files that are out of date. */
+  readonly ignored: readonly string[]
+}
+
+const depthMax = 16
+const nameLengthMax = 200
+
+/**
+ * Finds the path on which a client verifies the node's certificate, and reports when it ends. The client is taken to
+ * trust the CA file, or else the public authorities.
+ */
+export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
+  const { chain, authorities, verifiesClients } = inputs
+  const [leaf] = chain
+  const ownPath = pathAt(chain, authorities, nowMs)
+  const isVouchedFor = isAnchored(ownPath, authorities)
+  const isSound = isVouchedFor && ownPath.every((link) => isValidAt(link, nowMs))
+  const trusted = isSound ? authorities : (publicRootsOf(chain, nowMs) ?? authorities)
+  const path = usedPath(chain, trusted, nowMs)
+  const checksOtherCa = verifiesClients && !isVouchedFor
+  const caEnds = [
+    lastingAuthority(path, chain, trusted, nowMs),
+    checksOtherCa ? clientAuthority(authorities, nowMs) : undefined
+  ].filter((link) => link !== undefined)
+  const locksClientsOut = checksOtherCa && !authorities.some((link) => isValidAt(link, nowMs))
+  const needed = locksClientsOut ? [...path, ...authorities] : path
+  const stale = needed.findLast((link) => !isValidAt(link, nowMs))
+  const firstCa = firstToEnd(caEnds)
+  return {
+    expiry: expiryOf(firstToEnd([...caEnds, leaf]) ?? leaf),
+    caExpiry: firstCa === undefined ? null : expiryOf(firstCa),
+    outOfDate: stale === undefined ? null : explainOutOfDate(stale, stale === leaf, nowMs),
+    gap: isVouchedFor ? null : explainGap(ownPath.at(-1) ?? leaf),
+    ignored: [...chain, ...authorities]
+      .filter((link) => !isValidAt(link, nowMs) && !needed.includes(link))
+      .map((link) => `${nameIn(link)} ${whyInvalid(link, nowMs)}`)
+  }
+}
+
+/** Identifies a certificate in a message. */
+export function nameOf({ subject, subjectAltName, serialNumber }: X509Certificate): string {
+  return `${quoted(subject || subjectAltName)} (serial ${serialNumber.slice(0, nameLengthMax)})`
+}
+
+/** Describes the certificate that a peer or a client has shown. */
+export function describeShown(certificate: X509Certificate): string {
+  const { issuer, validFrom, validTo } = certificate
+  return `${nameOf(certificate)}, issued by ${quoted(issuer)} for ${validFrom} to ${validTo}`
+}
+
+export function nameIn({ certificate, file }: FiledCertificate): string {
+  return `${nameOf(certificate)} in ${file}`
+}
+
+/**
+ * Builds the path as OpenSSL does. A trusted issuer goes before one of the chain, even if it has expired, and the path
+ * never returns from the trusted certificates to the chain. Among equals, a valid issuer goes first.
+ */
+function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number) {
+  let [top] = chain
+  const path = [top]
+  while (path.length < depthMax && !isSelfSigned(top)) {
+    const child = top
+    const isIssuer = (link: FiledCertificate) => !path.includes(link) && hasIssued(link, child)
+    const known = trusted.filter(isIssuer)
+    const issuers = known.length > 0 || trusted.includes(top) ? known : chain.filter(isIssuer)
+    const next = issuers.find((link) => isValidAt(link, atMs)) ?? lastToEnd(issuers)
+    if (next === undefined) break
+    path.push(next)
+    top = next
+  }
+  return path
+}
+
+/**
+ * Without a known root, only the node's certificate and its intermediate issuer are surely on the path. An outdated
+ * certificate above them may be a cross-signature or an old copy of a root, which clients skip.
+ */
+function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: number) {
+  const path = pathAt(chain, trusted, nowMs)
+  if (isAnchored(path, trusted)) return path
+  const skipped = path.findIndex(
+    (link, depth) => depth >= (isSelfSigned(link) ? 1 : 2) && !isValidAt(link, nowMs)
+  )
+  return skipped === -1 ? path : path.slice(0, skipped)
+}
+
+/** Returns the authority whose end breaks the path. One that has a renewed copy in the files does not. */
+function lastingAuthority(
+  path: readonly FiledCertificate[],
+  chain: Chain,
+  trusted: readonly FiledCertificate[],
+  nowMs: number
+): FiledCertificate | undefined {
+  const needsRoot = isAnchored(path, trusted)
+  let first = firstToEnd(path.slice(1))
+  while (first !== undefined && endOf(first) > nowMs) {
+    const atMs = endOf(first)
+    const later = pathAt(chain, trusted, atMs)
+    const issuers = needsRoot ? later.slice(1) : later.slice(1, path.length)
+    const holds = issuers.every((link) => isValidAt(link, atMs))
+    if (!holds || (needsRoot && !isAnchored(later, trusted))) break
+    first = firstToEnd(issuers)
+  }
+  return first
+}
+
+/** The node does not know which authority its clients use, so it reports the path that lasts longest. */
+function clientAuthority(authorities: readonly FiledCertificate[], nowMs: number) {
+  const paths = authorities.map((link) => pathAt([link], authorities, nowMs))
+  const sound = paths.filter((path) => path.every((link) => isValidAt(link, nowMs)))
+  const parents = new Set(sound.flatMap((path) => path.slice(1)))
+  const lowest = sound.filter(([link]) => link !== undefined && !parents.has(link))
+  return lastToEnd((lowest.length > 0 ? lowest : paths).flatMap((path) => firstToEnd(path) ?? []))
+}
+
+/** Returns the public authorities if the chain leads to one of them, and otherwise null. */
+function publicRootsOf(chain: Chain, nowMs: number): FiledCertificate[] | null {
+  const roots = rootCertificates
+    .map((pem) => ({ certificate: new X509Certificate(pem), file: 'the public authorities' }))
+    .filter((root) => isValidAt(root, nowMs))
+  return isAnchored(pathAt(chain, roots, nowMs), roots) ? roots : null
+}
+
+function isAnchored(path: readonly FiledCertificate[], trusted: readonly FiledCertificate[]) {
+  const top = path.at(-1)
+  if (top === undefined || !isSelfSigned(top)) return false
+  return trusted.some(({ certificate }) => certificate.raw.equals(top.certificate.raw))
+}
+
+function explainOutOfDate(link: FiledCertificate, isLeaf: boolean, nowMs: number): string {
+  const renewal = isLeaf
+    ? 'renew it'
+    : "replace it with a renewed copy, or get the node's certificate from another CA"
+  const advice =
+    endOf(link) <= nowMs ? renewal : "check this machine's clock, or wait until that time"
+  return `the ${isLeaf ? 'certificate' : 'CA'} ${nameIn(link)} ${whyInvalid(link, nowMs)}; ${advice}`
+}
+
+function explainGap(top: FiledCertificate): string {
+  if (isSelfSigned(top)) return `add the root ${nameIn(top)} to the CA file`
+  const issuer = quoted(top.certificate.issuer)
+  return `add ${issuer}, which issued ${nameIn(top)}, to the CA file, with every CA up to its root`
+}
+
+function whyInvalid(link: FiledCertificate, nowMs: number): string {
+  const { validFromDate, validToDate } = link.certificate
+  return endOf(link) <= nowMs
+    ? `expired at ${validToDate.toISOString()}`
+    : `is not valid before ${validFromDate.toISOString()}`
+}
+
+/** A certificate may have an empty subject or issuer, which Node.js returns as undefined. */
+function quoted(name: string | undefined): string {
+  return JSON.stringify((name ?? '').replaceAll('\n', ', ').slice(0, nameLengthMax))
+}
+
+function hasIssued(issuer: FiledCertificate, { certificate }: FiledCertificate): boolean {
+  return (
+    certificate.checkIssued(issuer.certificate) && certificate.verify(issuer.certificate.publicKey)
+  )
+}
+
+function isSelfSigned({ certificate }: FiledCertificate): boolean {
+  return certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey)
+}
+
+function isValidAt(link: FiledCertificate, atMs: number): boolean {
+  return link.certificate.validFromDate.getTime() <= atMs && atMs < endOf(link)
+}
+
+function endOf({ certificate }: FiledCertificate): number {
+  return certificate.validToDate.getTime()
+}
+
+function expiryOf(link: FiledCertificate): Expiry {
+  return { endMs: endOf(link), name: nameIn(link) }
+}
+
+function firstToEnd(links: readonly FiledCertificate[]): FiledCertificate | undefined {
+  return links.toSorted((a, b) => endOf(a) - endOf(b)).at(0)
+}
+
+function lastToEnd(links: readonly FiledCertificate[]): FiledCertificate | undefined {
+  return links.toSorted((a, b) => endOf(a) - endOf(b)).at(-1)
+}
