@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createAuthority, issue } from '../../server/tls/authority/authority.ts'
 import {
   type Cluster,
   type ClusterOptions,
@@ -67,8 +66,9 @@ export async function runSecurityBenchmark(
 
 async function createCredentials(folder: string) {
   const validity = { fromMs: Date.now() - dayMs, untilMs: Date.now() + 100 * dayMs }
-  const authority = createAuthority(validity)
-  const { cert, key } = issue(authority, { name: 'bench', hosts: ['127.0.0.1'], ...validity })
+  const { createAuthority, issue } = await import('../cert/authority.ts')
+  const authority = await createAuthority(validity)
+  const { cert, key } = await issue(authority, { name: 'bench', hosts: ['127.0.0.1'], ...validity })
   const token = randomBytes(32).toString('hex')
   const contents = {
     ANNEAL_TLS__CERT: cert,

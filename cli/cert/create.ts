@@ -3,13 +3,8 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
-import {
-  certificateOf,
-  createAuthority,
-  issue,
-  type KeyPair
-} from '../../server/tls/authority/authority.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
+import { certificateOf, createAuthority, issue, type KeyPair } from './authority.ts'
 
 export interface CreateOptions {
   readonly dir: string
@@ -50,7 +45,7 @@ async function create(names: readonly string[], options: CreateOptions) {
   const certificates = []
   for (const subject of subjects) {
     const paths = pathsOf(dir, subject.name)
-    await writePair(paths, issue(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs }))
+    await writePair(paths, await issue(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs }))
     certificates.push({ ...subject, ...paths, expires: new Date(untilMs).toISOString() })
   }
   return { ca, certificates }
@@ -94,7 +89,7 @@ async function openAuthority(dir: string, nowMs: number) {
   const paths = pathsOf(dir, 'ca')
   const isNew = !existsSync(paths.cert) && !existsSync(paths.key)
   const validity = { fromMs: nowMs - backdateMs, untilMs: nowMs + authorityDays * dayMs }
-  if (isNew) await writePair(paths, createAuthority(validity))
+  if (isNew) await writePair(paths, await createAuthority(validity))
   try {
     const pair = {
       cert: await readFile(paths.cert, 'utf8'),

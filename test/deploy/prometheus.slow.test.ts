@@ -99,7 +99,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     // With TLS between the nodes, its metrics exist too.
     certificates = mkdtempSync(join(tmpdir(), 'anneal-tls-'))
     const files = pathsIn(certificates, 'node')
-    await writeTexts(files, nodeTexts(newAuthority()))
+    await writeTexts(files, await nodeTexts(await newAuthority()))
     const tls = Object.entries(files).map(([name, path]) => `peer.tls.${name}=${path}`)
     cluster = await ClusterProcess.start({
       set: ['repair.intervalMs=1000', 'repair.scrubRowsPerSecond=1000', ...tls]

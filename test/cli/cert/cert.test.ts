@@ -4,7 +4,7 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { createAuthority } from '../../../server/tls/authority/authority.ts'
+import { createAuthority } from '../../../cli/cert/authority.ts'
 import { parseCredentials, readTexts } from '../../../server/tls/credentials.ts'
 import { trialHandshake } from '../../../server/tls/trial-handshake.ts'
 import { run } from '../fake-terminal.ts'
@@ -46,7 +46,7 @@ test('a certificate is replaced only on request, and keeps its hosts', async () 
   assert.match((await create('renew', 'n2', 'n1')).stderr, /n1\.crt exists; add --renew/)
   assert.equal((await readdir(join(root, 'renew'))).length, 4)
   // During a rotation the file has two authorities.
-  const other = createAuthority({ fromMs: 0, untilMs: Date.UTC(2051, 0) })
+  const other = await createAuthority({ fromMs: 0, untilMs: Date.UTC(2051, 0) })
   assert.equal(new X509Certificate(other.cert).validToDate.getUTCFullYear(), 2051)
   const caFile = join(root, 'renew', 'ca.crt')
   await writeFile(caFile, other.cert + (await readFile(caFile, 'utf8')))

@@ -1,12 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import {
-  createAuthority,
-  issue,
-  type KeyPair,
-  type Subject
-} from '../../../server/tls/authority/authority.ts'
+import { createAuthority, issue, type KeyPair, type Subject } from '../../../cli/cert/authority.ts'
 import { CredentialFiles } from '../../../server/tls/credential-files.ts'
 import type { PemTexts } from '../../../server/tls/credentials.ts'
 import { TlsEndpoint } from '../../../server/tls/endpoint.ts'
@@ -17,13 +12,13 @@ export function days(from: number, until: number) {
   return { fromMs: Date.now() + from * dayMs, untilMs: Date.now() + until * dayMs }
 }
 
-export function newAuthority(): KeyPair {
+export function newAuthority(): Promise<KeyPair> {
   return createAuthority(days(-10, 1000))
 }
 
 /** The files of a node on loopback. */
-export function nodeTexts(authority: KeyPair, subject: Partial<Subject> = {}) {
-  const pair = issue(authority, {
+export async function nodeTexts(authority: KeyPair, subject: Partial<Subject> = {}) {
+  const pair = await issue(authority, {
     name: 'node',
     hosts: ['127.0.0.1'],
     ...days(-1, 100),
@@ -46,10 +41,11 @@ export async function writeTexts(paths: ReturnType<typeof pathsIn>, texts: Parti
 }
 
 /** An endpoint that can dial itself. */
-export async function peerEndpoint(authority = newAuthority()): Promise<TlsEndpoint> {
+export async function peerEndpoint(given?: KeyPair): Promise<TlsEndpoint> {
+  const authority = given ?? (await newAuthority())
   const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
   const paths = pathsIn(directory, 'peer')
-  await writeTexts(paths, nodeTexts(authority, { hosts: ['127.0.0.1', '::1', 'localhost'] }))
+  await writeTexts(paths, await nodeTexts(authority, { hosts: ['127.0.0.1', '::1', 'localhost'] }))
   const shared = {
     listener: 'peer',
     log: { debug() {}, info() {}, warn() {}, error() {} }
@@ -67,22 +63,22 @@ export async function peerEndpoint(authority = newAuthority()): Promise<TlsEndpo
 }
 
 /** Files that must not replace `good`, each with the reason that the operator is given. */
-export function brokenTexts(authority: KeyPair, good: PemTexts) {
-  const next = nodeTexts(authority)
-  const other = newAuthority()
+export async function brokenTexts(authority: KeyPair, good: PemTexts) {
+  const next = await nodeTexts(authority)
+  const other = await newAuthority()
   const half = (text: string) => text.slice(0, text.length / 2)
   const cases: (readonly [Partial<PemTexts>, RegExp])[] = [
-    [nodeTexts(authority, days(-2, -1)), /\.crt expired at /],
+    [await nodeTexts(authority, days(-2, -1)), /\.crt expired at /],
     [{ cert: half(next.cert) }, /\.crt has an incomplete PEM block/],
     [{ cert: next.cert }, /\.key is not the key of the certificate/],
-    [{ ...nodeTexts(other), ca: good.ca }, /\.ca does not vouch for the certificate/],
+    [{ ...(await nodeTexts(other)), ca: good.ca }, /\.ca does not vouch for the certificate/],
     [{ ca: good.ca + half(other.cert) }, /\.ca has an incomplete PEM block/],
     [{ ca: other.cert }, /\.ca does not vouch for the certificate/],
-    [nodeTexts(authority, days(1, 2)), /is not valid before /],
-    [nodeTexts(authority, { hosts: ['elsewhere'] }), /does not name 127\.0\.0\.1/],
-    [nodeTexts(authority, { hosts: [] }), /as a server \(INVALID_PURPOSE\)/],
+    [await nodeTexts(authority, days(1, 2)), /is not valid before /],
+    [await nodeTexts(authority, { hosts: ['elsewhere'] }), /does not name 127\.0\.0\.1/],
+    [await nodeTexts(authority, { hosts: [] }), /as a server \(INVALID_PURPOSE\)/],
     [
-      nodeTexts(createAuthority(days(-2, -1))),
+      await nodeTexts(await createAuthority(days(-2, -1))),
       /the CA "CN=Anneal CA .*\.ca expired at .*; replace it/
     ],
     [{ key: half(good.key) }, /\.key has no complete, unencrypted private key/],

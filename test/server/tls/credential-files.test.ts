@@ -9,8 +9,8 @@ import { brokenTexts, newAuthority, nodeTexts, pathsIn, writeTexts } from './cer
 
 const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
 after(() => rm(directory, { recursive: true, force: true }))
-const authority = newAuthority()
-const good = nodeTexts(authority)
+const authority = await newAuthority()
+const good = await nodeTexts(authority)
 
 async function open(name: string, isMutual: boolean) {
   const paths = pathsIn(directory, name)
@@ -30,7 +30,7 @@ async function open(name: string, isMutual: boolean) {
 
 test('broken files leave the earlier ones in force, and are reported once', async () => {
   const { paths, errors, files } = await open('peer', true)
-  for (const { texts, reason } of brokenTexts(authority, good)) {
+  for (const { texts, reason } of await brokenTexts(authority, good)) {
     await writeTexts(paths, texts)
     await files.reload(false)
     await files.reload(false)
@@ -48,8 +48,8 @@ test('broken files leave the earlier ones in force, and are reported once', asyn
 
 test('files for clients alone may trust another CA than their own, but not lose it unnoticed', async () => {
   const { paths, files } = await open('http', false)
-  const other = newAuthority()
-  await writeTexts(paths, { ...nodeTexts(other), ca: good.ca })
+  const other = await newAuthority()
+  await writeTexts(paths, { ...(await nodeTexts(other)), ca: good.ca })
   await files.reload(false)
   assert.match(files.failure ?? '', /does not vouch .* restart the node/)
   await writeTexts(paths, { ...good, ca: other.cert })

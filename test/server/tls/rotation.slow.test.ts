@@ -24,7 +24,7 @@ import {
 } from './certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from './secure-cluster.ts'
 
-const [oldCa, newCa] = [newAuthority(), newAuthority()]
+const [oldCa, newCa] = [await newAuthority(), await newAuthority()]
 const bothCas = oldCa.cert + newCa.cert
 const access: Access = { scheme: 'https', tls: { ca: bothCas } }
 const { nodes, directory, settled, stop } = await threeNodes(access)
@@ -37,7 +37,7 @@ let load: Load
 before(async () => {
   await writeTexts(trusted, { ca: bothCas })
   for (const node of nodes) {
-    await writeTexts(node.paths, nodeTexts(oldCa))
+    await writeTexts(node.paths, await nodeTexts(oldCa))
     node.spawn(node.tlsSettings)
   }
   await settled()
@@ -77,8 +77,8 @@ async function reported(pattern: RegExp): Promise<void> {
 
 test('a stranger gets nothing from the peer port, and old protocols are refused', async () => {
   const { peer, http } = n1.settings
-  const expired = nodeTexts(oldCa, days(-2, -1))
-  for (const { cert, key } of [{ cert: '', key: '' }, nodeTexts(newCa), expired]) {
+  const expired = await nodeTexts(oldCa, days(-2, -1))
+  for (const { cert, key } of [{ cert: '', key: '' }, await nodeTexts(newCa), expired]) {
     assert.equal((await visit(peer, { cert, key })).isServed, false)
   }
   await assert.rejects(fetch(`http://${peer}`))
@@ -96,7 +96,9 @@ test('a stranger gets nothing from the peer port, and old protocols are refused'
 })
 
 test('new certificates are taken up without a signal, and their expiry is reported', async () => {
-  const renewed = nodes.map((node) => ({ node, texts: nodeTexts(oldCa, days(-1, 5)) }))
+  const renewed = await Promise.all(
+    nodes.map(async (node) => ({ node, texts: await nodeTexts(oldCa, days(-1, 5)) }))
+  )
   for (const { node, texts } of renewed) await writeTexts(node.paths, texts)
   for (const { node, texts } of renewed) await node.until('renewed', () => shows(node, texts), 60)
   const seconds = await n1.metric('anneal_tls_certificate_expiry_seconds{listener="peer"}')
@@ -106,10 +108,10 @@ test('new certificates are taken up without a signal, and their expiry is report
 })
 
 test('expired, half-written and wrong files leave the old ones in force, and the operator is told', async () => {
-  const good = nodeTexts(oldCa)
+  const good = await nodeTexts(oldCa)
   await writeTexts(n1.paths, good)
   await n1.until('renewed', () => n1.reload().then(() => shows(n1, good)))
-  for (const { texts, reason } of brokenTexts(oldCa, good).slice(0, 5)) {
+  for (const { texts, reason } of (await brokenTexts(oldCa, good)).slice(0, 5)) {
     await writeTexts(n1.paths, texts)
     const isTold = async () => (await n1.reload()).every((line) => reason.test(`${line['reason']}`))
     await n1.until(`logged ${reason}`, isTold)
@@ -123,10 +125,13 @@ test('expired, half-written and wrong files leave the old ones in force, and the
 })
 
 test('the CA is rotated under load without a failed request or a lost link', async (t) => {
-  const steps = [() => ({ ca: bothCas }), () => ({ ...nodeTexts(newCa), ca: bothCas })]
+  const steps = [
+    () => ({ ca: bothCas }),
+    async () => ({ ...(await nodeTexts(newCa)), ca: bothCas })
+  ]
   for (const step of [...steps, () => ({ ca: newCa.cert })]) {
     for (const node of nodes) {
-      await writeTexts(node.paths, step())
+      await writeTexts(node.paths, await step())
       await node.reload()
       await load.progress()
     }
@@ -134,10 +139,10 @@ test('the CA is rotated under load without a failed request or a lost link', asy
   for (const node of nodes) {
     assert.equal(await node.metric('anneal_tls_reload_failed'), 0)
     assert.equal(
-      (await visit(node.settings.peer, { ...nodeTexts(oldCa), ca: bothCas })).isServed,
+      (await visit(node.settings.peer, { ...(await nodeTexts(oldCa)), ca: bothCas })).isServed,
       false
     )
-    assert.ok((await visit(node.settings.peer, nodeTexts(newCa))).isServed)
+    assert.ok((await visit(node.settings.peer, await nodeTexts(newCa))).isServed)
     assert.ok(!node.log.some(({ msg }) => msg === 'peer is down'))
   }
   t.diagnostic(`${await load.stop()} requests`)
@@ -145,18 +150,18 @@ test('the CA is rotated under load without a failed request or a lost link', asy
 
 test('a node with a certificate of the old CA says why it has no peers', async () => {
   await n3.end('SIGTERM')
-  await writeTexts(n3.paths, nodeTexts(oldCa))
+  await writeTexts(n3.paths, await nodeTexts(oldCa))
   n3.spawn([...n3.tlsSettings, 'tls.allowPlain=true'])
   const { detail } = await n3.logged(/peer refused/)
   assert.match(String(detail), /the peer's certificate is refused .* shown "CN=node" .* CA file/)
-  await writeTexts(n3.paths, nodeTexts(newCa))
+  await writeTexts(n3.paths, await nodeTexts(newCa))
   await n3.reload()
   await settled()
 })
 
 test('a node does not start with broken files', async () => {
   await n3.end('SIGTERM')
-  await writeTexts(n3.paths, nodeTexts(newCa, days(-2, -1)))
+  await writeTexts(n3.paths, await nodeTexts(newCa, days(-2, -1)))
   n3.spawn(n3.tlsSettings)
   assert.equal(await n3.ended, 2)
   assert.match(n3.lastLines(), /n3\.crt expired at /)
@@ -189,16 +194,16 @@ test('a certificate without the secret learns nothing, even while a member is do
 })
 
 test('with clientAuth, only the probes work without a certificate', async () => {
-  await writeTexts(n3.paths, nodeTexts(newCa))
+  await writeTexts(n3.paths, await nodeTexts(newCa))
   await n3.start([...n3.tlsSettings, 'http.tls.clientAuth=true'])
   const refused = { status: 401, code: 'unauthenticated' }
   // The second connection of one client resumes the session of the first.
   const { client } = n3
   await assert.rejects(client.status(), refused)
   await Promise.all([1, 2, 3].map(() => assert.rejects(client.get('load', 'k0'), refused)))
-  access.tls = { ...nodeTexts(oldCa, { hosts: [] }), ca: bothCas }
+  access.tls = { ...(await nodeTexts(oldCa, { hosts: [] })), ca: bothCas }
   await assert.rejects(n3.client.get('load', 'k0'), /client certificate is refused/)
-  await writeTexts(trusted, nodeTexts(newCa, { hosts: [] }))
+  await writeTexts(trusted, await nodeTexts(newCa, { hosts: [] }))
   const certified = { ...env, ANNEAL_CLIENT_CERT: trusted.cert, ANNEAL_CLIENT_KEY: trusted.key }
   const get = ['get', 'load', 'k0', '--node', n3.url]
   assert.match((await runAnneal(get, { env: certified })).stdout.toString(), /^\d+/)

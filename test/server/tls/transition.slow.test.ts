@@ -6,7 +6,7 @@ import { transportFor } from '../../../client/transport.ts'
 import { newAuthority, nodeTexts, writeTexts } from './certificates.ts'
 import { type Access, Load, type SecureNode, threeNodes } from './secure-cluster.ts'
 
-const authority = newAuthority()
+const authority = await newAuthority()
 const access: Access = { scheme: 'http', tls: { ca: authority.cert } }
 const { nodes, directory, settled, stop } = await threeNodes(access)
 const [n1, n2] = nodes
@@ -18,7 +18,7 @@ let load: Load
 before(async () => {
   await writeFile(rootTokenFile, 'the-root-token-of-this-test')
   for (const node of nodes) {
-    await writeTexts(node.paths, nodeTexts(authority))
+    await writeTexts(node.paths, await nodeTexts(authority))
     node.spawn()
   }
   await settled()
