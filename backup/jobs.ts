@@ -7,7 +7,7 @@ import { checkKeepRule } from './create/keep-rule.ts'
 import { Envelope } from './format/envelope.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
-import { checkNotVanished, type KnownTargets } from './known-targets.ts'
+import { checkHasKey, checkNotVanished, type KnownTargets } from './known-targets.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import type { Courtesy } from './read/read-backup.ts'
 import { type Destination, Restore, type RestoreRequest } from './read/restore-backup.ts'
@@ -177,10 +177,10 @@ export class Jobs {
 
   #start(
     action: Action,
-    request: ReadRequest,
+    request: ReadRequest & CreateRequest,
     work: (archive: Archive, job: Job) => Promise<void>
   ) {
-    const { log, onChange } = this.#options
+    const { log, onChange, knownTargets } = this.#options
     if (this.#isClosed) throw new AnnealError('not_ready', 'this node is stopping; use another one')
     if (this.all.filter(({ state }) => state === 'running').length >= runningMax) {
       throw new AnnealError(
@@ -199,7 +199,11 @@ export class Jobs {
     log.info({ job: job.id, target: job.target }, `backup ${action} started`)
     onChange(job)
     const ended = job
-      .run(() => work(archive, job))
+      .run(async () => {
+        const isWaived = request.unencrypted || request.startAfresh
+        if (!isWaived) checkHasKey(archive, knownTargets.get(job.target))
+        await work(archive, job)
+      })
       .then(() => {
         const { id, target, backup, state, reason, counts } = job
         const fields = { job: id, target, backup, reason, ...counts }

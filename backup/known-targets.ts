@@ -1,3 +1,4 @@
+import type { Archive } from './format/pack.ts'
 import { backupFailed } from './target/target.ts'
 
 /** The latest backup that the cluster has written to a target. */
@@ -22,5 +23,18 @@ export function checkNotVanished(target: string, known: KnownTarget | null, back
   if (known === null || backups > 0) return
   throw backupFailed(
     `${target} has vanished: this cluster wrote backup ${known.backup} there, and this node finds none of its backups. Mount the share, or ask the node that has the directory. If the backups are gone for good, run \`anneal backup create --start-afresh\``
+  )
+}
+
+/**
+ * Refuses to use an encrypted target without a key. The files cannot tell that the key was forgotten: an attacker may
+ * have replaced them with plain ones.
+ *
+ * Errors: `backup_failed`.
+ */
+export function checkHasKey({ target, envelope }: Archive, known: KnownTarget | null): void {
+  if (known?.isEncrypted !== true || envelope.isEncrypted) return
+  throw backupFailed(
+    `this cluster wrote backup ${known.backup} to ${target.name}, and it is encrypted; give its key with --key-file`
   )
 }

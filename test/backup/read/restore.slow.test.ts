@@ -256,8 +256,11 @@ test('a node with a key restores a plain backup only if it or the operator knows
   assert.equal(restored, 1)
   assert.match(notes.join(), /read without the key/)
   await create(cluster, { target: replaced })
+  await cluster.sim.time.advance(1000)
   await rm(replaced, { recursive: true })
   await cp(own, replaced, { recursive: true })
+  const withoutKey = cluster.node('n2').backup.jobs.restore({ target: replaced })
+  assert.match((await finish(cluster, withoutKey)).reason ?? '', /it is encrypted; give its key/)
   for (const other of [target, replaced]) {
     assert.match(
       (await finish(cluster, restore(cluster, { target: other }))).reason ?? '',

@@ -153,6 +153,13 @@ test('bad lines are named by number, and the others are imported in order', asyn
   assert.equal((await anneal('get bad k')).stdout, 'last')
 })
 
+test('an import revives expired values on request', async () => {
+  const line = Buffer.from('{"key":"k","text":"old","expires":"2001-01-01T00:00:00Z"}')
+  const { stdout } = await anneal('import --into revived --revive 1h', line)
+  assert.equal(stdout, 'imported 1 key, found 1 expired value to revive\n')
+  assert.equal((await anneal('get revived k')).stdout, 'old')
+})
+
 test('an import goes on when its node is killed', async () => {
   const lines = numbered('killed', 3000)
   const child = spawnAnneal(['import'], env)
