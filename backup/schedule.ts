@@ -1,6 +1,22 @@
 import { messageOf } from '../core/errors.ts'
 import type { Clock, Log, TimerHandle, Timers } from '../core/ports.ts'
-import type { BackupTimes } from '../server/peers/codec/frames.ts'
+
+/** `latest` counts every complete backup, `scheduled` only those that the schedule started. */
+export type BackupSeries = 'latest' | 'scheduled'
+
+/** When each node began its last complete backup. All nodes share these times. */
+export interface BackupTimes {
+  of(series: BackupSeries): readonly number[]
+  /** Replaces the time of this node. Resolves once the reachable nodes have it. */
+  set(series: BackupSeries, startedMs: number): Promise<void>
+  /** Fetches the times that the reachable nodes know. */
+  refresh(): Promise<void>
+}
+
+export interface ScheduleState {
+  readonly hasSchedule: boolean
+  readonly isRunning: boolean
+}
 
 export interface ScheduleOptions {
   readonly selfId: string
@@ -15,8 +31,8 @@ export interface ScheduleOptions {
   readonly run: () => Promise<boolean>
   readonly peers: () => readonly string[]
   /** Resolves with null if the peer does not answer. */
-  readonly exchange: (peer: string, times: BackupTimes) => Promise<BackupTimes | null>
-  readonly row: { read(): Buffer | null; write(content: Buffer): Promise<void> }
+  readonly ask: (peer: string) => Promise<ScheduleState | null>
+  readonly times: BackupTimes
 }
 
 const checkEveryMsMax = 10_000
@@ -25,15 +41,13 @@ const retryMsMax = 300_000
 const aheadMsMax = 60_000
 
 /**
- * Knows when the cluster was last backed up, and starts the scheduled backups. Nodes tell each other these times. When a
+ * Knows when the cluster was last backed up, and starts the scheduled backups. When a
  * backup is due, the reachable node with a schedule and the lowest id runs it. If nodes that cannot reach each other
  * both do, the lock of the target makes them take turns.
  */
 export class Schedule {
   readonly #options: ScheduleOptions
   readonly #startedMs: number
-  #latestMs = 0
-  #scheduledMs = 0
   #isRunning = false
   #isClosed = false
   #timer: TimerHandle | null = null
@@ -41,16 +55,12 @@ export class Schedule {
   constructor(options: ScheduleOptions) {
     this.#options = options
     this.#startedMs = options.clock.now()
-    const row = options.row.read()
-    if (row?.length !== 16) return
-    this.#latestMs = row.readDoubleBE(0)
-    this.#scheduledMs = row.readDoubleBE(8)
   }
 
   /** The time since the latest complete backup began. Without one, the uptime if there is a schedule, or else null. */
   get ageMs(): number | null {
     const { clock, plan } = this.#options
-    const sinceMs = this.#believed(this.#latestMs) || (plan === null ? null : this.#startedMs)
+    const sinceMs = this.#lastMs('latest') || (plan === null ? null : this.#startedMs)
     return sinceMs === null ? null : Math.max(0, clock.now() - sinceMs)
   }
 
@@ -64,30 +74,14 @@ export class Schedule {
   }
 
   /** Records a complete backup that took this long, and tells all peers. */
-  async record(durationMs: number): Promise<void> {
-    this.#learn({ latestMs: this.#options.clock.now() - durationMs, scheduledMs: 0 })
-    await this.#exchangeWithAll()
+  record(durationMs: number): Promise<void> {
+    const { times, clock } = this.#options
+    return times.set('latest', clock.now() - durationMs)
   }
 
-  /** Tells a peer that has come up, and may have missed a backup. */
-  greet(peer: string): void {
-    if (this.#latestMs > 0) void this.#exchangeWith(peer)
-  }
-
-  answer(times: Omit<BackupTimes, 'kind'>): BackupTimes {
-    this.#learn(times)
-    return this.#times
-  }
-
-  get #times(): BackupTimes {
+  get state(): ScheduleState {
     const { plan, canRun } = this.#options
-    return {
-      kind: 'backupTimes',
-      latestMs: this.#latestMs,
-      scheduledMs: this.#scheduledMs,
-      hasSchedule: plan !== null && canRun(),
-      isRunning: this.#isRunning
-    }
+    return { hasSchedule: plan !== null && canRun(), isRunning: this.#isRunning }
   }
 
   get #isDue(): boolean {
@@ -96,25 +90,13 @@ export class Schedule {
     const [hours = 0, minutes = 0] = plan.at.split(':').map(Number)
     const nowMs = clock.now()
     const dueMs = nowMs - ((nowMs - (hours * 60 + minutes) * 60_000) % plan.intervalMs)
-    return this.#believed(this.#scheduledMs) < dueMs
+    return this.#lastMs('scheduled') < dueMs
   }
 
-  #believed(timeMs: number): number {
-    return timeMs <= this.#options.clock.now() + aheadMsMax ? timeMs : 0
-  }
-
-  #learn(times: Pick<BackupTimes, 'latestMs' | 'scheduledMs'>): void {
-    const later = (a: number, b: number) => Math.max(this.#believed(a), this.#believed(b))
-    const latestMs = later(this.#latestMs, times.latestMs)
-    const scheduledMs = later(this.#scheduledMs, times.scheduledMs)
-    if (latestMs === this.#latestMs && scheduledMs === this.#scheduledMs) return
-    this.#latestMs = latestMs
-    this.#scheduledMs = scheduledMs
-    const row = Buffer.alloc(16)
-    row.writeDoubleBE(latestMs, 0)
-    row.writeDoubleBE(scheduledMs, 8)
-    // The peers know the times too.
-    this.#options.row.write(row).catch(() => {})
+  /** 0 if there is no backup. */
+  #lastMs(series: BackupSeries): number {
+    const { times, clock } = this.#options
+    return Math.max(0, ...times.of(series).filter((timeMs) => timeMs <= clock.now() + aheadMsMax))
   }
 
   #checkLater(delayMs: number): void {
@@ -133,33 +115,24 @@ export class Schedule {
 
   /** Resolves with false if a backup has failed. */
   async #check(): Promise<boolean> {
-    const { selfId, clock, run } = this.#options
+    const { selfId, clock, run, peers, ask, times } = this.#options
     if (!this.#isDue) return true
-    const answers = await this.#exchangeWithAll()
-    const isOthersTurn = answers.some(
-      ([peer, times]) => times?.isRunning || (times?.hasSchedule && peer < selfId)
-    )
-    if (isOthersTurn || !this.#isDue) return true
+    const isTurnOf = async (peer: string) => {
+      const state = await ask(peer)
+      return state !== null && (state.isRunning || (state.hasSchedule && peer < selfId))
+    }
+    if ((await Promise.all(peers().map(isTurnOf))).includes(true)) return true
+    // This comes second, because a peer may have finished the backup just before it answered.
+    await times.refresh()
+    if (!this.#isDue) return true
     const startedMs = clock.now()
     this.#isRunning = true
     try {
       if (!(await run())) return false
-      this.#learn({ latestMs: startedMs, scheduledMs: startedMs })
-      await this.#exchangeWithAll()
+      await Promise.all([times.set('latest', startedMs), times.set('scheduled', startedMs)])
       return true
     } finally {
       this.#isRunning = false
     }
-  }
-
-  #exchangeWithAll() {
-    const ask = async (peer: string) => [peer, await this.#exchangeWith(peer)] as const
-    return Promise.all(this.#options.peers().map(ask))
-  }
-
-  async #exchangeWith(peer: string): Promise<BackupTimes | null> {
-    const times = await this.#options.exchange(peer, this.#times)
-    if (times !== null) this.#learn(times)
-    return times
   }
 }

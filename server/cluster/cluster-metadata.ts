@@ -1,7 +1,7 @@
 import { ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
-import { metadataBucketsMax, metadataMembersMax } from '../../core/limits.ts'
+import { metadataMembersMax } from '../../core/limits.ts'
 import {
   type Layout,
   mergeLayouts,
@@ -12,8 +12,6 @@ import {
 import { compareMembers, type Member, validateMember, writeMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
 import type { Replication } from '../../ring/replication.ts'
-import { validateBucketRecord, writeBucketRecord } from './buckets/bucket-record.ts'
-import { BucketTable } from './buckets/bucket-table.ts'
 import { type ClusterIdentity, mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
@@ -26,8 +24,6 @@ export type { BucketProperties, BucketRecord, QuorumSpec } from './buckets/bucke
 export interface ClusterMetadata extends ClusterIdentity {
   /** By id. Removed members stay, because their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
-  /** A gossip message may carry only some of the records. */
-  readonly buckets: BucketTable
   /** The founders' number of replicas. Null until there is data, and from earlier releases. */
   readonly replication: Replication | null
   /** Sorted by `compareLayouts`. Empty until the first membership change. */
@@ -37,7 +33,6 @@ export interface ClusterMetadata extends ClusterIdentity {
 
 export const emptyMetadata: ClusterMetadata = {
   members: new Map(),
-  buckets: BucketTable.empty,
   sealed: false,
   ids: [],
   replication: null,
@@ -54,7 +49,6 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
   const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
   const merged: ClusterMetadata = {
     members,
-    buckets: a.buckets.merge(b.buckets),
     sealed: a.sealed || b.sealed,
     ids: mergeClusterIds(a.ids, b.ids),
     replication: a.replication ?? b.replication,
@@ -70,10 +64,6 @@ export function metadataDigest(metadata: ClusterMetadata): string {
   const writer = new ByteWriter(4096)
   writer.uint8(metadata.sealed ? 1 : 0).varint(metadata.members.size)
   for (const [, member] of sortedByName(metadata.members)) writeMember(writer, member)
-  writer.varint(metadata.buckets.size)
-  for (const [name, record] of sortedByName(metadata.buckets)) {
-    writeBucketRecord(writer.string(name), record)
-  }
   // No count, so that metadata without ids has the digest that release 0.1 computes.
   for (const id of metadata.ids) writer.string(id)
   // Likewise, these add nothing until an operator changes the members.
@@ -92,16 +82,14 @@ function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [stri
 
 /** Checks metadata from a peer or a disk. Errors: DecodeError. */
 export function validateMetadata(metadata: ClusterMetadata): void {
-  const { members, buckets, sealed, ids } = metadata
+  const { members, sealed, ids } = metadata
   validateClusterIds(ids)
   if (typeof sealed !== 'boolean') throw new DecodeError('the metadata lacks its seal flag')
   checkSize('members', members.size, metadataMembersMax)
-  checkSize('buckets', buckets.size, metadataBucketsMax)
   for (const [id, member] of members) {
     validateMember(member)
     if (member.id !== id) throw new DecodeError(`member ${member.id} is filed under another id`)
   }
-  for (const [name, record] of buckets) validateBucketRecord(name, record)
 }
 
 function checkSize(what: string, size: number, max: number): void {

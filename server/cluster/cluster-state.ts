@@ -8,8 +8,8 @@ import type { Replication } from '../../ring/replication.ts'
 import type { Ring, RingOptions } from '../../ring/ring.ts'
 import { memberIn, ringOf } from '../../ring/topology.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
-import { TokenTable } from './access/token-table.ts'
-import { BucketTable } from './buckets/bucket-table.ts'
+import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
+import { bucketKind } from './buckets/bucket-record.ts'
 import { type ClusterIdentity, mergeClusterIds, shareClusterId } from './cluster-identity.ts'
 import {
   type BucketProperties,
@@ -18,9 +18,10 @@ import {
   type Member,
   metadataDigest
 } from './cluster-metadata.ts'
-import type { ClusterChange } from './cluster-rows.ts'
 import { learnFromPeer } from './learn-from-peer.ts'
 import { OwnRecord } from './own-record.ts'
+import type { GossipedTable } from './table/gossiped-table.ts'
+import type { Records } from './table/records.ts'
 
 interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
@@ -30,7 +31,7 @@ interface ClusterStateOptions {
   readonly newId: string
   readonly log: Log
   /** Resolves once the change is durable. */
-  readonly persist: (change: ClusterChange) => Promise<void>
+  readonly persist: (metadata: ClusterMetadata) => Promise<void>
 }
 
 export const defaultProperties: BucketProperties = {
@@ -42,8 +43,9 @@ export const defaultProperties: BucketProperties = {
 
 /** This node's copy of the cluster metadata, and the ring computed from it. */
 export class ClusterState {
-  /** Has its own rows, digest and messages, which older releases do not touch. */
-  readonly tokens: TokenTable
+  readonly table: GossipedTable
+  readonly buckets: Records<BucketRecord>
+  readonly tokens: Records<TokenRecord>
   readonly #options: ClusterStateOptions
   #metadata: ClusterMetadata
   #digest: string
@@ -57,18 +59,23 @@ export class ClusterState {
   #lastMode: ConflictMode | null = null
   #persisted: Promise<void> = Promise.resolve()
 
-  constructor(options: ClusterStateOptions, stored: ClusterMetadata, tokens = new TokenTable()) {
-    this.tokens = tokens
+  constructor(options: ClusterStateOptions, stored: ClusterMetadata, table: GossipedTable) {
+    this.table = table
+    this.buckets = table.register(bucketKind)
+    this.tokens = table.register(accessTokenKind)
+    this.buckets.onChange(() => {
+      this.#lastMode = null
+    })
     this.#options = options
     const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
     this.#metadata = this.#completed(isNew ? { ...stored, ids: [options.newId] } : stored)
-    this.#digest = digestWithoutBuckets(this.#metadata)
+    this.#digest = metadataDigest(this.#metadata)
     this.#ring = ringOf(this.#metadata, options.ring)
     this.#members = this.#describeMembers()
     this.#ownRecord = new OwnRecord(options, this)
   }
 
-  /** Calls the listener after every change, except one that affects only buckets. */
+  /** Calls the listener after every change of the metadata. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }
@@ -85,7 +92,6 @@ export class ClusterState {
     return this.#metadata
   }
 
-  /** The digest of the metadata without the buckets. */
   get digest(): string {
     return this.#digest
   }
@@ -153,7 +159,7 @@ export class ClusterState {
   }
 
   propertiesOf(bucket: string): BucketProperties {
-    return this.#metadata.buckets.get(bucket)?.properties ?? defaultProperties
+    return this.buckets.get(bucket)?.properties ?? defaultProperties
   }
 
   /** Returns the bucket's conflict mode. Caches the last result, because every write asks. */
@@ -177,11 +183,16 @@ export class ClusterState {
     if (learned === null) return false
     const hadAnnounced = this.self !== undefined
     const hasJoined = learned.sealed && !this.#metadata.sealed
-    // Experiments on a new node must not give access to a cluster that it joins.
-    if (hasJoined && !shareClusterId(learned.ids, this.#metadata.ids)) this.tokens.clear()
+    // Experiments on a new node must neither give access to a cluster that it joins nor change its buckets.
+    if (hasJoined && !shareClusterId(learned.ids, this.#metadata.ids)) this.table.clear()
     this.#replace(learned)
     if (hadAnnounced && hasJoined) this.announceSelf()
     return true
+  }
+
+  /** Whether records may pass between this node and a peer with these cluster ids. */
+  sharesTableWith(ids: readonly string[]): boolean {
+    return shareClusterId(this.#metadata.ids, ids)
   }
 
   /** Applies a change that this node has made to the metadata. */
@@ -246,22 +257,19 @@ export class ClusterState {
 
   /** Null resets the properties. Errors: `bad_parameter` if there are too many buckets. */
   setBucket(bucket: string, properties: BucketProperties | null): BucketRecord {
-    const known = this.#metadata.buckets.get(bucket)
+    const known = this.buckets.get(bucket)
     if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
     const version = nextVersion(known?.version ?? 0)
     const record: BucketRecord = { version, writer: this.#options.self.id, properties }
-    this.mergeBuckets(BucketTable.of([[bucket, record]]))
+    this.buckets.put(bucket, record)
     return record
-  }
-
-  /** Merges records from a peer that is known to belong to this cluster. */
-  mergeBuckets(buckets: BucketTable): void {
-    this.#replace({ ...this.#metadata, buckets: this.#metadata.buckets.merge(buckets) })
   }
 
   // Limits only local additions; concurrent additions on other nodes are always merged.
   #checkRoom(known: BucketRecord | undefined): void {
-    const { configured, size } = this.#metadata.buckets
+    const { size } = this.buckets
+    if (size < bucketsMax) return
+    const configured = this.buckets.all.filter(({ properties }) => properties !== null).length
     if (configured >= bucketsMax) {
       const problem = `${configured} buckets have properties of their own, which is the limit: reset some to the defaults first`
       throw new AnnealError('bad_parameter', problem)
@@ -282,21 +290,17 @@ export class ClusterState {
   #replace(changed: ClusterMetadata): void {
     if (changed === this.#metadata) return
     const metadata = this.#completed(changed)
-    const digest = digestWithoutBuckets(metadata)
-    const onlyBuckets = digest === this.#digest
-    const buckets = metadata.buckets.changesSince(this.#metadata.buckets)
-    if (onlyBuckets && buckets.size === 0) return
-    const ring = onlyBuckets ? this.#ring : ringOf(metadata, this.#options.ring, this.#ring)
+    const digest = metadataDigest(metadata)
+    if (digest === this.#digest) return
+    const ring = ringOf(metadata, this.#options.ring, this.#ring)
     if (ring !== this.#ring && metadata.layouts.length > 0) {
       for (const listener of this.#epochListeners) listener(ring, metadata.layouts)
     }
     this.#metadata = metadata
-    this.#lastMode = null
     this.#digest = digest
-    this.#persisted = this.#options.persist({ metadata: onlyBuckets ? null : metadata, buckets })
+    this.#persisted = this.#options.persist(metadata)
     // The store reports its own failure, which stops the node.
     this.#persisted.catch(() => {})
-    if (onlyBuckets) return
     this.#ring = ring
     this.#members = this.#describeMembers()
     for (const listener of this.#listeners) listener()
@@ -317,8 +321,4 @@ export class ClusterState {
 
 export function isPresent({ state }: Member): boolean {
   return state !== 'removed' && state !== 'left'
-}
-
-function digestWithoutBuckets(metadata: ClusterMetadata): string {
-  return metadataDigest({ ...metadata, buckets: BucketTable.empty })
 }

@@ -55,7 +55,7 @@ export class DataDirectory {
     const { directoryMark, peerAddress, movedFrom } = this.placement
     const original = this.#original
     if (original !== null && this.#addressIn(original) === movedFrom) {
-      return this.#switchTo({ ...original, buckets: stored.buckets }, null)
+      return this.#switchTo(original, null)
     }
     const knownMark = this.#store.readMeta(markRow)?.toString()
     const before = this.#addressIn(stored)

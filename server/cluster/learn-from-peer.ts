@@ -1,4 +1,4 @@
-import { areDifferentClusters, shareClusterId } from './cluster-identity.ts'
+import { areDifferentClusters } from './cluster-identity.ts'
 import { type ClusterMetadata, mergeMetadata } from './cluster-metadata.ts'
 
 /**
@@ -6,9 +6,7 @@ import { type ClusterMetadata, mergeMetadata } from './cluster-metadata.ts'
  * data of different clusters.
  *
  * Only sealed metadata says who is a member of a cluster with data, because every node with an
- * empty directory considers itself a founder. Such a node adopts the sealed metadata. It keeps its
- * buckets only if it was a founder of that cluster: experiments on a new node must not change the
- * settings of a cluster that it joins.
+ * empty directory considers itself a founder. Such a node adopts the sealed metadata.
  */
 export function learnFromPeer(
   ours: ClusterMetadata,
@@ -22,9 +20,5 @@ export function learnFromPeer(
     // ids and then refuse each other, so they drop theirs and get one after the upgrade.
     return lackIds && !merged.sealed ? { ...merged, ids: [] } : merged
   }
-  const [cluster, empty] = ours.sealed ? [ours, theirs] : [theirs, ours]
-  const isFounder = lackIds
-    ? [...empty.members.keys()].some((id) => cluster.members.has(id))
-    : shareClusterId(cluster.ids, empty.ids)
-  return isFounder ? { ...cluster, buckets: cluster.buckets.merge(empty.buckets) } : cluster
+  return ours.sealed ? ours : theirs
 }

@@ -122,7 +122,7 @@ function quorumDangers({ cluster, config }: MembershipParts, { replication }: Pr
     replicaCount(replication)
   ]
   if (before === after) return []
-  const buckets = [...cluster.metadata.buckets].flatMap(([name, { properties }]) =>
+  const buckets = [...cluster.buckets].flatMap(([name, { properties }]) =>
     properties === null ? [] : [{ ...properties, owner: `bucket ${JSON.stringify(name)}` }]
   )
   const dangers = [{ ...config.replication, owner: 'the settings' }, ...buckets].flatMap(

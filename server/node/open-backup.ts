@@ -5,13 +5,15 @@ import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/restore-backup.ts'
-import { Schedule } from '../../backup/schedule.ts'
+import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
+import { backupTimeKind } from '../cluster/backup-time.ts'
 import { isQuorumSpec, validateBucketRecord } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
+import { spread } from '../peers/spread.ts'
 import { behindError } from '../replica/local-replica.ts'
 import { changeBucket } from '../requests/change-bucket.ts'
 import type { Node } from './node.ts'
@@ -20,7 +22,6 @@ type Parts = Omit<Node, 'overview' | 'backup'>
 
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
-const timesRow = 'backup-times'
 
 /** Connects backups and restores to the node. */
 export function openBackup(node: Parts): NodeBackup {
@@ -69,7 +70,7 @@ export function openBackup(node: Parts): NodeBackup {
 }
 
 function openSchedule(node: Parts, jobs: Jobs): Schedule {
-  const { cluster, peers, store } = node
+  const { cluster, peers } = node
   const { target, keep, intervalMs, at, verify } = node.config.backup
   return new Schedule({
     ...node,
@@ -92,15 +93,11 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
       return (await jobs.ended(job)).state === 'done'
     },
     peers: () => cluster.others.map(({ id }) => id),
-    async exchange(peer, times) {
-      const body = { ...times, kind: 'tellBackupTimes' } as const
-      const outcome = await peers.ask(peer, 'small', body, exchangeTimeoutMs)
-      return outcome.kind === 'backupTimes' ? outcome : null
+    async ask(peer) {
+      const outcome = await peers.ask(peer, 'small', { kind: 'askSchedule' }, exchangeTimeoutMs)
+      return outcome.kind === 'scheduleState' ? outcome : null
     },
-    row: {
-      read: () => store.readMeta(timesRow),
-      write: async (content) => store.writeMeta(timesRow, content)
-    }
+    times: backupTimesOf(node)
   })
 }
 
@@ -126,6 +123,23 @@ function knownTargetsOf({ history, clock }: Parts): KnownTargets {
   }
 }
 
+function backupTimesOf(node: Parts): BackupTimes {
+  const records = node.cluster.table.register(backupTimeKind)
+  const toAll = { until: 'all', timeoutMs: exchangeTimeoutMs } as const
+  return {
+    of: (series) =>
+      [...records].flatMap(([key, { startedMs }]) => (key.startsWith(series) ? [startedMs] : [])),
+    async set(series, startedMs) {
+      const key = `${series}/${node.selfId}`
+      const version = (records.get(key)?.version ?? 0) + 1
+      await spread(node, [records.put(key, { version, startedMs: Math.floor(startedMs) })], toAll)
+    },
+    async refresh() {
+      await spread(node, [], toAll)
+    }
+  }
+}
+
 function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
   const { selfId, cluster, peers, requests, release } = node
   return {
@@ -136,14 +150,14 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
     describe: () => ({
       release,
       cluster: clusterOf(node),
-      buckets: [...cluster.metadata.buckets].flatMap(([name, { properties }]) =>
+      buckets: [...cluster.buckets].flatMap(([name, { properties }]) =>
         properties === null ? [] : [{ name, properties }]
       )
     }),
     smallestWriteQuorum() {
       const specs = [
         node.config.replication.w,
-        ...[...cluster.metadata.buckets].map(([, { properties }]) => properties?.w)
+        ...[...cluster.buckets].map(([, { properties }]) => properties?.w)
       ]
       const countOf = (w: unknown) =>
         w === 'one' ? 1 : typeof w === 'number' ? w : Number.POSITIVE_INFINITY
@@ -184,9 +198,9 @@ function destinationOf(node: Parts): Destination {
     clusterId: () => clusterOf(node).id,
     nowMs: () => node.clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
-    propertiesOf: (bucket) => cluster.metadata.buckets.get(bucket)?.properties ?? null,
+    propertiesOf: (bucket) => cluster.buckets.get(bucket)?.properties ?? null,
     async isInUse(bucket, signal) {
-      if (cluster.metadata.buckets.get(bucket) !== undefined) return true
+      if (cluster.buckets.get(bucket) !== undefined) return true
       const listing = { bucket: data.checkName('bucket', bucket), prefix: noBytes, limit: 1 }
       const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
       for (let cursor = { partition: 0, from: noBytes }; ; ) {

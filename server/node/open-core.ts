@@ -5,7 +5,7 @@ import type { Member } from '../cluster/cluster-metadata.ts'
 import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
-import { openTokens } from '../cluster/token-rows.ts'
+import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
@@ -35,7 +35,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     directoryMark: ports.directoryMark,
     movedFrom: config.node.movedFrom ?? ''
   })
-  const stored = await directory.recognize(await readCluster(store), config.node.copiedFrom, log)
+  const stored = await directory.recognize(readCluster(store), config.node.copiedFrom, log)
   if (stored.sealed && stored.replication === null) checkFoundingReplicas(store, config)
   const cluster = new ClusterState(
     {
@@ -44,10 +44,10 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
       ring: { partitions, replication: replicationOf(config.replication) },
       log,
       // Async, so that a failed store rejects instead of throwing into a peer's request.
-      persist: async (change) => writeCluster(store, change)
+      persist: async (metadata) => writeCluster(store, metadata)
     },
     stored,
-    await openTokens(store)
+    await openTable(store, () => !storage.accepts('value'))
   )
   const peers = openPeers(ports, cluster, directory, process)
   return {

@@ -1,5 +1,6 @@
 import { historyOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
+import { spread } from '../peers/spread.ts'
 import type { Ask } from '../status/collect/ask.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
@@ -8,20 +9,14 @@ import type { NodeCore } from './open-core.ts'
 import { OwnStatus } from './own-status.ts'
 
 const askTimeoutMs = 2000
-const historyRow = 'history'
 
 export function openHistory(core: NodeCore): History {
-  const { store } = core
   return new History({
-    ...core,
-    ...linksOf(core),
-    storage: {
-      read: () => store.readMeta(historyRow),
-      async write(bytes) {
-        // On a full disk the entries stay in memory, and on the other nodes.
-        if (core.accepts('value')) await store.writeMeta(historyRow, bytes)
-      }
-    }
+    selfId: core.selfId,
+    clock: core.clock,
+    random: core.random,
+    table: core.cluster.table,
+    spread: (record) => void spread(core, [record], { until: 'majority', timeoutMs: askTimeoutMs })
   })
 }
 

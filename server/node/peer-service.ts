@@ -1,5 +1,4 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { smallMessageBytesMax } from '../../core/limits.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
@@ -8,6 +7,7 @@ import { answerGossip, digestsFor, isRemoved } from '../peers/metadata-gossip.ts
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { passOn } from '../peers/regions/pass-on.ts'
+import { answerSync } from '../peers/table-gossip.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
@@ -31,25 +31,16 @@ function handlersOf(node: Node, service: PeerService): Handlers {
       return {
         kind: 'pong',
         ...digestsFor(node.cluster),
-        tokensDigest: node.cluster.tokens.digest,
         clockMs: node.clock.monotonic(),
         ...service.condition()
       }
     },
     gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
-    fetchBuckets: ({ groupDigests, from }) => ({
-      kind: 'bucketsFetched',
-      ...node.cluster.metadata.buckets.differing(groupDigests, from, smallMessageBytesMax)
-    }),
-    async exchangeTokens(request, { nodeId }) {
+    syncTable(request, { nodeId }) {
       if (isRemoved(node.cluster, nodeId)) throw removedError(nodeId)
-      const { tokens } = node.cluster
-      tokens.merge(request.tokens)
-      await tokens.persisted
-      return { kind: 'tokensExchanged', ...tokens.differing(request.digest, request.after) }
+      return answerSync(node.cluster, request)
     },
-    tellBackupTimes: (request) => node.backup.schedule.answer(request),
-    shareHistory: (request) => node.overview.answer(request),
+    askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),
     read(request, origin) {
@@ -99,8 +90,6 @@ export class PeerService implements PeerHandler {
     reports.cameUp(id)
     this.#node.handoff.delivery.cameUp(id)
     service.cameUp(id)
-    this.#node.overview.cameUp(id)
-    this.#node.backup.schedule.greet(id)
   }
 
   readonly condition = (): NodeCondition => {

@@ -115,7 +115,7 @@ export class Heartbeats {
       nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )
     const digests = digestsFor(cluster)
-    const view = JSON.stringify([responsive.sort(), digests, cluster.tokens.digest, condition()])
+    const view = JSON.stringify([responsive.sort(), digests, condition()])
     const alert = view !== this.#view
     this.#view = view
     if (alert) this.useAll()

@@ -1,25 +1,19 @@
-import { equalBytes } from '../../core/bytes.ts'
-import { type ClusterMetadata, metadataDigest } from '../cluster/cluster-metadata.ts'
+import { metadataDigest } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { GossipRequest, Pong, Response } from './codec/frames.ts'
 import type { RemoteNode } from './remote-node.ts'
-import { exchangeTokens } from './token-gossip.ts'
+import { pullRecords, type Send } from './table-gossip.ts'
 
 const timeoutMs = 5000
 
 /** The digests in a heartbeat. */
 export function digestsFor(cluster: ClusterState) {
-  return { metadataDigest: cluster.digest, bucketsDigest: cluster.metadata.buckets.digest }
-}
-
-/** The metadata to send to a peer, with the named buckets. */
-function metadataFor({ metadata }: ClusterState, buckets: string[] = []): ClusterMetadata {
-  return { ...metadata, buckets: metadata.buckets.pick(buckets) }
+  return { metadataDigest: cluster.digest, tableDigest: cluster.table.digest }
 }
 
 /**
- * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the tokens and buckets
- * that differ. The pull comes first so that a new node knows the cluster before it announces itself.
+ * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the records of the
+ * table that differ. The pull comes first so that a new node knows the cluster before it announces itself.
  * A round that is in progress may have missed the caller's news, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
@@ -41,16 +35,16 @@ function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void
     cluster.announceSelf()
     const theirs = pulled.metadata === null ? knownDigest : metadataDigest(pulled.metadata)
     if (theirs === cluster.digest) {
-      return fetchRecords(cluster, remote, pulled.bucketsDigest, done)
+      return fetchRecords(cluster, remote, pulled.tableDigest, done)
     }
-    const metadata = metadataFor(cluster)
+    const { metadata } = cluster
     small.request(
       { kind: 'gossip', metadata, knownDigest: cluster.digest },
       timeoutMs,
       (pushed) => {
         if (pushed.kind !== 'gossiped') return done()
         if (pushed.metadata !== null && !cluster.merge(pushed.metadata)) return done()
-        fetchRecords(cluster, remote, pushed.bucketsDigest, done)
+        fetchRecords(cluster, remote, pushed.tableDigest, done)
       }
     )
   })
@@ -67,18 +61,16 @@ export async function answerGossip(
     cluster.merge(request.metadata)
     await cluster.persisted
   }
-  const names = [...(request.metadata?.buckets ?? [])].map(([name]) => name)
-  const metadata = request.knownDigest === cluster.digest ? null : metadataFor(cluster, names)
-  return { kind: 'gossiped', metadata, bucketsDigest: cluster.metadata.buckets.digest }
+  const metadata = request.knownDigest === cluster.digest ? null : cluster.metadata
+  return { kind: 'gossiped', metadata, tableDigest: cluster.table.digest }
 }
 
 /** Gossips if the digests in a heartbeat reply differ from ours. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, pong: Pong): void {
   if (remote.nextGossip !== null) return
-  const ours = digestsFor(cluster)
-  if (pong.metadataDigest !== ours.metadataDigest) gossip(cluster, remote)
+  if (pong.metadataDigest !== cluster.digest) gossip(cluster, remote)
   else {
-    const fetch = (finish: () => void) => fetchRecords(cluster, remote, pong.bucketsDigest, finish)
+    const fetch = (finish: () => void) => fetchRecords(cluster, remote, pong.tableDigest, finish)
     exclusively(cluster, remote, null, fetch)
   }
 }
@@ -88,37 +80,20 @@ export function isRemoved(cluster: ClusterState, id = ''): boolean {
   return cluster.member(id)?.state === 'removed'
 }
 
-/** Fetches the tokens and buckets that differ. The caller has made sure that the peer belongs to this cluster. */
+/** Fetches the records of the table that differ. If that fails, the next heartbeat starts another round. */
 function fetchRecords(
   cluster: ClusterState,
   remote: RemoteNode,
-  bucketsDigest: Uint8Array,
+  tableDigest: Uint8Array,
   done: () => void
 ): void {
-  fetchTokens(cluster, remote, () => {
-    if (equalBytes(bucketsDigest, cluster.metadata.buckets.digest)) return done()
-    fetchBuckets(cluster, remote, 0, done)
-  })
-}
-
-/** Sends nothing if the latest heartbeat shows equal tokens. */
-function fetchTokens(cluster: ClusterState, { small, pong }: RemoteNode, done: () => void): void {
-  const { tokens } = cluster
+  const { small } = remote
   if (isRemoved(cluster, small.peer?.nodeId)) return done()
-  if (pong === null || !equalBytes(pong.tokensDigest, tokens.digest)) {
-    return exchangeTokens(tokens, [], (body, reply) => small.request(body, timeoutMs, reply), done)
-  }
-  tokens.hasCaughtUp = true
-  done()
-}
-
-function fetchBuckets(cluster: ClusterState, remote: RemoteNode, from: number, done: () => void) {
-  const { groupDigests } = cluster.metadata.buckets
-  remote.small.request({ kind: 'fetchBuckets', groupDigests, from }, timeoutMs, (outcome) => {
-    if (outcome.kind !== 'bucketsFetched') return done()
-    cluster.mergeBuckets(outcome.buckets)
-    if (outcome.next > from) fetchBuckets(cluster, remote, outcome.next, done)
-    else done()
+  const send: Send = (request, callback) => small.request(request, timeoutMs, callback)
+  pullRecords(cluster, tableDigest, send, (result) => {
+    // The members refuse a removed node, so it would wait in vain.
+    if (result === 'complete' || cluster.self?.state === 'removed') remote.hasGossiped = true
+    done()
   })
 }
 

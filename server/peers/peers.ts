@@ -411,7 +411,6 @@ export class Peers {
   #onLinked(id: string, remote: RemoteNode): void {
     this.#heartbeats.ping(remote)
     gossip(this.#cluster, remote, () => {
-      remote.hasGossiped = true
       this.#cluster.admitNextMember((other) => this.isUp(other))
       this.#discovery.refresh()
       this.#handler?.onUp(id)

@@ -1,13 +1,10 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import {
-  type BucketProperties,
-  type BucketRecord,
-  majority
-} from '../cluster/buckets/bucket-record.ts'
+import type { BucketProperties, BucketRecord } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
+import { spread } from '../peers/spread.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState
@@ -42,13 +39,13 @@ export async function changeBucket(
   const write = async () => {
     node.checkDisk()
     const record = cluster.setBucket(bucket, properties)
-    await node.written(cluster.persisted)
+    await node.written(cluster.table.persisted)
     await replicate(node, bucket, record)
     return record
   }
   const startedMs = clock.monotonic()
   const record = await write()
-  if (cluster.metadata.buckets.get(bucket) === record) return record
+  if (cluster.buckets.get(bucket) === record) return record
   // During a pause the client may have given up and made the other change itself.
   if (!peers.wasPausedSince(startedMs)) return write()
   throw new AnnealError(
@@ -61,39 +58,20 @@ export async function changeBucket(
 export async function resetBucket(node: Coordinator, bucket: string): Promise<void> {
   const { cluster, peers } = node
   const isConnected = node.servesData && cluster.others.every(({ id }) => peers.isUp(id))
-  if (isConnected && cluster.metadata.buckets.get(bucket) === undefined) return
+  if (isConnected && cluster.buckets.get(bucket) === undefined) return
   await changeBucket(node, bucket, null)
 }
 
-function replicate(
-  { cluster, peers, config }: Coordinator,
-  bucket: string,
-  { version }: BucketRecord
-): Promise<void> {
-  const { memberIds } = cluster.ring
-  const others = cluster.others.filter(({ id }) => memberIds.includes(id))
-  const metadata = { ...cluster.metadata, buckets: cluster.metadata.buckets.pick([bucket]) }
-  const request = { kind: 'gossip', metadata, knownDigest: '' } as const
-  const asked = memberIds.length
-  const needed = majority(asked)
-  let answered = asked - others.length
-  let slow = 0
-  let outstanding = others.length
-  return new Promise((resolve, reject) => {
-    if (answered >= needed) resolve()
-    for (const { id } of others) {
-      peers.request(id, 'small', request, config.http.defaultTimeoutMs, (outcome) => {
-        if (outcome.kind === 'gossiped' && outcome.metadata && cluster.merge(outcome.metadata)) {
-          // A cluster with data ignores the buckets of a node that has not joined it yet.
-          if ((outcome.metadata.buckets.get(bucket)?.version ?? 0) >= version) answered++
-        } else if (outcome.kind === 'noResponse' && peers.isUp(id)) slow++
-        if (answered >= needed) return resolve()
-        if (--outstanding > 0) return
-        const code =
-          answered + slow >= needed || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
-        const message = `the bucket properties reached ${answered} of ${asked} nodes and need ${needed}; they may still spread, retry to be sure`
-        reject(new AnnealError(code, message, { needed, answered, asked }))
-      })
-    }
+async function replicate(node: Coordinator, bucket: string, record: BucketRecord): Promise<void> {
+  const records = [node.cluster.buckets.encode(bucket, record)]
+  const options = { until: 'majority', timeoutMs: node.config.http.defaultTimeoutMs } as const
+  const { asked, needed, answered, slow } = await spread(node, records, options)
+  if (answered >= needed) return
+  const isLate = answered + slow >= needed || node.peers.wasPaused
+  const message = `the bucket properties reached ${answered} of ${asked} nodes and need ${needed}; they may still spread, retry to be sure`
+  throw new AnnealError(isLate ? 'overloaded' : 'quorum_unavailable', message, {
+    needed,
+    answered,
+    asked
   })
 }

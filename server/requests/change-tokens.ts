@@ -2,11 +2,10 @@ import { AnnealError } from '../../core/errors.ts'
 import { tokensMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { stateOf, type TokenRecord } from '../cluster/access/token-record.ts'
-import { majority } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { exchangeTokens } from '../peers/token-gossip.ts'
+import { spread } from '../peers/spread.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState
@@ -32,13 +31,13 @@ export async function addToken(node: Coordinator, token: TokenRecord): Promise<s
   checkName(node, token)
   node.checkDisk()
   try {
-    const unreached = await spread(node, [token], 'no token was created')
+    const unreached = await storeEverywhere(node, [token], 'no token was created')
     // The peers may know a token of this name that this node had missed.
     checkName(node, token)
     return unreached
   } catch (thrown) {
     // The client never learns the secret, so the record would only block the name.
-    void spread(node, [revoked(node, token)], '').catch(() => {})
+    void storeEverywhere(node, [revoked(node, token)], '').catch(() => {})
     throw thrown
   }
 }
@@ -58,7 +57,7 @@ export async function revokeTokens(node: Coordinator, nameOrId: string) {
     const valid = named().filter(({ revokedAtMs }) => revokedAtMs === 0)
     // A retry finds no valid token, and must send the revocations again.
     const news = (valid.length > 0 ? valid : named()).map((token) => revoked(node, token))
-    const unreached = await spread(node, news, news.length > 0 ? consequence : 'retry')
+    const unreached = await storeEverywhere(node, news, news.length > 0 ? consequence : 'retry')
     if (named().length === 0) {
       const problem = 'there is no token with this name or id: `anneal token list` shows them'
       throw new AnnealError('not_found', problem)
@@ -81,23 +80,18 @@ function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): 
 }
 
 /** Stores records on all reachable nodes, and learns what those know. Returns the ids of the other nodes. */
-async function spread(node: Coordinator, records: readonly TokenRecord[], consequence: string) {
-  const { cluster, peers, config } = node
-  const { tokens, others } = cluster
-  const reach = (id: string) =>
-    new Promise<boolean>((resolve) => {
-      const timeoutMs = config.http.defaultTimeoutMs
-      const send = peers.request.bind(peers, id, 'small')
-      exchangeTokens(tokens, records, (body, done) => send(body, timeoutMs, done), resolve)
-    })
-  tokens.merge(records)
-  const stored = node.written(tokens.persisted)
-  const [, ...reached] = await Promise.all([stored, ...others.map(({ id }) => reach(id))])
-  const unreached = others.filter((_, index) => !reached[index]).map(({ id }) => id)
-  const { memberIds } = cluster.ring
-  const [asked, needed] = [memberIds.length, majority(memberIds.length)]
-  const answered = memberIds.filter((id) => !unreached.includes(id)).length
-  if (answered >= needed) return unreached
+async function storeEverywhere(
+  node: Coordinator,
+  records: readonly TokenRecord[],
+  consequence: string
+) {
+  const { cluster, config } = node
+  const encoded = records.map((token) => cluster.tokens.put(token.id, token))
+  const [, { asked, needed, answered, unreached }] = await Promise.all([
+    node.written(cluster.table.persisted),
+    spread(node, encoded, { until: 'all', timeoutMs: config.http.defaultTimeoutMs })
+  ])
+  if (answered >= needed) return [...unreached]
   const problem = `${answered} of ${asked} nodes answered and ${needed} are needed (unreachable: ${unreached.join(', ')}); ${consequence}`
   throw new AnnealError('quorum_unavailable', problem, { needed, answered, asked })
 }

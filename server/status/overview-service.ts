@@ -36,7 +36,7 @@ const tickMs = 2000
 /** Callers share a result for this long for each node, which bounds the cost of any number of them. */
 const keepMsPerNode = 20
 
-/** Describes the cluster on demand. Until then it sends nothing but new entries of the history. */
+/** Describes the cluster on demand. Until then it sends nothing. */
 export class OverviewService {
   readonly load = new LoadRecorder()
   /** Asks all members. */
@@ -50,12 +50,7 @@ export class OverviewService {
     const { selfId, clock, history, others } = sources
     this.#sources = sources
     this.#alarms = new AlarmWatch(selfId, history, () => this.#viewOf(new Map()))
-    this.#exchange = new StatusExchange({
-      ...sources,
-      onHistoryDigest(peer, digest) {
-        if (digest !== history.digest) void history.share(peer)
-      }
-    })
+    this.#exchange = new StatusExchange(sources)
     const keepMs = () => keepMsPerNode * (others().length + 1)
     this.collect = sharedResult(clock, keepMs, () => this.#collect())
   }
@@ -83,20 +78,13 @@ export class OverviewService {
   }
 
   async answer(request: OverviewRequest): Promise<Response> {
-    const { history, measure } = this.#sources
-    if (request.kind === 'shareHistory') return history.answer(request)
+    const { measure } = this.#sources
     if (request.kind === 'askLoad') {
       return { kind: 'load', samples: this.load.since(request.fromMs, request.stepSeconds) }
     }
     this.#checkAlarms()
     await measure()
-    return statusReply(this.#sources.status(this.load.current), request.known, history.digest)
-  }
-
-  /** A node without a history waits for its peer to begin. */
-  cameUp(peer: string): void {
-    const { history } = this.#sources
-    if (history.entries.length > 0) void history.share(peer)
+    return statusReply(this.#sources.status(this.load.current), request.known)
   }
 
   start(): void {

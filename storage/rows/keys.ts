@@ -7,7 +7,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  * Frequently written system rows sort before the objects: an empty replica receives objects in
  * key order, and LevelDB need not compact tables that overlap no others.
  *
- *   b | name                                                                    the properties of a bucket
+ *   b | kind / key                                                              a record of the gossiped table
  *   o | token 8 | bucket length 2 | bucket | key                                an object
  *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
  *   t | token 8 | bucket length 2 | bucket | key                                the object has a tombstone or an expiry
@@ -26,7 +26,7 @@ const tombstonePrefix = 0x74
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
 export const hintPrefix = 0x68
-const bucketPrefix = 0x62
+const tablePrefix = 0x62
 
 const tokenOffset = 1
 const tokenLength = 8
@@ -163,8 +163,8 @@ export function metaRowKey(name: string): Buffer {
   return Buffer.concat([Buffer.of(metaPrefix), Buffer.from(name)])
 }
 
-export function bucketRowKey(name: string): Buffer {
-  return Buffer.concat([Buffer.of(bucketPrefix), Buffer.from(name)])
+export function tableRowKey(id: string): Buffer {
+  return Buffer.concat([Buffer.of(tablePrefix), Buffer.from(id)])
 }
 
 /** A half-open range of row keys. */
@@ -208,7 +208,7 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
 }
 
 export const objectsRange: RowRange = kindRange(objectPrefix)
-export const bucketsRange: RowRange = kindRange(bucketPrefix)
+export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)
 

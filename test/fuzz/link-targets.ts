@@ -69,8 +69,7 @@ function answerTo(request: Request): Response {
         ...request,
         kind: 'pong',
         acceptsWrites: true,
-        clockMs: 0,
-        tokensDigest: new Uint8Array()
+        clockMs: 0
       }
     case 'replicate':
       try {
@@ -82,7 +81,7 @@ function answerTo(request: Request): Response {
       }
     case 'gossip':
       if (request.metadata !== null)
-        return { kind: 'gossiped', metadata: request.metadata, bucketsDigest: new Uint8Array() }
+        return { kind: 'gossiped', metadata: request.metadata, tableDigest: new Uint8Array() }
       break
     default:
   }

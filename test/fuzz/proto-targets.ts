@@ -63,8 +63,8 @@ const kinds = [
   'peerCheckReply',
   'report',
   'reported',
-  'fetchBuckets',
-  'bucketsFetched'
+  'syncTable',
+  'tableSynced'
 ] as const
 type ColdKind = (typeof kinds)[number]
 type ColdBody = Extract<Request | Response, { kind: ColdKind }>

@@ -32,7 +32,6 @@ const order = [
 
 /** The upward imports that remain, as "importing file -> imported file". This list may only shrink. */
 const exceptions = new Set<string>([
-  'backup/schedule.ts -> server/peers/codec/frames.ts',
   'ring/membership/transitions.ts -> server/cluster/cluster-metadata.ts',
   'ring/topology.ts -> server/cluster/buckets/bucket-record.ts',
   'ring/topology.ts -> server/cluster/cluster-metadata.ts',

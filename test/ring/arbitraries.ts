@@ -7,7 +7,6 @@ import {
   type Staged,
   type Step
 } from '../../ring/layout.ts'
-import { BucketTable } from '../../server/cluster/buckets/bucket-table.ts'
 import type {
   BucketRecord,
   ClusterMetadata,
@@ -59,7 +58,7 @@ const memberRecords: fc.Arbitrary<Member> = fc
 
 const quorums = fc.constantFrom<QuorumSpec | null>(null, 1, 2, 'one', 'quorum', 'each_quorum')
 
-const bucketRecords: fc.Arbitrary<BucketRecord> = fc.record(
+export const bucketRecords: fc.Arbitrary<BucketRecord> = fc.record(
   {
     version: fc.integer({ min: 0, max: 2 }),
     writer: fc.constantFrom('a', 'b'),
@@ -77,10 +76,6 @@ const bucketRecords: fc.Arbitrary<BucketRecord> = fc.record(
   },
   plain
 )
-
-export const bucketTables: fc.Arbitrary<BucketTable> = fc
-  .array(fc.tuple(fc.constantFrom('x', 'y', '__proto__'), bucketRecords), { maxLength: 3 })
-  .map((records) => BucketTable.of(records))
 
 /** Few distinct ids, so that two samples share one about half of the time. */
 export const clusterIds: fc.Arbitrary<readonly string[]> = fc
@@ -154,7 +149,6 @@ export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
     members: fc
       .array(memberRecords, { maxLength: 4 })
       .map((members) => new Map(members.map((member) => [member.id, member]))),
-    buckets: bucketTables,
     sealed: fc.boolean(),
     ids: clusterIds,
     replication: fc.constantFrom(null, threeReplicas),

@@ -1,7 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
+import { metadataTokensMax } from '../../../core/limits.ts'
+import { decodeMessage } from '../../../core/protobuf.ts'
 import { type AccessToken, AccessTokenSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { RecordKind } from '../table/records.ts'
 import { type Grant, roles } from './grant.ts'
 
 /** A token as the cluster stores it. Only `revokedAtMs` ever changes, once. */
@@ -25,18 +28,36 @@ const hashBytes = 32
 /** The last time that a `Date` can hold. */
 const timeMsMax = 8.64e15
 
+/**
+ * The access tokens in the gossiped table, by id. A record can only turn from valid to revoked.
+ *
+ * A revoked record stays for ever. Otherwise: A revokes a token and later forgets it. B starts from an old disk and
+ * sends the token to A, which takes it for a new one.
+ */
+export const accessTokenKind: RecordKind<TokenRecord> = {
+  name: 'access-token',
+  recordsMax: metadataTokensMax,
+  encode: tokenBytes,
+  decode(bytes, id) {
+    const token = decodeToken(decodeMessage(AccessTokenSchema, bytes))
+    if (token.id !== id) throw new DecodeError(`token ${token.id} is filed under another id`)
+    return token
+  },
+  merge: (a, b) => (compareTokens(a, b) >= 0 ? a : b)
+}
+
 export function stateOf(token: TokenRecord, nowMs: number): 'active' | 'expired' | 'revoked' {
   if (token.revokedAtMs > 0) return 'revoked'
   return token.expiresAtMs > 0 && token.expiresAtMs <= nowMs ? 'expired' : 'active'
 }
 
 /** A total order on the records of one id. A revoked record is greater than any other, whatever the clocks say. */
-export function compareTokens(a: TokenRecord, b: TokenRecord): number {
+function compareTokens(a: TokenRecord, b: TokenRecord): number {
   const byRevocation = Math.sign(a.revokedAtMs) - Math.sign(b.revokedAtMs)
   return byRevocation || compareBytes(tokenBytes(a), tokenBytes(b))
 }
 
-export function tokenBytes(token: TokenRecord): Uint8Array {
+function tokenBytes(token: TokenRecord): Uint8Array {
   return toBinary(AccessTokenSchema, encodeToken(token))
 }
 

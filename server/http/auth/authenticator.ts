@@ -104,7 +104,7 @@ export class Authenticator {
     const { peers, cluster, mayBeOutdated } = this.#node
     if (peers.awaited.length > 0) return false
     const mustAsk = cluster.others.some(({ id }) => mayBeOutdated || peers.isUp(id))
-    this.#isCurrent = cluster.tokens.hasCaughtUp || !mustAsk
+    this.#isCurrent = cluster.table.hasCaughtUp || !mustAsk
     return this.#isCurrent
   }
 }

@@ -16,7 +16,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   const { list, get, put, reset, body } = bucketSchemas
 
   app.get('/buckets', { schema: list }, ({ grant }) => ({
-    buckets: [...cluster.metadata.buckets]
+    buckets: [...cluster.buckets]
       .filter(([bucket]) => hasBucket(grant, bucket))
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .flatMap(([bucket, { properties }]) => (properties ? describe(bucket, properties) : []))

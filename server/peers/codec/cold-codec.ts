@@ -3,13 +3,7 @@ import { assert } from '../../../core/assert.ts'
 import { errorCodes } from '../../../core/errors.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { decodeToken, encodeToken } from '../../cluster/access/token-record.ts'
-import {
-  decodeBuckets,
-  decodeMetadata,
-  encodeBucket,
-  encodeMetadata
-} from '../../cluster/metadata-codec.ts'
+import { decodeMetadata, encodeMetadata } from '../../cluster/metadata-codec.ts'
 import type { FullDisk, Request, Response } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
 
@@ -58,11 +52,6 @@ function toGenerated(body: ColdBody): Record<string, unknown> {
     case 'gossip':
     case 'gossiped':
       return { ...body, metadata: body.metadata && encodeMetadata(body.metadata) }
-    case 'bucketsFetched':
-      return { ...body, buckets: [...body.buckets].map(encodeBucket) }
-    case 'exchangeTokens':
-    case 'tokensExchanged':
-      return { ...body, tokens: body.tokens.map(encodeToken) }
     default:
       return body
   }
@@ -77,11 +66,6 @@ function fromGenerated(body: Generated): ColdBody {
     case 'gossip':
     case 'gossiped':
       return { ...body, metadata: body.metadata ? decodeMetadata(body.metadata) : null }
-    case 'bucketsFetched':
-      return { ...body, buckets: decodeBuckets(body.buckets) }
-    case 'exchangeTokens':
-    case 'tokensExchanged':
-      return { ...body, tokens: body.tokens.map(decodeToken) }
     case 'failure':
       return { ...body, code: failureCodes.find((code) => code === body.code) ?? 'internal' }
     default:

@@ -4,8 +4,6 @@ import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/messages.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
-import type { TokenRecord } from '../../cluster/access/token-record.ts'
-import type { BucketTable } from '../../cluster/buckets/bucket-table.ts'
 import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts'
 import {
   type BodyKind,
@@ -43,9 +41,6 @@ interface Converted {
   coordinated: { expiresAtMs: number }
   gossip: { metadata: ClusterMetadata | null }
   gossiped: { metadata: ClusterMetadata | null }
-  bucketsFetched: { buckets: BucketTable }
-  exchangeTokens: { tokens: readonly TokenRecord[] }
-  tokensExchanged: { tokens: readonly TokenRecord[] }
   failure: { code: ErrorCode | 'epoch' }
 }
 
@@ -76,27 +71,23 @@ export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
 export type GossipRequest = Body<'gossip'>
-export type ExchangeTokensRequest = Body<'exchangeTokens'>
 export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
-export type OverviewRequest = Body<'askStatus'> | ShareHistory | Body<'askLoad'>
+export type OverviewRequest = Body<'askStatus'> | Body<'askLoad'>
 export type BucketsCounted = Body<'bucketsCounted'>
 export type NodeStatusReply = Body<'nodeStatus'>
-export type ShareHistory = Body<'shareHistory'>
-export type HistoryShared = Body<'historyShared'>
 export type Progress = Body<'progress'>
 export type SourceRequest = Body<'sumLeaves'> | Body<'readLeaves'> | Body<'listHints'>
 export type SourceResponse = Body<'leavesSummed'> | LeavesRead | Body<'hintsListed'>
 export type LeavesRead = Body<'leavesRead'>
-export type BackupTimes = Body<'backupTimes'>
 export type Failure = Body<'failure'>
 
 export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
-export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'bucketsDigest' | 'alert'>
+export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'tableDigest' | 'alert'>
 
 /** The state of a disk that refuses values. */
 export interface FullDisk {

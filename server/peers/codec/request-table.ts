@@ -30,10 +30,8 @@ interface RequestRule {
 export const requestTable = {
   ping:            { response: 'pong',             channel: 'small',  epoch: 'any',        cause: 'heartbeat' },
   gossip:          { response: 'gossiped',         channel: 'small',  epoch: 'any',        cause: 'metadata' },
-  fetchBuckets:    { response: 'bucketsFetched',   channel: 'small',  epoch: 'any',        cause: 'metadata' },
-  exchangeTokens:  { response: 'tokensExchanged',  channel: 'small',  epoch: 'any',        cause: 'admin' },
-  tellBackupTimes: { response: 'backupTimes',      channel: 'small',  epoch: 'any',        cause: 'admin' },
-  shareHistory:    { response: 'historyShared',    channel: 'small',  epoch: 'any',        cause: 'admin' },
+  syncTable:       { response: 'tableSynced',      channel: 'small',  epoch: 'any',        cause: 'metadata' },
+  askSchedule:     { response: 'scheduleState',    channel: 'small',  epoch: 'any',        cause: 'admin' },
   askStatus:       { response: 'nodeStatus',       channel: 'small',  epoch: 'any',        cause: 'admin' },
   askLoad:         { response: 'load',             channel: 'small',  epoch: 'any',        cause: 'admin' },
   read:            { response: 'readReply',        channel: 'either', epoch: 'throughout', cause: 'read' },

@@ -8,7 +8,6 @@ import { type Ask, tamed } from './ask.ts'
 interface StatusExchangeOptions {
   readonly clock: Clock
   readonly ask: Ask
-  readonly onHistoryDigest: (peer: string, digest: string) => void
 }
 
 export function digestOf(value: unknown): string {
@@ -18,8 +17,7 @@ export function digestOf(value: unknown): string {
 /** Answers `AskStatus`, without the parts that the peer already has. */
 export function statusReply(
   { facts, ledger, keys, figures, repairs }: NodeStatus,
-  known: readonly string[],
-  historyDigest: string
+  known: readonly string[]
 ): NodeStatusReply {
   const digests = [facts, ledger, keys].map(digestOf)
   const [hasFacts, hasLedger, hasKeys] = digests.map((digest, i) => digest === known[i])
@@ -30,8 +28,7 @@ export function statusReply(
     ...(!hasLedger && { ledger }),
     ...(!hasKeys && { keys }),
     ...(figures && { figures }),
-    repairs,
-    historyDigest
+    repairs
   }
 }
 
@@ -52,7 +49,7 @@ export class StatusExchange {
   }
 
   async #ask(peer: string): Promise<Answer | null> {
-    const { ask, clock, onHistoryDigest } = this.#options
+    const { ask, clock } = this.#options
     const known = this.#known.get(peer)
     const sentMs = clock.now()
     const response = await ask(peer, { kind: 'askStatus', known: known?.digests ?? [] })
@@ -63,7 +60,6 @@ export class StatusExchange {
     if (!facts || !ledger || !keys || !figures) return null
     const status = { facts, ledger, keys, figures, repairs: reply.repairs }
     this.#known.set(peer, { ...status, digests: reply.digests })
-    onHistoryDigest(peer, reply.historyDigest)
     return { ...status, clock: { offsetMs: figures.nowMs - sentMs - errorMs, errorMs } }
   }
 }

@@ -1,11 +1,13 @@
 import { create, toBinary } from '@bufbuild/protobuf'
-import { toHex } from '../../../core/bytes.ts'
-import type { Clock, Log, RandomSource } from '../../../core/ports.ts'
+import { compareBytes, toHex } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
-import { HistorySharedSchema } from '../../../proto/gen/anneal/peer/v1/overview_pb.ts'
-import type { HistoryShared, ShareHistory } from '../../peers/codec/frames.ts'
+import { HistoryEntrySchema } from '../../../proto/gen/anneal/peer/v1/overview_pb.ts'
+import type { GossipedTable } from '../../cluster/table/gossiped-table.ts'
+import type { EncodedRecord, RecordKind, Records } from '../../cluster/table/records.ts'
 import type { HistoryEntry } from '../cluster-view.ts'
-import { type Ask, tamed } from '../collect/ask.ts'
+import { tamed } from '../collect/ask.ts'
 import { digestOf } from '../collect/status-exchange.ts'
 
 /** Each kind has its own limit, so that many alarms cannot displace the last backup. */
@@ -28,33 +30,60 @@ export interface HistoryOptions {
   readonly selfId: string
   readonly clock: Clock
   readonly random: RandomSource
-  readonly log: Log
-  readonly ask: Ask
-  /** The peers that are up. */
-  readonly peers: () => readonly string[]
-  readonly storage: { read(): Uint8Array | null; write(bytes: Uint8Array): Promise<void> }
+  readonly table: GossipedTable
+  /** Sends a new entry to the other nodes. */
+  readonly spread: (record: EncodedRecord) => void
 }
 
-/**
- * The last repairs, backups and alarms of the cluster. Every node stores all entries. It sends a new one to its peers,
- * and compares its history with each peer that comes up, so nothing is sent or written while nothing happens.
- */
+const historyKind: RecordKind<HistoryEntry> = {
+  name: 'history',
+  // A page of a peer's entries must fit beside this node's, until the oldest are displaced.
+  recordsMax: 4096,
+  encode: entryBytes,
+  decode(bytes, id) {
+    const entry = tamed(decodeMessage(HistoryEntrySchema, bytes))
+    if (entry.id !== id) throw new DecodeError('an entry of the history is filed under another id')
+    return entry
+  },
+  merge(a, b) {
+    const order =
+      a.finishedMs - b.finishedMs ||
+      Number(b.outcome === 'running') - Number(a.outcome === 'running') ||
+      compareBytes(entryBytes(a), entryBytes(b))
+    return order >= 0 ? a : b
+  },
+  displaced(entries) {
+    const room = new Map(Object.entries(keptByKind))
+    const newestFirst = [...entries.values()].sort(
+      (a, b) => b.startedMs - a.startedMs || (a.id < b.id ? -1 : 1)
+    )
+    return newestFirst.flatMap(({ id, kind }) => {
+      const left = room.get(kind) ?? 0
+      room.set(kind, left - 1)
+      return left > 0 ? [] : [id]
+    })
+  }
+}
+
+function entryBytes(entry: HistoryEntry): Uint8Array {
+  return toBinary(HistoryEntrySchema, create(HistoryEntrySchema, entry))
+}
+
+/** The last repairs, backups and alarms of the cluster, as records of the gossiped table. */
 export class History {
   /** Sorted by id. */
   entries: readonly HistoryEntry[] = []
   digest = digestOf([])
   readonly #options: HistoryOptions
+  readonly #records: Records<HistoryEntry>
   /** The work that this process has begun and not ended. Any other running entry of this node was interrupted. */
   readonly #running = new Set<string>()
 
   constructor(options: HistoryOptions) {
     this.#options = options
-    try {
-      const bytes = options.storage.read()
-      if (bytes !== null) this.#merge(tamed(decodeMessage(HistorySharedSchema, bytes).entries))
-    } catch (thrown) {
-      options.log.warn({ error: String(thrown) }, 'cannot read the history; the peers supply it')
-    }
+    this.#records = options.table.register(historyKind)
+    this.#records.onChange(() => this.#refresh())
+    this.#refresh()
   }
 
   /** Adds an event of this node. Never throws. */
@@ -74,79 +103,20 @@ export class History {
     this.#publish({ ...alarm, outcome: 'resolved', finishedMs })
   }
 
-  answer({ digest, entries }: ShareHistory): HistoryShared {
-    this.#accept(tamed(entries))
-    // Several nodes often have news at once. Their digests then differ, although nothing is missing.
-    const isEqual = digest === this.digest || entries.length > 0
-    return { kind: 'historyShared', digest: this.digest, entries: isEqual ? [] : this.entries }
-  }
-
-  /** Sends news to the peer, or else makes the two histories equal. */
-  async share(peer: string, news: readonly HistoryEntry[] = []): Promise<void> {
-    const send = (entries: readonly HistoryEntry[]) =>
-      this.#options.ask(peer, { kind: 'shareHistory', digest: this.digest, entries })
-    const response = await send(news)
-    if (response?.kind !== 'historyShared' || news.length > 0) return
-    this.#accept(tamed(response.entries))
-    if (response.digest !== this.digest) await send(this.entries)
-  }
-
   #publish(entry: HistoryEntry): void {
-    this.#accept([entry])
-    for (const peer of this.#options.peers()) void this.share(peer, [entry])
+    this.#options.spread(this.#records.put(entry.id, entry))
   }
 
-  #accept(entries: readonly HistoryEntry[]): void {
-    const before = this.digest
-    if (entries.length > 0) this.#merge(entries)
-    if (this.digest === before) return
-    void this.#write()
-    // Only this node can tell that its work was interrupted.
-    for (const entry of entries) {
-      const canonical = this.#canonical(entry)
-      if (canonical.outcome !== entry.outcome) this.#publish(canonical)
-    }
-  }
-
-  #merge(entries: readonly HistoryEntry[]): void {
-    const byId = new Map(this.entries.map((entry) => [entry.id, entry]))
-    for (const entry of entries.map((each) => this.#canonical(each))) {
-      const known = byId.get(entry.id)
-      if (known === undefined || supersedes(entry, known)) byId.set(entry.id, entry)
-    }
-    const all = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
-    const newest = all.toSorted((a, b) => b.startedMs - a.startedMs)
-    const kept = new Set(
-      Object.entries(keptByKind).flatMap(([kind, limit]) =>
-        newest.filter((entry) => entry.kind === kind).slice(0, limit)
-      )
-    )
-    this.entries = all.filter((entry) => kept.has(entry))
+  #refresh(): void {
+    this.entries = this.#records.all
     this.digest = digestOf(this.entries)
+    // Only this node can tell that its work was interrupted.
+    const interrupted = this.entries.find(
+      ({ id, node, outcome }) =>
+        outcome === 'running' && node === this.#options.selfId && !this.#running.has(id)
+    )
+    if (interrupted !== undefined) this.#publish({ ...interrupted, outcome: 'interrupted' })
   }
-
-  /** The digest depends on the order of the fields. */
-  #canonical({ id, kind, node, subject, outcome, detail, startedMs, finishedMs }: HistoryEntry) {
-    const isOver = outcome === 'running' && node === this.#options.selfId && !this.#running.has(id)
-    const ending = isOver ? 'interrupted' : outcome
-    return { id, kind, node, subject, outcome: ending, detail, startedMs, finishedMs }
-  }
-
-  async #write(): Promise<void> {
-    const message = create(HistorySharedSchema, { entries: [...this.entries] })
-    try {
-      await this.#options.storage.write(toBinary(HistorySharedSchema, message))
-    } catch (thrown) {
-      this.#options.log.warn({ error: String(thrown) }, 'could not store the history')
-    }
-  }
-}
-
-/** A total order on the forms of one entry, so that all nodes keep the same. */
-function supersedes(a: HistoryEntry, b: HistoryEntry): boolean {
-  const order =
-    a.finishedMs - b.finishedMs || Number(b.outcome === 'running') - Number(a.outcome === 'running')
-  return order === 0 ? JSON.stringify(a) > JSON.stringify(b) : order > 0
 }
 
 /** Leaves out the backups for a client that is limited to some buckets: their targets and errors may name any bucket. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { AnnealError } from '../../../core/errors.ts'
 import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
-import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
 import { changeBucket, resetBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
@@ -10,7 +10,7 @@ const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
 const record: BucketRecord = { version: 1, writer: 'n1', properties: lww }
 // 600 KB in total.
 const nameOf = (i: number) => `${i}-`.padEnd(200, 'x')
-const buckets = BucketTable.of(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
+const buckets = new Map(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
 
 async function clusterWithBuckets({
   diskMs = { min: 0.1, max: 0.5 },
@@ -24,13 +24,13 @@ async function clusterWithBuckets({
     settings: ['repair.enabled=false', `cluster.heartbeatMs=${heartbeatMs}`]
   })
   assert.ok(await cluster.start())
-  cluster.nodeAt(0).cluster.mergeBuckets(buckets)
+  cluster.nodeAt(0).cluster.buckets.merge(buckets)
   assert.ok(await cluster.time.runUntil(() => agree(cluster), 200_000))
   return cluster
 }
 
 function agree({ nodes }: SimCluster): boolean {
-  const digests = nodes.map(({ node }) => String(node?.cluster.metadata.buckets.digest))
+  const digests = nodes.map(({ node }) => String(node?.cluster.table.digest))
   return new Set(digests).size === 1
 }
 
@@ -64,8 +64,25 @@ it('a node with a new disk knows all buckets before it is ready, from messages o
   }
   void third.start()
   assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 60_000))
-  assert.equal(third.node?.cluster.metadata.buckets.size, count)
+  assert.equal(third.node?.cluster.buckets.size, count)
   assert.ok(largest < 100_000, `${largest} bytes`)
+})
+
+it('a round of gossip that fails does not make a node ready without the buckets', async (t) => {
+  const cluster = await clusterWithBuckets()
+  const [, , third = assert.fail()] = cluster.nodes
+  await cluster.settle(third.stop())
+  third.replaceDisk(new Map())
+  const failures = [0, 1].map((index) =>
+    t.mock.method(cluster.nodeAt(index).cluster.table, 'page', () => {
+      throw new AnnealError('overloaded', 'no page now')
+    })
+  )
+  void third.start()
+  assert.equal(await cluster.time.runUntil(() => third.node?.isReady === true, 10_000), false)
+  for (const { mock } of failures) mock.restore()
+  assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 10_000))
+  assert.equal(third.node?.cluster.buckets.size, count)
 })
 
 it('a change is acknowledged once a majority has it on disk, and does not wait for the rest', async () => {
@@ -86,8 +103,9 @@ it('a change is acknowledged once a majority has it on disk, and does not wait f
 it('a change and the heartbeats after it do not iterate over all buckets', async (t) => {
   const cluster = await clusterWithBuckets()
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', lww))
-  const scans = t.mock.fn(BucketTable.prototype[Symbol.iterator])
-  cluster.nodeAt(0).cluster.metadata.buckets[Symbol.iterator] = scans
+  const { buckets: records } = cluster.nodeAt(0).cluster
+  const scans = t.mock.fn(records[Symbol.iterator])
+  records[Symbol.iterator] = scans
   await cluster.time.advance(3000)
   assert.equal(scans.mock.callCount(), 0)
 })
@@ -95,8 +113,8 @@ it('a change and the heartbeats after it do not iterate over all buckets', async
 it('a change through a restored node supersedes the changes that the node has forgotten', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
-  const forgotten = BucketTable.of([['b', { ...record, version: 5 }]])
-  for (const index of [1, 2]) cluster.nodeAt(index).cluster.mergeBuckets(forgotten)
+  const forgotten = new Map([['b', { ...record, version: 5 }]])
+  for (const index of [1, 2]) cluster.nodeAt(index).cluster.buckets.merge(forgotten)
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ...lww, ttlSeconds: 60 }))
   assert.ok(await cluster.time.runUntil(() => agree(cluster), 60_000))
   assert.equal(cluster.nodeAt(1).cluster.propertiesOf('b').ttlSeconds, 60)
@@ -126,7 +144,7 @@ it('a reset of an unknown bucket stores nothing, and an isolated node does not c
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(0)
   await cluster.settle(resetBucket(node, 'b'))
-  assert.equal(node.cluster.metadata.buckets.size, 0)
+  assert.equal(node.cluster.buckets.size, 0)
   for (const other of cluster.nodes.slice(1)) other.crash()
   await cluster.time.advance(5000)
   await assert.rejects(cluster.settle(resetBucket(node, 'b')), { code: 'quorum_unavailable' })

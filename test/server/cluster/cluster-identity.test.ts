@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
-import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
 import {
   areDifferentClusters,
   clusterIdsMax,
@@ -66,15 +65,11 @@ describe('learning from a peer', () => {
     assert.equal(learnFromPeer(theirs, ours), theirs)
   })
 
-  it('takes the buckets of an empty founder, but never its members', () => {
-    const bucket = { version: 1, writer: 'n2', properties: null }
-    const founder = { ...founderOf(2), buckets: BucketTable.of([['x', bucket]]) }
-    const cluster = { ...founderOf(1), sealed: true }
-    assert.equal(learnFromPeer(cluster, founder), cluster)
-    const met = { ...cluster, ids: [...cluster.ids, ...founder.ids] }
-    const expected = { ...met, buckets: founder.buckets }
-    assert.deepEqual(learnFromPeer(met, founder), expected)
-    assert.deepEqual(learnFromPeer(founder, met), expected)
+  it('never takes the members of an empty founder', () => {
+    const founder = founderOf(2)
+    const met = { ...founderOf(1), sealed: true, ids: [...founderOf(1).ids, ...founder.ids] }
+    assert.equal(learnFromPeer(met, founder), met)
+    assert.equal(learnFromPeer(founder, met), met)
   })
 
   it('makes one cluster of founders that are linked, whenever the first writes come', () => {

@@ -2,17 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
+import { membersMax, metadataMembersMax } from '../../../core/limits.ts'
 import {
-  bucketRecordsMax,
-  bucketsMax,
-  membersMax,
-  metadataBucketsMax,
-  metadataMembersMax
-} from '../../../core/limits.ts'
-import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
-import {
-  type BucketProperties,
-  type BucketRecord,
   type ClusterMetadata,
   emptyMetadata,
   type Member,
@@ -23,25 +14,14 @@ import {
 import { documents, memberOf } from '../../ring/arbitraries.ts'
 
 const empty = emptyMetadata
-const defaults: BucketProperties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null }
 
 function documentWith(...members: readonly Member[]): ClusterMetadata {
   return { ...empty, members: new Map(members.map((member) => [member.id, member])) }
 }
 
-function documentWithBucket(name: string, record: Partial<BucketRecord>): ClusterMetadata {
-  const whole = { version: 1, writer: 'a', properties: null, ...record }
-  return { ...empty, buckets: BucketTable.of([[name, whole]]) }
-}
-
 function membersNamed(prefix: string, count: number): Map<string, Member> {
   const members = Array.from({ length: count }, (_, index) => memberOf(`${prefix}${index}`))
   return new Map(members.map((member) => [member.id, member]))
-}
-
-function bucketsNamed(prefix: string, count: number): BucketTable {
-  const record = { version: 1, writer: 'a', properties: null }
-  return BucketTable.of(Array.from({ length: count }, (_, index) => [`${prefix}${index}`, record]))
 }
 
 function mergedMember(a: Member, b: Member): Member | undefined {
@@ -109,12 +89,6 @@ describe('merging cluster metadata', () => {
     )
   })
 
-  it('keeps a reset of bucket properties against an older configuration', () => {
-    const configured = documentWithBucket('x', { version: 1, properties: defaults })
-    const reset = documentWithBucket('x', { version: 2, properties: null })
-    assert.equal(mergeMetadata(reset, configured).buckets.get('x')?.properties, null)
-  })
-
   it('is sealed once either side is', () => {
     assert.equal(mergeMetadata(empty, { ...empty, sealed: true }).sealed, true)
     assert.equal(mergeMetadata({ ...empty, sealed: true }, empty).sealed, true)
@@ -137,8 +111,7 @@ describe('the digest of cluster metadata', () => {
       fc.property(documents, (metadata) => {
         const turned = {
           ...metadata,
-          members: new Map([...metadata.members].reverse()),
-          buckets: BucketTable.of([...metadata.buckets].reverse())
+          members: new Map([...metadata.members].reverse())
         }
         assert.equal(metadataDigest(turned), metadataDigest(metadata))
       })
@@ -182,11 +155,6 @@ function hostileMember(fields: Record<string, unknown>): ClusterMetadata {
   return { ...empty, members: new Map([[member.id, member]]) }
 }
 
-function hostileBucket(fields: Record<string, unknown>): ClusterMetadata {
-  const properties: BucketProperties = Object.assign({ ...defaults }, fields)
-  return documentWithBucket('x', { properties })
-}
-
 describe('validating cluster metadata', () => {
   it('accepts valid metadata', () => {
     fc.assert(fc.property(documents, (metadata) => validateMetadata(metadata)))
@@ -213,14 +181,6 @@ describe('validating cluster metadata', () => {
       { ...empty, members: new Map([['b', memberOf('a')]]) },
       /member a is filed under another id/
     ],
-    ['a nameless bucket', documentWithBucket('', {}), /bucket name/],
-    ['a bucket name without end', documentWithBucket('x'.repeat(20_000), {}), /bucket name/],
-    ['a bucket writer that is no id', documentWithBucket('x', { writer: '?' }), /its writer/],
-    ['a bucket version', documentWithBucket('x', { version: -1 }), /its version, -1/],
-    ['an unknown conflict mode', hostileBucket({ conflict: 'first' }), /no mode "first"/],
-    ['a time to live of zero', hostileBucket({ ttlSeconds: 0 }), /time to live, 0/],
-    ['a quorum of zero', hostileBucket({ r: 0 }), /its r, 0/],
-    ['an unknown quorum', hostileBucket({ w: 'most' }), /its w, "most"/],
     ['a seal that is no boolean', Object.assign({ ...empty }, { sealed: 1 }), /seal/]
   ]
   for (const [what, metadata, message] of cases) {
@@ -232,34 +192,23 @@ describe('validating cluster metadata', () => {
     })
   }
 
-  it('refuses more members or buckets than the decoding limit', () => {
+  it('refuses more members than the decoding limit', () => {
     const members = membersNamed('n', metadataMembersMax + 1)
     assert.throws(() => validateMetadata({ ...empty, members }), /16385 members, more than 16384/)
-    const buckets = bucketsNamed('b', metadataBucketsMax + 1)
-    assert.throws(() => validateMetadata({ ...empty, buckets }), /262145 buckets, more than 262144/)
   })
 
   it('accepts the merge of nodes that each reached the local limit', () => {
     const all = ['a', 'b', 'c', 'd'].map((name) => ({
       ...empty,
       members: membersNamed(name, membersMax),
-      buckets: bucketsNamed(name, bucketRecordsMax),
       sealed: true
     }))
-    const { members, buckets } = all.reduce(mergeMetadata, empty)
-    assert.deepEqual([members.size, buckets.size], [4 * membersMax, 16 * bucketsMax])
-    validateMetadata({ ...empty, members, buckets, sealed: true })
+    const { members } = all.reduce(mergeMetadata, empty)
+    assert.equal(members.size, 4 * membersMax)
+    validateMetadata({ ...empty, members, sealed: true })
   })
 
-  it('at the decoding limit, a merge drops new records but updates existing ones', () => {
-    const known = { ...empty, buckets: bucketsNamed('a', metadataBucketsMax) }
-    const news = BucketTable.of([
-      ...bucketsNamed('b', 2),
-      ['a0', { version: 2, writer: 'a', properties: null }]
-    ])
-    const merged = mergeMetadata(known, { ...empty, buckets: news })
-    validateMetadata(merged)
-    assert.equal(merged.buckets.get('a0')?.version, 2)
+  it('at the decoding limit, a merge drops new members', () => {
     const members = mergeMetadata(
       { ...empty, members: membersNamed('a', metadataMembersMax) },
       { ...empty, members: membersNamed('b', 1) }

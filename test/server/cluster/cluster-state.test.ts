@@ -5,6 +5,7 @@ import { type ClusterMetadata, emptyMetadata } from '../../../server/cluster/clu
 import { ClusterState, defaultProperties } from '../../../server/cluster/cluster-state.ts'
 import { foundersOf } from '../../ring/arbitraries.ts'
 import { tokenRecords } from '../peers/codec/bodies.ts'
+import { memoryTable } from './table/memory-table.ts'
 
 const founders = foundersOf(3)
 
@@ -19,7 +20,7 @@ function startedWith(stored: ClusterMetadata): ClusterState[] {
     const ring = { partitions: 16, replication: { n: 3 } }
     const newId = String(index + 1).repeat(32)
     const options = { self, ring, newId, log, persist: async () => {} }
-    return new ClusterState(options, stored)
+    return new ClusterState(options, stored, memoryTable())
   })
 }
 
@@ -60,24 +61,21 @@ describe('a cluster that release 0.1 has founded and that has no data yet', () =
     for (const node of nodes) node.merge(beforeFirstWrite)
     assertOneCluster(nodes)
   })
-
-  test('keeps its bucket properties if the first write reaches a member that lacks them', () => {
-    const [node = assert.fail()] = startedWith(beforeFirstWrite)
-    node.setBucket('b', { ...defaultProperties, conflict: 'lww' })
-    node.merge(afterFirstWrite)
-    assert.equal(node.propertiesOf('b').conflict, 'lww')
-  })
 })
 
-test('a new node keeps its tokens only if it is a founder of the cluster that it joins', () => {
+test('a new node keeps its tokens and buckets only if it is a founder of the cluster that it joins', () => {
   const [first = assert.fail(), ...others] = startedWith(emptyMetadata)
   const [founder = assert.fail()] = others
   first.merge(founder.metadata)
   first.seal()
   const kept = others.map((node) => {
-    node.tokens.merge(fc.sample(tokenRecords, 1))
+    for (const token of fc.sample(tokenRecords, 1)) node.tokens.put(token.id, token)
+    node.setBucket('b', { ...defaultProperties, conflict: 'lww' })
     node.merge(first.metadata)
-    return node.tokens.size
+    return [node.tokens.size, node.conflictModeOf(Buffer.from('b'))]
   })
-  assert.deepEqual(kept, [1, 0])
+  assert.deepEqual(kept, [
+    [1, 'lww'],
+    [0, 'siblings']
+  ])
 })

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
-import { BucketTable } from '../../../server/cluster/buckets/bucket-table.ts'
 import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -102,7 +101,7 @@ describe('a name with several nodes behind it', () => {
 describe('nodes that concurrently take the last free bucket record', () => {
   const properties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null } as const
   const bucketsOf = (count: number, record: Partial<BucketRecord>) =>
-    BucketTable.of(
+    new Map(
       Array.from({ length: count }, (_, i) => [
         `bucket-${i}`,
         { version: 1, writer: 'n1', properties, ...record }
@@ -110,11 +109,11 @@ describe('nodes that concurrently take the last free bucket record', () => {
     )
   const later = (cluster: SimCluster) => cluster.time.run(cluster.time.nowMs + 5000)
 
-  async function clusterWith(buckets: BucketTable): Promise<SimCluster> {
+  async function clusterWith(buckets: ReadonlyMap<string, BucketRecord>): Promise<SimCluster> {
     const cluster = new SimCluster({ seed: 1, nodes: 3 })
     assert.ok(await cluster.start(60_000))
     const { cluster: first } = cluster.nodeAt(0)
-    first.merge({ ...first.metadata, buckets })
+    first.buckets.merge(buckets)
     await later(cluster)
     return cluster
   }
@@ -134,7 +133,7 @@ describe('nodes that concurrently take the last free bucket record', () => {
       await later(cluster)
       for (const { id, node } of cluster.nodes) {
         assert.ok(node !== null, `${id} runs`)
-        assert.equal(node.cluster.metadata.buckets.size, buckets.size + 2)
+        assert.equal(node.cluster.buckets.size, buckets.size + 2)
         const others = cluster.nodes.filter((other) => other.id !== id)
         assert.ok(others.every((other) => node.peers.isUp(other.id)))
         const add = () => node.cluster.setBucket('one more', properties)

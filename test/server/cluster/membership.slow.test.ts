@@ -7,6 +7,7 @@ import { emptyMetadata } from '../../../server/cluster/cluster-metadata.ts'
 import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
+import { memoryTable } from './table/memory-table.ts'
 
 const seeds = [1, 2, 3, 4, 5, 6]
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
@@ -49,7 +50,8 @@ function newState(id: string, zone: string, peer = `${id}:9801`): ClusterState {
       log: { debug() {}, info() {}, warn() {}, error() {} },
       persist: async () => {}
     },
-    emptyMetadata
+    emptyMetadata,
+    memoryTable()
   )
 }
 

@@ -13,6 +13,7 @@ import {
 import type { ClusterView, NodeStatus } from '../../../server/status/cluster-view.ts'
 import { History } from '../../../server/status/history/history.ts'
 import { OverviewService } from '../../../server/status/overview-service.ts'
+import { memoryTable } from '../cluster/table/memory-table.ts'
 import { fakeView } from './fake-view.ts'
 
 const partitions = 256
@@ -53,7 +54,7 @@ export function largeCluster(size: number, down: readonly string[] = []) {
       const ports = { selfId, clock, ask, peers, log, random: systemRandom, timers: systemTimers }
       const service = new OverviewService({
         ...ports,
-        history: new History({ ...ports, storage: { read: () => null, write: async () => {} } }),
+        history: new History({ ...ports, table: memoryTable(), spread() {} }),
         others: () => ring.memberIds.filter((id) => id !== selfId),
         measure: async () => {},
         status: () => ({

@@ -39,8 +39,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/metadata-gossip.ts',
-        find: 'remote, pong.bucketsDigest, finish',
-        replace: 'remote, ours.bucketsDigest, finish'
+        find: 'remote, pong.tableDigest, finish',
+        replace: 'remote, cluster.table.digest, finish'
       }
     ]
   },

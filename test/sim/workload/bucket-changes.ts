@@ -46,13 +46,13 @@ export class BucketChanges {
     const { cluster, violation } = this.#options
     if (this.#options.perMinute === 0) return
     const digests = () =>
-      new Set(cluster.present.map(({ node }) => String(node?.cluster.metadata.buckets.digest)))
+      new Set(cluster.present.map(({ node }) => String(node?.cluster.table.digest)))
     if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
       return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
     }
     // A majority may be just two disks.
     if (copiesLost > 1) return
-    const buckets = cluster.present[0]?.node?.cluster.metadata.buckets
+    const buckets = cluster.present[0]?.node?.cluster.buckets
     for (const [name, acknowledged] of this.#acknowledged) {
       const found = buckets?.get(name)
       if (found !== undefined && compareBucketRecords(found, acknowledged) >= 0) continue

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { bucketRowKey, metaRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
+import { metaRowKey, tableRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
@@ -44,11 +44,11 @@ describe('with durability os, after a power cut', () => {
         // The first write is a barrier, because it records the incarnation.
         await put(store, b, writeOf('earlier')).durable
         const content = Buffer.from('siblings')
-        await store.changeSystemRows([{ type: 'put', key: bucketRowKey('b'), content }])
+        await store.changeSystemRows([{ type: 'put', key: tableRowKey('b'), content }])
         await put(store, a, writeOf('first')).durable
       },
       ({ store }) => {
-        assert.ok(store.read(a) === null || store.readSystemRow(bucketRowKey('b')) !== null)
+        assert.ok(store.read(a) === null || store.readSystemRow(tableRowKey('b')) !== null)
       }
     ))
 

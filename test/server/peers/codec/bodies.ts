@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { type ErrorCode, errorCodes } from '../../../../core/errors.ts'
 import type { FrameSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { Frame, Request, Response } from '../../../../server/peers/codec/frames.ts'
-import { bucketTables, documents } from '../../../ring/arbitraries.ts'
+import { documents } from '../../../ring/arbitraries.ts'
 
 const bytes = fc.oneof(
   fc.constant(new Uint8Array()),
@@ -27,7 +27,6 @@ const plain = { noNullPrototype: true } as const
 const meta = fc.array(fc.tuple(text, text), { maxLength: 4 })
 const kind = <Kind extends string>(name: Kind) => fc.constant(name)
 
-const backupTimes = { latestMs: uint64, scheduledMs: uint64, hasSchedule: bool, isRunning: bool }
 const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
 
 /** The bodies of reads and writes. */
@@ -125,7 +124,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
 
 const heartbeat = {
   metadataDigest: text,
-  bucketsDigest: bytes,
+  tableDigest: bytes,
   acceptsWrites: bool,
   behind: bool,
   hints: fc.array(fc.record({ target: text, count: uint32, places: bytes }, plain), {
@@ -153,7 +152,10 @@ export const tokenRecords = fc.record(
   },
   plain
 )
-const tokens = fc.array(tokenRecords, { maxLength: 3 })
+const tablePage = {
+  clusterIds: fc.array(text, { maxLength: 2 }),
+  records: fc.array(fc.record({ kind: text, key: text, value: bytes }, plain), { maxLength: 3 })
+}
 
 /** The other bodies. */
 export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
@@ -162,7 +164,6 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     {
       kind: kind('pong'),
       ...heartbeat,
-      tokensDigest: bytes,
       clockMs: fc.double({ min: 0, max: 1e15 })
     },
     plain
@@ -193,10 +194,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record({ kind: kind('gossip'), metadata: fc.option(documents), knownDigest: text }, plain),
-  fc.record(
-    { kind: kind('gossiped'), metadata: fc.option(documents), bucketsDigest: bytes },
-    plain
-  ),
+  fc.record({ kind: kind('gossiped'), metadata: fc.option(documents), tableDigest: bytes }, plain),
   fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
   fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
   fc.record(
@@ -227,8 +225,6 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('exchangeTokens'), tokens, digest: bytes, after: text }, plain),
-  fc.record({ kind: kind('tokensExchanged'), tokens, next: text }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
   fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
@@ -248,11 +244,14 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     { kind: kind('hintsListed'), keys: fc.array(bytes, { maxLength: 4 }), next: bytes },
     plain
   ),
-  fc.record({ kind: kind('tellBackupTimes'), ...backupTimes }, plain),
-  fc.record({ kind: kind('backupTimes'), ...backupTimes }, plain),
+  fc.record({ kind: kind('askSchedule') }, plain),
+  fc.record({ kind: kind('scheduleState'), hasSchedule: bool, isRunning: bool }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
-  fc.record({ kind: kind('fetchBuckets'), groupDigests: bytes, from: uint32 }, plain),
-  fc.record({ kind: kind('bucketsFetched'), buckets: bucketTables, next: uint32 }, plain)
+  fc.record(
+    { kind: kind('syncTable'), ...tablePage, wantsPage: bool, groupDigests: bytes, after: text },
+    plain
+  ),
+  fc.record({ kind: kind('tableSynced'), ...tablePage, next: text, digest: bytes }, plain)
 )
 
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>

@@ -9,7 +9,6 @@ import {
   GossipSchema,
   PongSchema
 } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { BucketTable } from '../../../../server/cluster/buckets/bucket-table.ts'
 import { emptyMetadata, metadataDigest } from '../../../../server/cluster/cluster-metadata.ts'
 import { decodeColdBody, encodeColdBody } from '../../../../server/peers/codec/cold-codec.ts'
 import { memberOf } from '../../../ring/arbitraries.ts'
@@ -38,17 +37,6 @@ describe('cluster metadata from a peer', () => {
     const metadata = {
       ...emptyMetadata,
       members: new Map([['n1', memberOf('n1', { zone: 'größer', weight: 3 })]]),
-      buckets: BucketTable.of([
-        [
-          '__proto__',
-          {
-            version: 2 ** 40,
-            writer: 'n1',
-            properties: { conflict: 'lww', ttlSeconds: 60, r: 2, w: 'each_quorum' }
-          }
-        ],
-        ['x', { version: 1, writer: 'n1', properties: null }]
-      ] as const),
       sealed: true,
       ids: ['0123456789abcdef0123456789abcdef']
     }
@@ -72,18 +60,6 @@ describe('cluster metadata from a peer', () => {
           id: `n${i}`
         }))
       }
-    ],
-    [
-      'a quorum that does not exist',
-      {
-        buckets: [
-          { name: 'b', version: 1n, writer: 'n1', properties: { conflict: 'lww', r: 'most' } }
-        ]
-      }
-    ],
-    [
-      'a conflict mode that does not exist',
-      { buckets: [{ name: 'b', version: 1n, writer: 'n1', properties: { conflict: 'coin' } }] }
     ]
   ]
   for (const [what, metadata] of refused) {

@@ -7,11 +7,15 @@ import {
 } from '../../../../server/process/system-ports.ts'
 import { History } from '../../../../server/status/history/history.ts'
 import { repairEvents } from '../../../../server/status/history/repair-events.ts'
+import { memoryTable } from '../../cluster/table/memory-table.ts'
 
 test('a repair that has not reached every replica is recorded as incomplete', () => {
   const history = new History({
-    ...{ selfId: 'n1', clock, random, log: console, ask: async () => null, peers: () => [] },
-    storage: { read: () => null, write: async () => {} }
+    selfId: 'n1',
+    clock,
+    random,
+    table: memoryTable(),
+    spread() {}
   })
   const { onRun: onEnd } = repairEvents('n1', history)
   const options = {

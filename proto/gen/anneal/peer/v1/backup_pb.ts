@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/backup.proto.
  */
 export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIjoKCkxlYXZlc1JlYWQSDQoFZnJhbWUYASABKAwSDAoEc3VtcxgCIAEoDBIPCgdkYW1hZ2VkGAMgAygNIjwKCUxpc3RIaW50cxIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMImAKC0JhY2t1cFRpbWVzEhEKCWxhdGVzdF9tcxgBIAEoARIUCgxzY2hlZHVsZWRfbXMYAiABKAESFAoMaGFzX3NjaGVkdWxlGAMgASgIEhIKCmlzX3J1bm5pbmcYBCABKAhiBnByb3RvMw");
+  fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIjoKCkxlYXZlc1JlYWQSDQoFZnJhbWUYASABKAwSDAoEc3VtcxgCIAEoDBIPCgdkYW1hZ2VkGAMgAygNIjwKCUxpc3RIaW50cxIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMIjEKCkJhY2t1cFRpbWUSDwoHdmVyc2lvbhgBIAEoDRISCgpzdGFydGVkX21zGAIgASgBIg0KC0Fza1NjaGVkdWxlIjkKDVNjaGVkdWxlU3RhdGUSFAoMaGFzX3NjaGVkdWxlGAEgASgIEhIKCmlzX3J1bm5pbmcYAiABKAhiBnByb3RvMw");
 
 /**
  * Asks a replica for all leaves of a partition's hash tree.
@@ -171,44 +171,71 @@ export const HintsListedSchema: GenMessage<HintsListed> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_backup, 5);
 
 /**
- * A request and its response. Each side keeps the later times.
+ * The value of a record of the kind "backup-time". Its key is "latest/NODE" or "scheduled/NODE", and only that node writes it.
  *
- * @generated from message anneal.peer.v1.BackupTimes
+ * @generated from message anneal.peer.v1.BackupTime
  */
-export type BackupTimes = Message<"anneal.peer.v1.BackupTimes"> & {
+export type BackupTime = Message<"anneal.peer.v1.BackupTime"> & {
   /**
-   * When the latest complete backup began, in milliseconds since 1970; 0 if there is none.
+   * The greater version wins, so a node can replace a time that it took from a wrong clock.
    *
-   * @generated from field: double latest_ms = 1;
+   * @generated from field: uint32 version = 1;
    */
-  latestMs: number;
+  version: number;
 
   /**
-   * The same for backups that the schedule started.
+   * When the node's latest complete backup began, in milliseconds since 1970.
    *
-   * @generated from field: double scheduled_ms = 2;
+   * @generated from field: double started_ms = 2;
    */
-  scheduledMs: number;
+  startedMs: number;
+};
 
+/**
+ * Describes the message anneal.peer.v1.BackupTime.
+ * Use `create(BackupTimeSchema)` to create a new message.
+ */
+export const BackupTimeSchema: GenMessage<BackupTime> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 6);
+
+/**
+ * Asks whether the receiver will run the scheduled backup that is due.
+ *
+ * @generated from message anneal.peer.v1.AskSchedule
+ */
+export type AskSchedule = Message<"anneal.peer.v1.AskSchedule"> & {
+};
+
+/**
+ * Describes the message anneal.peer.v1.AskSchedule.
+ * Use `create(AskScheduleSchema)` to create a new message.
+ */
+export const AskScheduleSchema: GenMessage<AskSchedule> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 7);
+
+/**
+ * @generated from message anneal.peer.v1.ScheduleState
+ */
+export type ScheduleState = Message<"anneal.peer.v1.ScheduleState"> & {
   /**
-   * The sender has a schedule and can run it.
+   * The node has a schedule and can run it.
    *
-   * @generated from field: bool has_schedule = 3;
+   * @generated from field: bool has_schedule = 1;
    */
   hasSchedule: boolean;
 
   /**
-   * The sender is writing a scheduled backup.
+   * The node is writing a scheduled backup.
    *
-   * @generated from field: bool is_running = 4;
+   * @generated from field: bool is_running = 2;
    */
   isRunning: boolean;
 };
 
 /**
- * Describes the message anneal.peer.v1.BackupTimes.
- * Use `create(BackupTimesSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.ScheduleState.
+ * Use `create(ScheduleStateSchema)` to create a new message.
  */
-export const BackupTimesSchema: GenMessage<BackupTimes> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_backup, 6);
+export const ScheduleStateSchema: GenMessage<ScheduleState> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_backup, 8);
 

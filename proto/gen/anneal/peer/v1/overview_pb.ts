@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/overview.proto.
  */
 export const file_anneal_peer_v1_overview: GenFile = /*@__PURE__*/
-  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIpECCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyEhYKDmhpc3RvcnlfZGlnZXN0GAcgASgJIs8DCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCCKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0i6gMKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMSNAoHZW50cm9weRgLIAMoCzIjLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkVudHJvcHkaTQoFSGludHMSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgBEg0KBWJ5dGVzGAMgASgBEhYKDm9sZGVzdF9zZWNvbmRzGAQgASgBGmcKB0VudHJvcHkSDgoGcmVnaW9uGAEgASgJEg8KB2JhY2tsb2cYAiABKAESHAoUZGl2ZXJnaW5nX3Blcl9zZWNvbmQYAyABKAESHQoVY29udmVyZ2luZ19wZXJfc2Vjb25kGAQgASgBIu8CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbhpMCgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDRIQCghyZWNlaXZlchgEIAEoCSJNCgxTaGFyZUhpc3RvcnkSDgoGZGlnZXN0GAEgASgJEi0KB2VudHJpZXMYAiADKAsyHC5hbm5lYWwucGVlci52MS5IaXN0b3J5RW50cnkiTgoNSGlzdG9yeVNoYXJlZBIOCgZkaWdlc3QYASABKAkSLQoHZW50cmllcxgCIAMoCzIcLmFubmVhbC5wZWVyLnYxLkhpc3RvcnlFbnRyeSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiMAoHQXNrTG9hZBIPCgdmcm9tX21zGAEgASgBEhQKDHN0ZXBfc2Vjb25kcxgCIAEoDSIzCgRMb2FkEisKB3NhbXBsZXMYASADKAsyGi5hbm5lYWwucGVlci52MS5Mb2FkU2FtcGxlIo0BCgpMb2FkU2FtcGxlEhAKCHN0YXJ0X21zGAEgASgBEg0KBXJlYWRzGAIgASgBEg4KBndyaXRlcxgDIAEoARIOCgZlcnJvcnMYBCABKAESFQoNcm93c19yZXBhaXJlZBgFIAEoARIUCgxoaW50X3NlY29uZHMYBiABKAESEQoJbGF0ZW5jaWVzGAcgAygNIiIKDENvdW50QnVja2V0cxISCgpwYXJ0aXRpb25zGAEgAygNIoMBCg5CdWNrZXRzQ291bnRlZBI1CgdidWNrZXRzGAEgAygLMiQuYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWQuQ291bnQSEwoLaXNfY29tcGxldGUYAiABKAgaJQoFQ291bnQSDgoGYnVja2V0GAEgASgJEgwKBGtleXMYAiABKAFiBnByb3RvMw");
+  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIs8DCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCCKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0i6gMKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMSNAoHZW50cm9weRgLIAMoCzIjLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkVudHJvcHkaTQoFSGludHMSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgBEg0KBWJ5dGVzGAMgASgBEhYKDm9sZGVzdF9zZWNvbmRzGAQgASgBGmcKB0VudHJvcHkSDgoGcmVnaW9uGAEgASgJEg8KB2JhY2tsb2cYAiABKAESHAoUZGl2ZXJnaW5nX3Blcl9zZWNvbmQYAyABKAESHQoVY29udmVyZ2luZ19wZXJfc2Vjb25kGAQgASgBIu8CCg1SdW5uaW5nUmVwYWlyEgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDQoFcGVlcnMYAyADKAkSEgoKc3RhcnRlZF9tcxgEIAEoARIXCg9wYXJ0aXRpb25zX2RvbmUYBSABKAESGAoQcGFydGl0aW9uc190b3RhbBgGIAEoARIQCghwcm9ncmVzcxgHIAEoARITCgtldGFfc2Vjb25kcxgIIAEoARITCgtkaWZmZXJlbmNlcxgJIAEoARIMCgRyb3dzGAogASgBEg0KBWJ5dGVzGAsgASgBEg4KBnJlYXNvbhgMIAEoCRI3CghzZXNzaW9ucxgNIAMoCzIlLmFubmVhbC5wZWVyLnYxLlJ1bm5pbmdSZXBhaXIuU2Vzc2lvbhpMCgdTZXNzaW9uEgwKBHBlZXIYASABKAkSEQoJZGlmZmVyaW5nGAIgAygNEg4KBmNvcGllZBgDIAMoDRIQCghyZWNlaXZlchgEIAEoCSKRAQoMSGlzdG9yeUVudHJ5EgoKAmlkGAEgASgJEgwKBGtpbmQYAiABKAkSDAoEbm9kZRgDIAEoCRIPCgdzdWJqZWN0GAQgASgJEg8KB291dGNvbWUYBSABKAkSDgoGZGV0YWlsGAYgASgJEhIKCnN0YXJ0ZWRfbXMYByABKAESEwoLZmluaXNoZWRfbXMYCCABKAEiMAoHQXNrTG9hZBIPCgdmcm9tX21zGAEgASgBEhQKDHN0ZXBfc2Vjb25kcxgCIAEoDSIzCgRMb2FkEisKB3NhbXBsZXMYASADKAsyGi5hbm5lYWwucGVlci52MS5Mb2FkU2FtcGxlIo0BCgpMb2FkU2FtcGxlEhAKCHN0YXJ0X21zGAEgASgBEg0KBXJlYWRzGAIgASgBEg4KBndyaXRlcxgDIAEoARIOCgZlcnJvcnMYBCABKAESFQoNcm93c19yZXBhaXJlZBgFIAEoARIUCgxoaW50X3NlY29uZHMYBiABKAESEQoJbGF0ZW5jaWVzGAcgAygNIiIKDENvdW50QnVja2V0cxISCgpwYXJ0aXRpb25zGAEgAygNIoMBCg5CdWNrZXRzQ291bnRlZBI1CgdidWNrZXRzGAEgAygLMiQuYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWQuQ291bnQSEwoLaXNfY29tcGxldGUYAiABKAgaJQoFQ291bnQSDgoGYnVja2V0GAEgASgJEgwKBGtleXMYAiABKAFiBnByb3RvMw");
 
 /**
  * @generated from message anneal.peer.v1.AskStatus
@@ -66,13 +66,6 @@ export type NodeStatus = Message<"anneal.peer.v1.NodeStatus"> & {
    * @generated from field: repeated anneal.peer.v1.RunningRepair repairs = 6;
    */
   repairs: RunningRepair[];
-
-  /**
-   * A mismatch triggers ShareHistory.
-   *
-   * @generated from field: string history_digest = 7;
-   */
-  historyDigest: string;
 };
 
 /**
@@ -621,56 +614,8 @@ export const RunningRepair_SessionSchema: GenMessage<RunningRepair_Session> = /*
   messageDesc(file_anneal_peer_v1_overview, 7, 0);
 
 /**
- * The receiver merges the entries into its history.
+ * The value of a record of the kind "history". Its key is the id.
  *
- * @generated from message anneal.peer.v1.ShareHistory
- */
-export type ShareHistory = Message<"anneal.peer.v1.ShareHistory"> & {
-  /**
-   * The digest of the sender's whole history.
-   *
-   * @generated from field: string digest = 1;
-   */
-  digest: string;
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.HistoryEntry entries = 2;
-   */
-  entries: HistoryEntry[];
-};
-
-/**
- * Describes the message anneal.peer.v1.ShareHistory.
- * Use `create(ShareHistorySchema)` to create a new message.
- */
-export const ShareHistorySchema: GenMessage<ShareHistory> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 8);
-
-/**
- * @generated from message anneal.peer.v1.HistoryShared
- */
-export type HistoryShared = Message<"anneal.peer.v1.HistoryShared"> & {
-  /**
-   * @generated from field: string digest = 1;
-   */
-  digest: string;
-
-  /**
-   * The receiver's whole history, unless the digests are equal after the merge.
-   *
-   * @generated from field: repeated anneal.peer.v1.HistoryEntry entries = 2;
-   */
-  entries: HistoryEntry[];
-};
-
-/**
- * Describes the message anneal.peer.v1.HistoryShared.
- * Use `create(HistorySharedSchema)` to create a new message.
- */
-export const HistorySharedSchema: GenMessage<HistoryShared> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 9);
-
-/**
  * @generated from message anneal.peer.v1.HistoryEntry
  */
 export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
@@ -726,7 +671,7 @@ export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
  * Use `create(HistoryEntrySchema)` to create a new message.
  */
 export const HistoryEntrySchema: GenMessage<HistoryEntry> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 10);
+  messageDesc(file_anneal_peer_v1_overview, 8);
 
 /**
  * Asks for the load of a node since some time, for the charts.
@@ -750,7 +695,7 @@ export type AskLoad = Message<"anneal.peer.v1.AskLoad"> & {
  * Use `create(AskLoadSchema)` to create a new message.
  */
 export const AskLoadSchema: GenMessage<AskLoad> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 11);
+  messageDesc(file_anneal_peer_v1_overview, 9);
 
 /**
  * @generated from message anneal.peer.v1.Load
@@ -769,7 +714,7 @@ export type Load = Message<"anneal.peer.v1.Load"> & {
  * Use `create(LoadSchema)` to create a new message.
  */
 export const LoadSchema: GenMessage<Load> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 12);
+  messageDesc(file_anneal_peer_v1_overview, 10);
 
 /**
  * Sums over one step.
@@ -826,7 +771,7 @@ export type LoadSample = Message<"anneal.peer.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 13);
+  messageDesc(file_anneal_peer_v1_overview, 11);
 
 /**
  * Asks for the number of keys with a value in each bucket. It needs equal ring epochs.
@@ -845,7 +790,7 @@ export type CountBuckets = Message<"anneal.peer.v1.CountBuckets"> & {
  * Use `create(CountBucketsSchema)` to create a new message.
  */
 export const CountBucketsSchema: GenMessage<CountBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 14);
+  messageDesc(file_anneal_peer_v1_overview, 12);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted
@@ -869,7 +814,7 @@ export type BucketsCounted = Message<"anneal.peer.v1.BucketsCounted"> & {
  * Use `create(BucketsCountedSchema)` to create a new message.
  */
 export const BucketsCountedSchema: GenMessage<BucketsCounted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 15);
+  messageDesc(file_anneal_peer_v1_overview, 13);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted.Count
@@ -891,5 +836,5 @@ export type BucketsCounted_Count = Message<"anneal.peer.v1.BucketsCounted.Count"
  * Use `create(BucketsCounted_CountSchema)` to create a new message.
  */
 export const BucketsCounted_CountSchema: GenMessage<BucketsCounted_Count> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 15, 0);
+  messageDesc(file_anneal_peer_v1_overview, 13, 0);
 

@@ -6,9 +6,9 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { AntiEntropyRequest, AntiEntropyResponse } from "./anti_entropy_pb.ts";
 import { file_anneal_peer_v1_anti_entropy } from "./anti_entropy_pb.ts";
-import type { BackupTimes, HintsListed, LeavesRead, LeavesSummed, ListHints, ReadLeaves, SumLeaves } from "./backup_pb.ts";
+import type { AskSchedule, HintsListed, LeavesRead, LeavesSummed, ListHints, ReadLeaves, ScheduleState, SumLeaves } from "./backup_pb.ts";
 import { file_anneal_peer_v1_backup } from "./backup_pb.ts";
-import type { AskLoad, AskStatus, BucketsCounted, CountBuckets, HistoryShared, Load, NodeStatus, ShareHistory } from "./overview_pb.ts";
+import type { AskLoad, AskStatus, BucketsCounted, CountBuckets, Load, NodeStatus } from "./overview_pb.ts";
 import { file_anneal_peer_v1_overview } from "./overview_pb.ts";
 import type { AskProgress, CompareLeaves, Layout, LeavesCompared, Progress, Replication, Staged } from "./topology_pb.ts";
 import { file_anneal_peer_v1_topology } from "./topology_pb.ts";
@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIs4CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhMKC2NsdXN0ZXJfaWRzGAsgAygJEg4KBnNlYWxlZBgMIAEoCBIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFgoOZGlyZWN0b3J5X21hcmsYDyABKAkSEgoKbW92ZWRfZnJvbRgQIAEoCRIWCg5zZWNyZXRfZGlnZXN0cxg8IAMoDCI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCSKoEwoFRnJhbWUSCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjUKDWZldGNoX2J1Y2tldHMYDyABKAsyHC5hbm5lYWwucGVlci52MS5GZXRjaEJ1Y2tldHNIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASOQoPYnVja2V0c19mZXRjaGVkGCAgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0ZldGNoZWRIABJBChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyIy5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlc3BvbnNlSAASLAoIcHJvZ3Jlc3MYIiABKAsyGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzc0gAEjkKD2xlYXZlc19jb21wYXJlZBgjIAEoCzIeLmFubmVhbC5wZWVyLnYxLkxlYXZlc0NvbXBhcmVkSAASLwoKYXNrX3N0YXR1cxhkIAEoCzIZLmFubmVhbC5wZWVyLnYxLkFza1N0YXR1c0gAEjEKC25vZGVfc3RhdHVzGGUgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1c0gAEjUKDXNoYXJlX2hpc3RvcnkYZiABKAsyHC5hbm5lYWwucGVlci52MS5TaGFyZUhpc3RvcnlIABI3Cg5oaXN0b3J5X3NoYXJlZBhnIAEoCzIdLmFubmVhbC5wZWVyLnYxLkhpc3RvcnlTaGFyZWRIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEjkKD2V4Y2hhbmdlX3Rva2VucxhGIAEoCzIeLmFubmVhbC5wZWVyLnYxLkV4Y2hhbmdlVG9rZW5zSAASOwoQdG9rZW5zX2V4Y2hhbmdlZBhHIAEoCzIfLmFubmVhbC5wZWVyLnYxLlRva2Vuc0V4Y2hhbmdlZEgAEiYKBXJlbGF5GDIgASgLMhUuYW5uZWFsLnBlZXIudjEuUmVsYXlIABIqCgdyZWxheWVkGDMgASgLMhcuYW5uZWFsLnBlZXIudjEuUmVsYXllZEgAEi8KCnN1bV9sZWF2ZXMYUCABKAsyGS5hbm5lYWwucGVlci52MS5TdW1MZWF2ZXNIABIxCgtyZWFkX2xlYXZlcxhRIAEoCzIaLmFubmVhbC5wZWVyLnYxLlJlYWRMZWF2ZXNIABIvCgpsaXN0X2hpbnRzGFIgASgLMhkuYW5uZWFsLnBlZXIudjEuTGlzdEhpbnRzSAASOAoRdGVsbF9iYWNrdXBfdGltZXMYUyABKAsyGy5hbm5lYWwucGVlci52MS5CYWNrdXBUaW1lc0gAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjMKDGJhY2t1cF90aW1lcxhXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkJhY2t1cFRpbWVzSABCBgoEYm9keSLXAQoEUGluZxIXCg9tZXRhZGF0YV9kaWdlc3QYASABKAkSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhYKDmJ1Y2tldHNfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIvEBCgRQb25nEhcKD21ldGFkYXRhX2RpZ2VzdBgBIAEoCRIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFgoOYnVja2V0c19kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSFQoNdG9rZW5zX2RpZ2VzdBhGIAEoDCJKCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgiXwoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhAKCHVzZV9idWxrGAMgASgIEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMIqcDCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIqABCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCJ9CghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDgoGcHJlZml4GAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIMCgRmcm9tGAQgASgMEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByABKAkiQwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBG5leHQYAiABKAwiSAoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEgsKA3JvdxgEIAEoDCJRCgZHb3NzaXASMQoIbWV0YWRhdGEYASABKAsyHy5hbm5lYWwucGVlci52MS5DbHVzdGVyTWV0YWRhdGESFAoMa25vd25fZGlnZXN0GAIgASgJIlUKCEdvc3NpcGVkEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhEhYKDmJ1Y2tldHNfZGlnZXN0GAIgASgMIoMCCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchInCgdidWNrZXRzGAIgAygLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0Eg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCJ+CgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNIm0KBkJ1Y2tldBIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDgoGd3JpdGVyGAMgASgJEjQKCnByb3BlcnRpZXMYBCABKAsyIC5hbm5lYWwucGVlci52MS5CdWNrZXRQcm9wZXJ0aWVzInoKEEJ1Y2tldFByb3BlcnRpZXMSEAoIY29uZmxpY3QYASABKAkSGAoLdHRsX3NlY29uZHMYAiABKARIAIgBARIOCgFyGAMgASgJSAGIAQESDgoBdxgEIAEoCUgCiAEBQg4KDF90dGxfc2Vjb25kc0IECgJfckIECgJfdyIzCgxGZXRjaEJ1Y2tldHMSFQoNZ3JvdXBfZGlnZXN0cxgBIAEoDBIMCgRmcm9tGAIgASgNIkcKDkJ1Y2tldHNGZXRjaGVkEicKB2J1Y2tldHMYASADKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQSDAoEbmV4dBgCIAEoDSKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIlwKDkV4Y2hhbmdlVG9rZW5zEisKBnRva2VucxgBIAMoCzIbLmFubmVhbC5wZWVyLnYxLkFjY2Vzc1Rva2VuEg4KBmRpZ2VzdBgCIAEoDBINCgVhZnRlchgDIAEoCSJMCg9Ub2tlbnNFeGNoYW5nZWQSKwoGdG9rZW5zGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQWNjZXNzVG9rZW4SDAoEbmV4dBgCIAEoCSI9ChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDCIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIs4CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhMKC2NsdXN0ZXJfaWRzGAsgAygJEg4KBnNlYWxlZBgMIAEoCBIUCgxwZWVyX2FkZHJlc3MYDSABKAkSDQoFc2VlZHMYDiADKAkSFgoOZGlyZWN0b3J5X21hcmsYDyABKAkSEgoKbW92ZWRfZnJvbRgQIAEoCRIWCg5zZWNyZXRfZGlnZXN0cxg8IAMoDCI+CgdXZWxjb21lEiQKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG8SDQoFcHJvb2YYAiABKAwiFgoFUHJvb2YSDQoFcHJvb2YYASABKAwiHAoIQWNjZXB0ZWQSEAoIY2xvY2tfbXMYASABKAEiJwoHUmVmdXNlZBIMCgRjb2RlGAEgASgJEg4KBmRldGFpbBgCIAEoCSKzEQoFRnJhbWUSCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEi8KCnN5bmNfdGFibGUYDyABKAsyGS5hbm5lYWwucGVlci52MS5TeW5jVGFibGVIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASMwoMdGFibGVfc3luY2VkGCAgASgLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVTeW5jZWRIABJBChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyIy5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlc3BvbnNlSAASLAoIcHJvZ3Jlc3MYIiABKAsyGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzc0gAEjkKD2xlYXZlc19jb21wYXJlZBgjIAEoCzIeLmFubmVhbC5wZWVyLnYxLkxlYXZlc0NvbXBhcmVkSAASLwoKYXNrX3N0YXR1cxhkIAEoCzIZLmFubmVhbC5wZWVyLnYxLkFza1N0YXR1c0gAEjEKC25vZGVfc3RhdHVzGGUgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1c0gAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSAASNQoNY291bnRfYnVja2V0cxhqIAEoCzIcLmFubmVhbC5wZWVyLnYxLkNvdW50QnVja2V0c0gAEjkKD2J1Y2tldHNfY291bnRlZBhrIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHki1QEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSDQoFYWxlcnQYKCABKAgiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi2AEKBFBvbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIUCgx0YWJsZV9kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siSgoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIIl8KCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIQCgh1c2VfYnVsaxgDIAEoCBIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCJYCglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLbAQoFUmVsYXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEjEKCXJlY2VpdmVycxgFIAMoCzIeLmFubmVhbC5wZWVyLnYxLlJlbGF5LlJlY2VpdmVyEhIKCnRpbWVvdXRfbXMYBiABKA0SDwoHYXdhaXRlZBgHIAEoCBIRCglsaW5nZXJfbXMYCCABKA0aKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCKnAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZyJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiUQoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhEhQKDGtub3duX2RpZ2VzdBgCIAEoCSJTCghHb3NzaXBlZBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YRIUCgx0YWJsZV9kaWdlc3QYAiABKAwi2gEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEg4KBnNlYWxlZBgDIAEoCBILCgNpZHMYBCADKAkSMAoLcmVwbGljYXRpb24YBSABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCJ+CgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNIl8KBkJ1Y2tldBIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwiiAEKCVN5bmNUYWJsZRITCgtjbHVzdGVyX2lkcxgBIAMoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIm4KC1RhYmxlU3luY2VkEhMKC2NsdXN0ZXJfaWRzGAEgAygJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDCKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIqMBCg9SZWdpb25TdGF0ZW1lbnQSDwoHdmVjdG9ycxgBIAMoDBI3CgdyZWdpb25zGAIgAygLMiYuYW5uZWFsLnBlZXIudjEuUmVnaW9uU3RhdGVtZW50LlJlZ2lvbhpGCgZSZWdpb24SDAoEbmFtZRgBIAEoCRIWCg5nYXRoZXJlZF9pbmRleBgCIAEoDRIWCg5jb21wbGV0ZV9pbmRleBgDIAEoDSKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -385,10 +385,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "report";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.FetchBuckets fetch_buckets = 15;
+     * @generated from field: anneal.peer.v1.SyncTable sync_table = 15;
      */
-    value: FetchBuckets;
-    case: "fetchBuckets";
+    value: SyncTable;
+    case: "syncTable";
   } | {
     /**
      * @generated from field: anneal.peer.v1.AntiEntropyRequest anti_entropy = 16;
@@ -469,10 +469,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "failure";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.BucketsFetched buckets_fetched = 32;
+     * @generated from field: anneal.peer.v1.TableSynced table_synced = 32;
      */
-    value: BucketsFetched;
-    case: "bucketsFetched";
+    value: TableSynced;
+    case: "tableSynced";
   } | {
     /**
      * @generated from field: anneal.peer.v1.AntiEntropyResponse anti_entropy_reply = 33;
@@ -505,18 +505,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "nodeStatus";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.ShareHistory share_history = 102;
-     */
-    value: ShareHistory;
-    case: "shareHistory";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.HistoryShared history_shared = 103;
-     */
-    value: HistoryShared;
-    case: "historyShared";
-  } | {
-    /**
      * @generated from field: anneal.peer.v1.AskLoad ask_load = 104;
      */
     value: AskLoad;
@@ -539,18 +527,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: BucketsCounted;
     case: "bucketsCounted";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.ExchangeTokens exchange_tokens = 70;
-     */
-    value: ExchangeTokens;
-    case: "exchangeTokens";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.TokensExchanged tokens_exchanged = 71;
-     */
-    value: TokensExchanged;
-    case: "tokensExchanged";
   } | {
     /**
      * @generated from field: anneal.peer.v1.Relay relay = 50;
@@ -583,10 +559,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "listHints";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.BackupTimes tell_backup_times = 83;
+     * @generated from field: anneal.peer.v1.AskSchedule ask_schedule = 83;
      */
-    value: BackupTimes;
-    case: "tellBackupTimes";
+    value: AskSchedule;
+    case: "askSchedule";
   } | {
     /**
      * @generated from field: anneal.peer.v1.LeavesSummed leaves_summed = 84;
@@ -607,10 +583,10 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "hintsListed";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.BackupTimes backup_times = 87;
+     * @generated from field: anneal.peer.v1.ScheduleState schedule_state = 87;
      */
-    value: BackupTimes;
-    case: "backupTimes";
+    value: ScheduleState;
+    case: "scheduleState";
   } | { case: undefined; value?: undefined };
 };
 
@@ -659,11 +635,11 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
   stopping: boolean;
 
   /**
-   * The digest of all bucket records. A mismatch triggers FetchBuckets.
+   * The digest of the gossiped table; empty if the table is. A mismatch triggers SyncTable.
    *
-   * @generated from field: bytes buckets_digest = 6;
+   * @generated from field: bytes table_digest = 6;
    */
-  bucketsDigest: Uint8Array;
+  tableDigest: Uint8Array;
 
   /**
    * Set while the disk of the sender has no room for values.
@@ -786,21 +762,14 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
   /**
    * As in Ping.
    *
-   * @generated from field: bytes buckets_digest = 7;
+   * @generated from field: bytes table_digest = 7;
    */
-  bucketsDigest: Uint8Array;
+  tableDigest: Uint8Array;
 
   /**
    * @generated from field: anneal.peer.v1.FullDisk full_disk = 12;
    */
   fullDisk?: FullDisk | undefined;
-
-  /**
-   * The digest of all access tokens; empty if there are none. A mismatch triggers ExchangeTokens.
-   *
-   * @generated from field: bytes tokens_digest = 70;
-   */
-  tokensDigest: Uint8Array;
 };
 
 /**
@@ -1504,8 +1473,7 @@ export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
- * Sends cluster metadata. The response is the receiver's metadata after merging. Both carry only the
- * buckets that the sender has changed.
+ * Sends cluster metadata. The response is the receiver's metadata after merging.
  *
  * @generated from message anneal.peer.v1.Gossip
  */
@@ -1546,9 +1514,9 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
   /**
    * As in Pong.
    *
-   * @generated from field: bytes buckets_digest = 2;
+   * @generated from field: bytes table_digest = 2;
    */
-  bucketsDigest: Uint8Array;
+  tableDigest: Uint8Array;
 };
 
 /**
@@ -1566,11 +1534,6 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
    * @generated from field: repeated anneal.peer.v1.Member members = 1;
    */
   members: Member[];
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Bucket buckets = 2;
-   */
-  buckets: Bucket[];
 
   /**
    * The cluster has data.
@@ -1664,14 +1627,11 @@ export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
+ * The value of a record of the kind "bucket". Its key is the name of the bucket.
+ *
  * @generated from message anneal.peer.v1.Bucket
  */
 export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
-  /**
-   * @generated from field: string name = 1;
-   */
-  name: string;
-
   /**
    * @generated from field: uint64 version = 2;
    */
@@ -1730,58 +1690,119 @@ export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*
   messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
- * Asks for the records of buckets that differ. They are in 256 groups by a hash of the name: see server/cluster/buckets/bucket-table.ts.
+ * One record of the gossiped table. The value is a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
  *
- * @generated from message anneal.peer.v1.FetchBuckets
+ * @generated from message anneal.peer.v1.TableRecord
  */
-export type FetchBuckets = Message<"anneal.peer.v1.FetchBuckets"> & {
+export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
   /**
-   * The sender's 16-byte group digests, concatenated.
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: string key = 2;
+   */
+  key: string;
+
+  /**
+   * @generated from field: bytes value = 3;
+   */
+  value: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.TableRecord.
+ * Use `create(TableRecordSchema)` to create a new message.
+ */
+export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 34);
+
+/**
+ * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
+ * The records are in 256 groups by a hash of kind and key: see server/cluster/table/gossiped-table.ts.
+ *
+ * @generated from message anneal.peer.v1.SyncTable
+ */
+export type SyncTable = Message<"anneal.peer.v1.SyncTable"> & {
+  /**
+   * The receiver refuses a sender of another cluster.
    *
-   * @generated from field: bytes group_digests = 1;
+   * @generated from field: repeated string cluster_ids = 1;
+   */
+  clusterIds: string[];
+
+  /**
+   * @generated from field: repeated anneal.peer.v1.TableRecord records = 2;
+   */
+  records: TableRecord[];
+
+  /**
+   * @generated from field: bool wants_page = 3;
+   */
+  wantsPage: boolean;
+
+  /**
+   * For each of the sender's groups that has records: its number in one byte, and its digest in 16.
+   *
+   * @generated from field: bytes group_digests = 4;
    */
   groupDigests: Uint8Array;
 
   /**
-   * The first group to compare.
+   * The `next` of the previous page; empty for the first page.
    *
-   * @generated from field: uint32 from = 2;
+   * @generated from field: string after = 5;
    */
-  from: number;
+  after: string;
 };
 
 /**
- * Describes the message anneal.peer.v1.FetchBuckets.
- * Use `create(FetchBucketsSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.SyncTable.
+ * Use `create(SyncTableSchema)` to create a new message.
  */
-export const FetchBucketsSchema: GenMessage<FetchBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
-
-/**
- * @generated from message anneal.peer.v1.BucketsFetched
- */
-export type BucketsFetched = Message<"anneal.peer.v1.BucketsFetched"> & {
-  /**
-   * The complete groups that differ.
-   *
-   * @generated from field: repeated anneal.peer.v1.Bucket buckets = 1;
-   */
-  buckets: Bucket[];
-
-  /**
-   * The group at which to continue, or 0 at the end.
-   *
-   * @generated from field: uint32 next = 2;
-   */
-  next: number;
-};
-
-/**
- * Describes the message anneal.peer.v1.BucketsFetched.
- * Use `create(BucketsFetchedSchema)` to create a new message.
- */
-export const BucketsFetchedSchema: GenMessage<BucketsFetched> = /*@__PURE__*/
+export const SyncTableSchema: GenMessage<SyncTable> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 35);
+
+/**
+ * @generated from message anneal.peer.v1.TableSynced
+ */
+export type TableSynced = Message<"anneal.peer.v1.TableSynced"> & {
+  /**
+   * As in SyncTable.
+   *
+   * @generated from field: repeated string cluster_ids = 1;
+   */
+  clusterIds: string[];
+
+  /**
+   * A page of the groups that differ. Without `wants_page`, the records that supersede those of the request.
+   *
+   * @generated from field: repeated anneal.peer.v1.TableRecord records = 2;
+   */
+  records: TableRecord[];
+
+  /**
+   * Empty after the last page.
+   *
+   * @generated from field: string next = 3;
+   */
+  next: string;
+
+  /**
+   * As in Ping.
+   *
+   * @generated from field: bytes digest = 4;
+   */
+  digest: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.TableSynced.
+ * Use `create(TableSyncedSchema)` to create a new message.
+ */
+export const TableSyncedSchema: GenMessage<TableSynced> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -1852,66 +1873,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
-
-/**
- * Sends new records and asks for the receiver's. The response follows once the merged records are durable.
- *
- * @generated from message anneal.peer.v1.ExchangeTokens
- */
-export type ExchangeTokens = Message<"anneal.peer.v1.ExchangeTokens"> & {
-  /**
-   * @generated from field: repeated anneal.peer.v1.AccessToken tokens = 1;
-   */
-  tokens: AccessToken[];
-
-  /**
-   * As in Pong.
-   *
-   * @generated from field: bytes digest = 2;
-   */
-  digest: Uint8Array;
-
-  /**
-   * The id after which the page starts; empty for the first page.
-   *
-   * @generated from field: string after = 3;
-   */
-  after: string;
-};
-
-/**
- * Describes the message anneal.peer.v1.ExchangeTokens.
- * Use `create(ExchangeTokensSchema)` to create a new message.
- */
-export const ExchangeTokensSchema: GenMessage<ExchangeTokens> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 37);
-
-/**
- * @generated from message anneal.peer.v1.TokensExchanged
- */
-export type TokensExchanged = Message<"anneal.peer.v1.TokensExchanged"> & {
-  /**
-   * A page of all records in the order of their ids, or nothing if the digests are equal.
-   *
-   * @generated from field: repeated anneal.peer.v1.AccessToken tokens = 1;
-   */
-  tokens: AccessToken[];
-
-  /**
-   * The value of `after` for the next page, or empty at the end.
-   *
-   * @generated from field: string next = 2;
-   */
-  next: string;
-};
-
-/**
- * Describes the message anneal.peer.v1.TokensExchanged.
- * Use `create(TokensExchangedSchema)` to create a new message.
- */
-export const TokensExchangedSchema: GenMessage<TokensExchanged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1942,7 +1904,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1969,7 +1931,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2045,7 +2007,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2105,7 +2067,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2131,7 +2093,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2162,7 +2124,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43, 0);
+  messageDesc(file_anneal_peer_v1_peer, 42, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2188,7 +2150,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2217,7 +2179,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44, 0);
+  messageDesc(file_anneal_peer_v1_peer, 43, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2249,7 +2211,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { noBytes } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 import {
+  accessTokenKind,
   decodeToken,
   encodeToken,
   type TokenRecord
 } from '../../../../server/cluster/access/token-record.ts'
-import { TokenTable } from '../../../../server/cluster/access/token-table.ts'
 import { tokenRecords } from '../../peers/codec/bodies.ts'
+import { memoryTable } from '../table/memory-table.ts'
 
 const idOf = (number: number) => number.toString(16).padStart(16, '0')
 const tokenOf = (number: number): TokenRecord => ({
@@ -27,45 +27,16 @@ const tokenOf = (number: number): TokenRecord => ({
 test('merges agree in any order, and none undoes a revocation', () => {
   const clashing = fc.tuple(tokenRecords, fc.nat(2)).map(([one, id]) => ({ ...one, id: idOf(id) }))
   const property = fc.property(fc.array(clashing), (tokens) => {
-    const [forward, backward] = [new TokenTable(), new TokenTable()]
-    for (const token of tokens) forward.merge([token])
-    backward.merge([...tokens, ...tokens].reverse())
+    const forward = memoryTable().register(accessTokenKind)
+    const backward = memoryTable().register(accessTokenKind)
+    for (const token of tokens) forward.put(token.id, token)
+    backward.merge([...tokens, ...tokens].reverse().map((token) => [token.id, token]))
     assert.deepEqual(forward.all, backward.all)
-    assert.deepEqual(forward.digest, backward.digest)
     for (const { id, revokedAtMs } of tokens) {
       if (revokedAtMs > 0) assert.notEqual(forward.get(id)?.revokedAtMs, 0)
     }
   })
   fc.assert(property)
-})
-
-test('a large table travels in pages, and an equal one not at all', () => {
-  const full = new TokenTable(Array.from({ length: 1500 }, (_, number) => tokenOf(number)))
-  const empty = new TokenTable()
-  let pages = 0
-  let after = ''
-  do {
-    const page = full.differing(empty.digest, after)
-    empty.merge(page.tokens)
-    after = page.next
-    pages++
-  } while (after !== '')
-  assert.ok(pages > 2)
-  assert.deepEqual(empty.all, full.all)
-  assert.deepEqual(full.differing(empty.digest, ''), { tokens: [], next: '' })
-})
-
-test('only changes are stored', () => {
-  const stored: unknown[] = []
-  const table = new TokenTable([tokenOf(1)], async (changes) => void stored.push(...changes))
-  const revoked = { ...tokenOf(1), revokedAtMs: 5 }
-  for (const token of [tokenOf(1), revoked, tokenOf(1)]) table.merge([token])
-  table.clear()
-  assert.deepEqual(stored, [
-    [idOf(1), revoked],
-    [idOf(1), null]
-  ])
-  assert.deepEqual(table.digest, noBytes)
 })
 
 test('a malformed record of a peer is refused', () => {

@@ -1,0 +1,232 @@
+import { assert } from '../../../core/assert.ts'
+import { ByteWriter, equalBytes, noBytes } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import { digestBytes, hash128 } from '../../../core/hash.ts'
+import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
+import { type EncodedRecord, type RecordKind, Records } from './records.ts'
+
+/** Where the table keeps its rows. The id of a row is `kind/key`. */
+export interface TableStorage {
+  /** The rows at the start of the node. */
+  readonly rows: Iterable<readonly [string, Uint8Array]>
+  /** Null deletes a row. Resolves once the changes are durable. */
+  write(changes: ReadonlyMap<string, Uint8Array | null>): Promise<void>
+  isNearlyFull(): boolean
+}
+
+/** Part of the peer protocol, like `groupOf`. */
+const groupCount = 256
+/** A page ends with the record that takes it over this size. */
+const pageBytes = smallMessageBytesMax / 2
+const valueBytesMax = smallMessageBytesMax / 2
+
+/**
+ * The records that every node holds in full: bucket properties, access tokens, the history and the times of backups.
+ * Each record is a state-based CRDT with the merge of its kind.
+ *
+ * The records fall into groups by a hash of their ids. Nodes compare one digest, then the digests of the groups, and
+ * send only the groups that differ. See docs/decisions/0049-gossiped-table.md.
+ */
+export class GossipedTable {
+  /** Whether this process has merged all that one peer holds. Before that, it may lack a revocation. */
+  hasCaughtUp = false
+  readonly #storage: TableStorage
+  readonly #kinds = new Map<string, Records<unknown>>()
+  readonly #groups = new Map<number, Group>()
+  /** The stored rows of the kinds that are not registered yet. */
+  readonly #unclaimed: Map<string, Uint8Array>
+  readonly #unwritten = new Map<string, Uint8Array | null>()
+  #digests: { readonly groups: Uint8Array; readonly whole: Uint8Array } | null = null
+  #persisted = Promise.resolve()
+
+  constructor(storage: TableStorage) {
+    this.#storage = storage
+    this.#unclaimed = new Map(storage.rows)
+  }
+
+  /** Adds a kind, with its stored records. Every kind must be registered before the node listens to its peers. */
+  register<Value>(kind: RecordKind<Value>): Records<Value> {
+    assert(!this.#kinds.has(kind.name), 'a kind of record is registered once')
+    const prefix = idOf(kind.name, '')
+    const stored = new Map<string, Value>()
+    for (const [id, value] of this.#unclaimed) {
+      if (!id.startsWith(prefix)) continue
+      const key = id.slice(prefix.length)
+      stored.set(key, kind.decode(value, key))
+      this.#index(kind.name, key, value)
+      this.#unclaimed.delete(id)
+    }
+    const records = new Records(kind, stored, (changes) => this.#commit(kind, changes))
+    this.#kinds.set(kind.name, records)
+    return records
+  }
+
+  /** Resolves once the current records are durable. */
+  get persisted(): Promise<void> {
+    return this.#persisted
+  }
+
+  /** Empty if the table is. */
+  get digest(): Uint8Array {
+    return this.#digested().whole
+  }
+
+  /** For each group that has records: its number in one byte, and its digest. */
+  get groupDigests(): Uint8Array {
+    return this.#digested().groups
+  }
+
+  /**
+   * Merges the records of a peer. Returns false if one was dropped for lack of room.
+   *
+   * Errors: DecodeError, and then nothing is merged.
+   */
+  merge(records: readonly EncodedRecord[]): boolean {
+    const decoded = [...Map.groupBy(records, ({ kind }) => kind)].map(([name, ofKind]) => {
+      const known = this.#kinds.get(name)
+      if (known === undefined) throw new DecodeError('a record is of an unknown kind')
+      return { known, values: ofKind.map((record) => decodeRecord(known.kind, record)) }
+    })
+    return decoded.map(({ known, values }) => known.merge(values)).every(Boolean)
+  }
+
+  /** Returns this node's form of each of the records, where that is different. */
+  superseding(records: readonly EncodedRecord[]): EncodedRecord[] {
+    const found = records.flatMap(({ kind, key, value }) => {
+      const id = idOf(kind, key)
+      const ours = this.#groups.get(groupOf(id))?.get(id)
+      return ours === undefined || equalBytes(ours.value, value) ? [] : [ours]
+    })
+    return [...new Set(found)]
+  }
+
+  /**
+   * Returns the next page of the groups that differ from a peer's `groupDigests`. `after` is empty for the first page,
+   * and `next` is empty after the last.
+   *
+   * Errors: DecodeError.
+   */
+  page(groupDigests: Uint8Array, after: string): { records: EncodedRecord[]; next: string } {
+    const theirs = decodeGroupDigests(groupDigests)
+    const records: EncodedRecord[] = []
+    let room = pageBytes
+    for (const [number, group] of this.#sortedGroups()) {
+      const prefix = number.toString(16).padStart(2, '0')
+      if (prefix < after.slice(0, 2)) continue
+      if (equalBytes(group.digest, theirs.get(number) ?? noBytes)) continue
+      for (const [id, record] of group.sorted()) {
+        if (prefix + id <= after) continue
+        records.push(record)
+        room -= Buffer.byteLength(id) + record.value.length
+        if (room <= 0) return { records, next: prefix + id }
+      }
+    }
+    return { records, next: '' }
+  }
+
+  /** Forgets the records of a node that joins another cluster. */
+  clear(): void {
+    for (const records of this.#kinds.values()) records.clear()
+    this.hasCaughtUp = false
+  }
+
+  #commit(kind: RecordKind<unknown>, changes: ReadonlyMap<string, Uint8Array | null>): void {
+    for (const [key, value] of changes) {
+      this.#index(kind.name, key, value)
+      this.#unwritten.set(idOf(kind.name, key), value)
+    }
+    // The entries of a log stay in memory, and on the other nodes, until the next write.
+    if (kind.displaced !== undefined && this.#storage.isNearlyFull()) return
+    this.#persisted = this.#storage.write(new Map(this.#unwritten))
+    this.#unwritten.clear()
+    // The store reports its own failure, which stops the node.
+    this.#persisted.catch(() => {})
+  }
+
+  #index(kind: string, key: string, value: Uint8Array | null): void {
+    const id = idOf(kind, key)
+    const number = groupOf(id)
+    const group = this.#groups.get(number) ?? new Group()
+    group.set(id, value && { kind, key, value })
+    if (group.isEmpty) this.#groups.delete(number)
+    else this.#groups.set(number, group)
+    this.#digests = null
+  }
+
+  #sortedGroups(): [number, Group][] {
+    return [...this.#groups].sort(([a], [b]) => a - b)
+  }
+
+  #digested() {
+    if (this.#digests !== null) return this.#digests
+    const parts = this.#sortedGroups().flatMap(([number, { digest }]) => [
+      Uint8Array.of(number),
+      digest
+    ])
+    const groups = Buffer.concat(parts)
+    this.#digests = { groups, whole: groups.length === 0 ? noBytes : hash128(groups) }
+    return this.#digests
+  }
+}
+
+/** The encoded records of one group, by id. */
+class Group {
+  readonly #records = new Map<string, EncodedRecord>()
+  #digest: Uint8Array | null = null
+
+  get isEmpty(): boolean {
+    return this.#records.size === 0
+  }
+
+  get digest(): Uint8Array {
+    if (this.#digest !== null) return this.#digest
+    const writer = new ByteWriter()
+    for (const [id, { value }] of this.sorted()) writer.string(id).varint(value.length).bytes(value)
+    this.#digest = hash128(writer.finish())
+    return this.#digest
+  }
+
+  get(id: string): EncodedRecord | undefined {
+    return this.#records.get(id)
+  }
+
+  set(id: string, record: EncodedRecord | null): void {
+    if (record === null) this.#records.delete(id)
+    else this.#records.set(id, record)
+    this.#digest = null
+  }
+
+  sorted(): [string, EncodedRecord][] {
+    return [...this.#records].sort(([a], [b]) => (a < b ? -1 : 1))
+  }
+}
+
+function idOf(kind: string, key: string): string {
+  return `${kind}/${key}`
+}
+
+/** FNV-1a over UTF-16 code units, XOR-folded. */
+function groupOf(id: string): number {
+  let hash = 0x811c9dc5
+  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193)
+  return (hash ^ (hash >>> 8) ^ (hash >>> 16) ^ (hash >>> 24)) & (groupCount - 1)
+}
+
+function decodeRecord<Value>(kind: RecordKind<Value>, { key, value }: EncodedRecord) {
+  if (Buffer.byteLength(key) > keyBytesCeiling || value.length > valueBytesMax) {
+    throw new DecodeError(`a record of the kind ${kind.name} is too large`)
+  }
+  return [key, kind.decode(value, key)] as const
+}
+
+function decodeGroupDigests(bytes: Uint8Array): ReadonlyMap<number | undefined, Uint8Array> {
+  const entryBytes = 1 + digestBytes
+  if (bytes.length % entryBytes !== 0 || bytes.length > groupCount * entryBytes) {
+    throw new DecodeError(`${bytes.length} bytes are not a list of group digests`)
+  }
+  const digests = new Map<number | undefined, Uint8Array>()
+  for (let at = 0; at < bytes.length; at += entryBytes) {
+    digests.set(bytes[at], bytes.subarray(at + 1, at + entryBytes))
+  }
+  return digests
+}

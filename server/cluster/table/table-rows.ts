@@ -1,0 +1,32 @@
+import { tableRange, tableRowKey } from '../../../storage/rows/keys.ts'
+import type { Store } from '../../../storage/rows/store.ts'
+import type { SystemRowChange } from '../../../storage/rows/system-rows.ts'
+import { GossipedTable } from './gossiped-table.ts'
+
+const rowsPerSlice = 256
+
+/**
+ * Loads the table, which has one row for each record. Skips damaged rows; gossip fetches those records again.
+ * A batch with one of these rows is a write barrier: see storage/rows/write-order.ts.
+ */
+export async function openTable(store: Store, isNearlyFull: () => boolean): Promise<GossipedTable> {
+  const rows: [string, Uint8Array][] = []
+  for (let from: Buffer | null = tableRange.from; from !== null; ) {
+    const slice = await store.scanReadableSystemRows({ ...tableRange, from }, rowsPerSlice)
+    for (const { key, content } of slice.rows) {
+      if (content !== null) rows.push([key.toString('utf8', tableRowKey('').length), content])
+    }
+    from = slice.next
+  }
+  return new GossipedTable({
+    rows,
+    // Async, so that a failed store rejects instead of throwing into a peer's request.
+    write: async (changes) => store.changeSystemRows([...changes].map(rowOf)),
+    isNearlyFull
+  })
+}
+
+function rowOf([id, content]: [string, Uint8Array | null]): SystemRowChange {
+  const key = tableRowKey(id)
+  return content === null ? { type: 'del', key } : { type: 'put', key, content }
+}

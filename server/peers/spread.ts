@@ -1,0 +1,64 @@
+import { majority } from '../cluster/buckets/bucket-record.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { EncodedRecord } from '../cluster/table/records.ts'
+import type { Peers } from './peers.ts'
+import { pullRecords, pushRecords, type Send } from './table-gossip.ts'
+
+interface SpreadOptions {
+  /**
+   * - `majority`: until a majority of the members has the records on disk.
+   * - `all`: until every node has them on disk or has failed to answer. This node then also holds all that they hold.
+   */
+  readonly until: 'majority' | 'all'
+  readonly timeoutMs: number
+}
+
+/** How far the records have come. The counts are of the members of the ring, this node included. */
+export interface Reach {
+  readonly asked: number
+  readonly needed: number
+  readonly answered: number
+  /** The members that are up, but did not respond in time. */
+  readonly slow: number
+  /** The ids of all nodes that have not confirmed the records. */
+  readonly unreached: readonly string[]
+}
+
+/**
+ * Sends records of the gossiped table to all other nodes. The caller has merged them on this node. Gossip brings them to
+ * the nodes that this misses. Never rejects.
+ */
+export function spread(
+  { cluster, peers }: { readonly cluster: ClusterState; readonly peers: Peers },
+  records: readonly EncodedRecord[],
+  { until, timeoutMs }: SpreadOptions
+): Promise<Reach> {
+  const { memberIds } = cluster.ring
+  const [asked, needed] = [memberIds.length, majority(memberIds.length)]
+  const others = cluster.others.map(({ id }) => id)
+  const unreached = new Set(others)
+  const awaited = new Set(until === 'all' ? others : others.filter((id) => memberIds.includes(id)))
+  let slow = 0
+  return new Promise((resolve) => {
+    const resolveIfOver = () => {
+      const answered = memberIds.filter((id) => !unreached.has(id)).length
+      const isOver = awaited.size === 0 || (until === 'majority' && answered >= needed)
+      if (isOver) resolve({ asked, needed, answered, slow, unreached: [...unreached] })
+    }
+    resolveIfOver()
+    for (const id of others) {
+      const send: Send = (body, callback) => peers.request(id, 'small', body, timeoutMs, callback)
+      const end = (result: string) => {
+        if (result === 'complete') unreached.delete(id)
+        else if (result === 'silent' && peers.isUp(id) && memberIds.includes(id)) slow++
+        awaited.delete(id)
+        resolveIfOver()
+      }
+      pushRecords(cluster, records, send, (result) => {
+        if (typeof result === 'string') end(result)
+        else if (until === 'majority') end('complete')
+        else pullRecords(cluster, result.digest, send, end)
+      })
+    }
+  })
+}
