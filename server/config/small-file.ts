@@ -1,8 +1,10 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
 import { messageOf } from '../../core/errors.ts'
 
 /** Holds any configuration, secret or certificate file, including the CA bundle of an operating system. */
 const bytesMax = 2 * 1024 * 1024
+const tooLarge = `it is larger than ${bytesMax / 1024 / 1024} MiB`
 
 const reasons = new Map([
   ['ENOENT', 'there is no such file'],
@@ -28,11 +30,27 @@ export function readSmallFile(path: string, kinds: 'regular' | 'regularOrPipe'):
       throw new Error('it is not a regular file')
     return readAll(descriptor)
   } catch (thrown) {
-    const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : null
-    throw new Error(code === null ? messageOf(thrown) : (reasons.get(code) ?? code))
+    throw withoutPath(thrown)
   } finally {
     if (descriptor !== undefined) closeSync(descriptor)
   }
+}
+
+/** Reads a regular file that a node polls. A network mount that hangs must not stop the node. Errors: as above. */
+export async function pollSmallFile(path: string): Promise<string> {
+  try {
+    const stats = await stat(path)
+    if (!stats.isFile() && !stats.isDirectory()) throw new Error('it is not a regular file')
+    if (stats.size > bytesMax) throw new Error(tooLarge)
+    return await readFile(path, 'utf8')
+  } catch (thrown) {
+    throw withoutPath(thrown)
+  }
+}
+
+function withoutPath(thrown: unknown): Error {
+  const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : null
+  return new Error(code === null ? messageOf(thrown) : (reasons.get(code) ?? code))
 }
 
 function readAll(descriptor: number): string {
@@ -44,5 +62,5 @@ function readAll(descriptor: number): string {
     pieces.push(Buffer.from(piece.subarray(0, length)))
     bytes += length
   }
-  throw new Error(`it is larger than ${bytesMax / 1024 / 1024} MiB`)
+  throw new Error(tooLarge)
 }

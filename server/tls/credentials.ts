@@ -1,6 +1,6 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
-import { readFile, stat } from 'node:fs/promises'
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls'
+import { pollSmallFile } from '../config/small-file.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
 import { type Chain, type FiledCertificate, nameIn } from './certificate-path.ts'
 
@@ -36,14 +36,7 @@ const protocol = {
   ].join(':')
 } as const
 
-/** Holds the CA bundle of an operating system several times. */
-const fileMiBMax = 2
 const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----[^-]*-----END \1-----/g
-const readErrors = new Map([
-  ['ENOENT', 'there is no such file'],
-  ['EACCES', 'this user may not read it'],
-  ['EISDIR', 'it is a directory']
-])
 
 /** Errors: TlsFileError. */
 export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> {
@@ -52,17 +45,10 @@ export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> 
     throw new TlsFileError('the settings take the paths of files, not PEM text')
   }
   const read = (path: string) =>
-    readBounded(path).catch(({ code = '', message }: NodeJS.ErrnoException) => {
-      throw new TlsFileError(`${path} cannot be read: ${readErrors.get(code) ?? message}`)
+    pollSmallFile(path).catch(({ message }: Error) => {
+      throw new TlsFileError(`${path} cannot be read: ${message}`)
     })
   return { cert: await read(cert), key: await read(key), ca: ca === null ? null : await read(ca) }
-}
-
-async function readBounded(path: string): Promise<string> {
-  const stats = await stat(path)
-  if (!stats.isFile() && !stats.isDirectory()) throw new Error('it is not a regular file')
-  if (stats.size > fileMiBMax * 1024 * 1024) throw new Error(`it is larger than ${fileMiBMax} MiB`)
-  return readFile(path, 'utf8')
 }
 
 /** Errors: TlsFileError for a file that is incomplete or does not fit the others. */

@@ -84,6 +84,7 @@ export async function brokenTexts(authority: KeyPair, good: PemTexts) {
     [{ key: half(good.key) }, /\.key has no complete, unencrypted private key/],
     [{ cert: good.cert.replace(/\nMII./, '\nAAAA') }, /\.crt has a damaged certificate/],
     [{ cert: good.key }, /\.crt has no certificate/],
+    [{ ca: ' '.repeat(3_000_000) }, /\.ca cannot be read: it is larger than 2 MiB/],
     [{ ca: '' }, /\.ca has no certificate/]
   ]
   return cases.map(([texts, reason]) => ({ texts: { ...good, ...texts }, reason }))
