@@ -26,6 +26,7 @@ export class PeerFacts {
   #offers: readonly FactOffer[] = []
   #age = { nowMs: 0, graceMs: 0 }
   readonly #watermarkOf = new Map<number, FactName>()
+  readonly #doubtOf = new Map<number, FactName>()
   readonly #requestedByPeer = new Map<string, FactId>()
   readonly #attempts = new Map<string, number>()
 
@@ -42,8 +43,10 @@ export class PeerFacts {
   opened(open: OpenRequest | OpenResponse, nowMs: number): void {
     check(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
     this.#offers = mergeOffers(this.#offers, decodeOffers(open.offers))
-    for (const { name, partitions } of this.#offers.filter(({ kind }) => kind === 'watermark')) {
-      for (const partition of partitions) this.#watermarkOf.set(partition, name)
+    for (const { kind, name, partitions } of this.#offers) {
+      if (kind !== 'watermark' && kind !== 'doubt') continue
+      const names = kind === 'watermark' ? this.#watermarkOf : this.#doubtOf
+      for (const partition of partitions) names.set(partition, name)
     }
     this.#replica.heardClock(this.#peer, Number(open.nowMs))
     this.#age = {
@@ -56,9 +59,9 @@ export class PeerFacts {
     return { watermark: this.#watermarkOf.get(partition) ?? null, ...this.#age }
   }
 
-  /** Whether the dot may be at or below the peer's watermark. */
+  /** Whether the dot may be at or below the peer's watermark, or the one that it had before it found damage. */
   mayHaveDeleted(partition: number, dot: Dot): boolean {
-    const name = this.#watermarkOf.get(partition)
+    const name = this.#doubtOf.get(partition) ?? this.#watermarkOf.get(partition)
     return name !== undefined && this.#replica.isAtOrBelow(name, dot)
   }
 
@@ -155,13 +158,14 @@ function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   })
 }
 
-const kinds = ['table', 'watermark', 'proofs', 'floor', 'regions'] as const
+const kinds = ['table', 'watermark', 'proofs', 'floor', 'regions', 'doubt'] as const
 const wireKinds = {
   table: FactKind.TABLE,
   watermark: FactKind.WATERMARK,
   proofs: FactKind.PROOFS,
   floor: FactKind.FLOOR,
-  regions: FactKind.REGIONS
+  regions: FactKind.REGIONS,
+  doubt: FactKind.DOUBT
 }
 
 function encodeId({ kind, name }: FactId) {

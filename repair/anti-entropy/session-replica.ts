@@ -8,9 +8,10 @@ export type FactName = string
 
 /**
  * `table` is the report table that the session proves, `watermark` and `floor` are the sender's, `proofs` are the
- * proofs of other replica pairs, and `regions` is the sender's link in a chain of proofs.
+ * proofs of other replica pairs, and `regions` is the sender's link in a chain of proofs. A damaged partition has a
+ * `doubt` instead of a watermark, which covers the versions that the sender may have deleted.
  */
-export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor' | 'regions'
+export type FactKind = 'table' | 'watermark' | 'proofs' | 'floor' | 'regions' | 'doubt'
 
 /** The name of a fact and the partitions to which it applies. */
 export interface FactOffer {

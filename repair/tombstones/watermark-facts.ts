@@ -79,6 +79,11 @@ export class WatermarkFacts {
       if (vector.size === 0) continue
       offers.push({ kind: 'watermark', name: nameOfWatermark(vector), partitions: group })
     }
+    for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.doubt(one))) {
+      if (vector === null || vector.size === 0) continue
+      const name = nameOfWatermark(watermarks.remember(vector))
+      offers.push({ kind: 'doubt', name, partitions: group })
+    }
     for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.keptFloor(one))) {
       const ahead = group.filter((one) => !descendsWatermark(watermarks.vector(one), vector))
       if (ahead.length > 0)
@@ -128,7 +133,7 @@ export class WatermarkFacts {
     } else if (kind === 'regions') {
       const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
       keep(this.#statements, name, { content: ownBytes(content), statement }, statementsKeptMax)
-    } else if (kind === 'floor') watermarks.remember(decodeWatermark(content))
+    } else if (kind === 'floor' || kind === 'doubt') watermarks.remember(decodeWatermark(content))
     else if (kind === 'watermark') {
       const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
       for (const partition of partitions) watermarks.hear(partition, vector)

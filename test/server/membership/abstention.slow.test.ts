@@ -49,3 +49,25 @@ it('a replica that is not filled does not keep the others from deciding that a v
   await cluster.sim.settle(cluster.node(first).replica.ingest.receive(key, versions, null))
   assert.equal(cluster.node(first).replica.quarantine.count, 1)
 })
+
+for (const standing of ['trusted', 'damaged']) {
+  it(`a new replica does not keep a deleted value that its ${standing} source lacks`, async () => {
+    const cluster = await ScriptedCluster.open(3, 1, [])
+    await cluster.write('n1', 'x', 'all')
+    const versions = cluster.node('n1').store.read(key)?.versions ?? assert.fail()
+    await deleteAndCollect(cluster)
+    for (const { repair } of cluster.running) await cluster.sim.settle(repair.service.pause())
+    if (standing === 'damaged') cluster.node('n1').replica.watermarks.markDamaged(partition)
+    await cluster.fillDisks('n4')
+    await cluster.change('n1', { replace: { n3: 'n4' } })
+    await cluster.untilPhase('filling')
+    await cluster.cut(['n4'], ['n2', 'n3'])
+    const { replica, store } = cluster.node('n4')
+    // As if an old hint arrived.
+    await cluster.sim.settle(replica.ingest.receive(key, versions, null))
+    assert.deepEqual(cluster.holders, ['n4'])
+    cluster.host('n4').disk.empty()
+    await cluster.until('n4 is filled', () => replica.filled.has(partition))
+    assert.equal(store.read(key), null)
+  })
+}
