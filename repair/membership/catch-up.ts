@@ -25,7 +25,7 @@ export interface CatchUpOptions {
 /** What the sessions of one ring epoch have shown about a partition. */
 class Findings {
   /** Filled peers that were not behind, and whose rows this node has received. */
-  readonly equal = new Set<string>()
+  readonly caughtUp = new Set<string>()
   readonly unfilled = new Set<string>()
   /** Peers to try again only after all others. */
   readonly failed = new Set<string>()
@@ -35,6 +35,8 @@ const runName = 'topology'
 /** Few, because a session locks its partitions on both nodes, and a restart repeats the whole session. */
 const fillsPerSession = 16
 const retry = { minMs: 100, maxMs: 3000 }
+/** A busy peer refuses so many sessions in a row before that counts as a stall. */
+const usualRefusals = 5
 
 /**
  * Runs the sessions that a membership change needs from this node. A new replica is filled from the nearest
@@ -135,15 +137,15 @@ export class CatchUp {
   }
 
   /** The replicas of the older layouts with whose majority this node has yet to catch up. */
-  #unproven(partition: number, { equal }: Findings): string[] {
+  #unproven(partition: number, { caughtUp }: Findings): string[] {
     const { selfId } = this.#options
     const ring = this.#options.ring()
     const isNewest = targetOf(ring).replicas[partition]?.includes(selfId) === true
     if (ring.phase !== 'joint' || !isNewest || !isMoving(ring, partition)) return []
-    const isEqual = (id: string) => id === selfId || equal.has(id)
+    const isCaughtUp = (id: string) => id === selfId || caughtUp.has(id)
     return ring.inForce
       .slice(0, -1)
-      .filter((layout) => !hasMajority(layout, partition, isEqual, ring.dead))
+      .filter((layout) => !hasMajority(layout, partition, isCaughtUp, ring.dead))
       .flatMap((layout) => layout.replicas[partition] ?? [])
   }
 
@@ -156,7 +158,7 @@ export class CatchUp {
     const sources = self === undefined ? [] : sourcesFor(ring, partition, self)
     if (filled.has(partition)) {
       const unproven = this.#unproven(partition, found)
-      return sources.filter((id) => unproven.includes(id) && !found.equal.has(id))
+      return sources.filter((id) => unproven.includes(id) && !found.caughtUp.has(id))
     }
     return [...sources, ...ring.pending(partition).filter((id) => id !== selfId)]
   }
@@ -183,9 +185,9 @@ export class CatchUp {
     this.rowsReceived += rows
     // Only the sessions of the present epoch count.
     if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
-    const equal = partitions.filter((partition) => this.#note(peer, partition, outcome))
-    this.#finish(partitions, equal, { rows, bytes })
-    if (equal.length > 0) {
+    const caughtUp = partitions.filter((partition) => this.#note(peer, partition, outcome))
+    this.#finish(partitions, caughtUp, { rows, bytes })
+    if (caughtUp.length > 0) {
       this.#backoffs.delete(peer)
       this.#lastProblem = ''
       return
@@ -196,27 +198,30 @@ export class CatchUp {
     this.#backoffs.set(peer, { failures, untilMs })
     const [first] = outcome.partitions.values()
     const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
-    this.#lastProblem = isBusy
-      ? `it waits for its turn with ${peer}`
-      : `${peer}: ${outcome.reason || first?.reason}`
+    if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
+    else if (failures > usualRefusals) this.#lastProblem = `it waits for its turn with ${peer}`
   }
 
   /** Records what a session has shown about a partition, and returns whether this node has caught up. */
   #note(peer: string, partition: number, { end, partitions }: SessionOutcome): boolean {
     const found = this.#findings.get(partition)
     const { verdict, reason } = partitions.get(partition) ?? {}
-    if (verdict === 'caughtUp') found?.equal.add(peer)
+    if (verdict === 'caughtUp') found?.caughtUp.add(peer)
     else if (end !== 'busy' && verdict !== 'busy') found?.failed.add(peer)
     if (reason === peerIsUnfilled) found?.unfilled.add(peer)
     else found?.unfilled.delete(peer)
     return verdict === 'caughtUp'
   }
 
-  #finish(tried: readonly number[], equal: readonly number[], moved: Omit<Moved, 'layout'>): void {
+  #finish(
+    tried: readonly number[],
+    caughtUp: readonly number[],
+    moved: Omit<Moved, 'layout'>
+  ): void {
     const { filled, newestLayout, flushWatermarks } = this.#options
     const orphaned = tried.filter((partition) => this.#hasNoSource(partition))
     flushWatermarks()
-    filled.add([...equal, ...orphaned], { layout: newestLayout()?.id ?? '', ...moved })
+    filled.add([...caughtUp, ...orphaned], { layout: newestLayout()?.id ?? '', ...moved })
     for (const partition of tried) {
       const found = this.#findings.get(partition)
       if (found !== undefined && this.#isDone(partition, found)) this.#findings.delete(partition)

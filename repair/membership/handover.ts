@@ -92,7 +92,7 @@ export class Handover {
     if (ring !== this.#ring) this.#compared.clear()
     this.#ring = ring
     const { leftovers } = this
-    const onTheirWay = leftovers.length === 0 ? hints.countFor(selfId) : 0
+    const onTheirWay = leftovers.length === 0 || !this.#hasRoom ? hints.countFor(selfId) : 0
     this.problem = onTheirWay > 0 ? `${onTheirWay} rows are on their way to the replicas` : ''
     if (leftovers.length === 0 || !isRingKnown()) return pollMs
     const endMs = clock.monotonic() + runMsMax

@@ -1,5 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
+import { sum } from '../../core/sum.ts'
 import { advance, announce, type Proposal, propose } from '../../ring/membership/transitions.ts'
+import type { Ring } from '../../ring/ring.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import { describeSteps } from '../status/wording.ts'
 import { type Holdups, holdupsOf } from './holdups.ts'
@@ -17,11 +19,14 @@ export interface Survey {
   readonly answers: Answers
   readonly holdups: Holdups
   readonly moved: ReturnType<typeof totalMoved>
+  /** Whether this node's surveys have shown no progress for `stalledMs`. */
+  readonly isStalled: boolean
 }
 
 const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
 /** Longer than a restart. */
 const longGoneMs = 30_000
+const stalledMs = 10_000
 /** How long the nodes that join by themselves wait for further ones. */
 const autoJoinSettleMs = 5000
 
@@ -36,6 +41,8 @@ export class ChangeDriver {
   /** The latest answer of each node about the newest layout, so that the totals do not fall while one is down. */
   #latest = { layout: '', answers: new Map<string, Progress>() }
   #joiners = { ids: '', sinceMs: 0, hasWarned: false }
+  /** The work that the latest survey found, and when a survey first found it. */
+  #workLeft = { description: '', sinceMs: 0 }
   #logged: string
 
   constructor(parts: MembershipParts) {
@@ -74,11 +81,11 @@ export class ChangeDriver {
     const earlier = layout === this.#latest.layout ? this.#latest.answers : []
     if (cluster.ring === ring) this.#latest = { layout, answers: new Map([...earlier, ...answers]) }
     const isLongGone = (id: string) => nowMs - (this.#silentSinceMs.get(id) ?? nowMs) >= longGoneMs
-    return {
-      answers,
-      moved: totalMoved(this.#latest.answers),
-      holdups: holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
-    }
+    const holdups = holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
+    const moved = totalMoved(this.#latest.answers)
+    const description = describeWorkLeft(ring, { answers, holdups, moved })
+    if (description !== this.#workLeft.description) this.#workLeft = { description, sinceMs: nowMs }
+    return { answers, holdups, moved, isStalled: nowMs - this.#workLeft.sinceMs >= stalledMs }
   }
 
   /** Announces a layout and returns its number. Errors: those of `announce`. */
@@ -150,6 +157,18 @@ export class ChangeDriver {
     const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
     log.info(fields, `the membership change is ${stateWords[newest.state]}`)
   }
+}
+
+/** Returns a text that changes with every step towards the next state. The rows of the joint phase may be new writes. */
+function describeWorkLeft(
+  { epoch, phase }: Ring,
+  { answers, holdups, moved }: Omit<Survey, 'isStalled'>
+): string {
+  const byNode = [...holdups].map(([id, partitions]) => {
+    const rows = phase === 'handover' ? (answers.get(id)?.rows ?? []) : []
+    return `${id} ${partitions.length} ${sum(partitions.map((one) => rows[one] ?? 0))}`
+  })
+  return `${epoch} ${phase === 'filling' ? moved.rowsMoved : 0} ${byNode}`
 }
 
 const stateWords = {

@@ -47,7 +47,7 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
   const facts = {
     waiting: phase === 'handover' ? handover.leftovers : catchUp.waiting,
-    reason: phase === 'handover' ? handover.problem : catchUp.problem,
+    reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem,
     hasHandedOver: hasHandedOver(parts),
     ...(disk?.space && { freeBytes: disk.space.freeBytes }),
     reservedBytes: disk?.minFreeBytes ?? 0,
@@ -66,6 +66,17 @@ export function hasHandedOver(parts: MembershipParts): boolean {
   const { selfId, cluster, handover, hints, remoteHints } = parts
   const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
   return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
+}
+
+/** Why the handover of this node does not advance; empty if it does. */
+function handoverProblem({ selfId, cluster, handover, hints, peers }: MembershipParts): string {
+  const { memberIds } = cluster.ring
+  const awaited = memberIds.includes(selfId) ? [] : hints.targets.filter((id) => id !== selfId)
+  const problem =
+    handover.problem || (awaited.length > 0 ? `it has hints for ${awaited.join(', ')}` : '')
+  const full = memberIds.filter((id) => peers.fullDisk(id) !== null)
+  if (problem === '' || full.length === 0) return problem
+  return `${problem}; the disk is nearly full on ${full.join(', ')}`
 }
 
 async function sampleRowBytes(

@@ -74,7 +74,9 @@ const change = Type.Object({
   rowsMoved: Type.Integer(),
   bytesMoved: Type.Integer(),
   progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
-  etaSeconds: nullable(Type.Number({ description: 'Until the end of the last phase' })),
+  etaSeconds: nullable(
+    Type.Number({ description: 'Until the end of the last phase; null while the change is stuck' })
+  ),
   waitingFor: Type.Array(
     Type.Object({
       node: Type.String(),

@@ -66,9 +66,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
     rowsMoved,
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
     progress: progressOf(standing),
-    etaSeconds: isStuck(survey, waiting.size)
-      ? null
-      : secondsLeft(standing, layout, parts.clock.now()),
+    etaSeconds: isStuck(survey) ? null : secondsLeft(standing, layout, parts.clock.now()),
     waitingFor: [...survey.holdups].map(([node, partitions]) => ({
       node,
       partitions: partitions.length,
@@ -89,10 +87,9 @@ function reasonFor(
   return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
-/** Whether the change waits for a node that is down, or for hints. No time can be promised then. */
-function isStuck({ answers, holdups }: Survey, waiting: number): boolean {
-  const isHeld = (id: string) => !answers.has(id) || (waiting === 0 && answers.get(id)?.reason)
-  return [...holdups.keys()].some(isHeld)
+/** Whether the change makes no progress, or waits for a node that is silent or names an obstacle. It has no time left then. */
+function isStuck({ answers, holdups, isStalled }: Survey): boolean {
+  return isStalled || [...holdups.keys()].some((id) => answers.get(id)?.reason !== '')
 }
 
 function rowsToFill({ answers, holdups }: Survey): number {
