@@ -283,5 +283,29 @@ export const repairMutants: readonly Mutant[] = [
         replace: '  await transferRows(context, transfers.flat())\n'
       }
     ]
+  },
+  {
+    name: 'full-replica-does-not-catch-up',
+    rule: 'A replica with a nearly full disk takes the rows that a membership change needs.',
+    caughtBy: ['full disks'],
+    edits: [
+      {
+        file: 'server/process/full-disk.ts',
+        find: "if (kind === 'move' && full.freeBytes >= this.#needed.moves) return null",
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'superseded-version-is-not-sent',
+    rule: 'A session that asks for a superseded version gets its successor.',
+    caughtBy: ['hot keys'],
+    edits: [
+      {
+        file: 'server/replica/anti-entropy-replica.ts',
+        find: 'if (dots === null || isOutdated)',
+        replace: 'if (dots === null)'
+      }
+    ]
   }
 ]
