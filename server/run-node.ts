@@ -18,6 +18,7 @@ import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
+import { claimDirectory } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { keepObjectShapes } from './process/object-shapes.ts'
@@ -53,6 +54,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   const tls = await openTls(config, advertisedHosts(config), log)
   onReloadSignal(() => reloadTls(tls))
   const parts = { stopping, extraRoutes, processMetrics: createProcessMetrics() }
+  await claimDirectory(data)
   const lock = await lockDirectory(data)
   try {
     const ports = {

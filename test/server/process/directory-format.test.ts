@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict'
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { claimDirectory } from '../../../server/process/directory-format.ts'
+
+async function temporaryDirectory(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-format-'))
+  t.after(() => rm(directory, { recursive: true, force: true }))
+  return directory
+}
+
+test('a database without a format file is refused, and nothing is added to its directory', async (t) => {
+  const directory = await temporaryDirectory(t)
+  await mkdir(join(directory, 'db'))
+  await assert.rejects(claimDirectory(directory), /earlier format 1.*Nothing in it was changed/)
+  assert.deepEqual(await readdir(directory), ['db'])
+})
+
+test('a later format and an unreadable format file are refused', async (t) => {
+  const directory = await temporaryDirectory(t)
+  await writeFile(join(directory, 'format'), 'anneal data format 99\n')
+  await assert.rejects(claimDirectory(directory), /has format 99/)
+  await writeFile(join(directory, 'format'), 'noise')
+  await assert.rejects(claimDirectory(directory), /unreadable file "format"/)
+})
+
+test('a directory is usable after a crash during its first start, and at later starts', async (t) => {
+  const directory = await temporaryDirectory(t)
+  await writeFile(join(directory, 'format.part'), 'anneal da')
+  await claimDirectory(directory)
+  await mkdir(join(directory, 'db'))
+  await claimDirectory(directory)
+  assert.deepEqual((await readdir(directory)).sort(), ['db', 'format'])
+})
