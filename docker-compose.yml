@@ -48,8 +48,7 @@ x-node: &node
 x-environment: &environment
   ANNEAL_CLUSTER_NAME: compose
   ANNEAL_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
-  # Wait for all five founders. A node that serves alone could found a second cluster.
-  # The number applies only until the first membership change.
+  # The nodes found the cluster once all five have met. The number has no effect after that.
   ANNEAL_CLUSTER__EXPECTED_NODES: '5'
   # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
   ANNEAL_HTTP__AUTH__OPEN: 'true'

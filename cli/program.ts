@@ -9,6 +9,7 @@ type Register = (program: Command, terminal: Terminal) => void
 const commands: Readonly<Record<string, () => Promise<Register>>> = {
   demo: async () => (await import('./demo/demo.ts')).registerDemo,
   start: async () => (await import('./start.ts')).registerStart,
+  init: async () => (await import('./init.ts')).registerInit,
   get: async () => (await import('./get.ts')).registerGet,
   put: async () => (await import('./put-delete.ts')).registerPut,
   delete: async () => (await import('./put-delete.ts')).registerDelete,

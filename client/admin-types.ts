@@ -39,7 +39,7 @@ export interface ClusterStatus {
   }
   readonly cluster: {
     readonly name: string
-    /** The random id from the founding of the cluster; null while some members run release 0.1. */
+    /** The random id from the founding of the cluster; null while the node belongs to none. */
     readonly id?: string | null
     readonly epoch: string
     readonly members: readonly MemberStatus[]
@@ -63,7 +63,7 @@ export interface ClusterStatus {
 
 export interface NodeIdentity {
   readonly node: string | null
-  /** A cluster has several ids if several nodes founded it. Empty for a release before 0.3. */
+  /** The id of the cluster. Empty while the node belongs to none. */
   readonly clusterIds: readonly string[]
   readonly epoch: string | null
 }

@@ -107,6 +107,11 @@ export class AnnealClient extends DataClient {
     return this.caller.json(call('GET', '/admin/ring'), 'epoch', 'partitions')
   }
 
+  /** Founds a cluster from the empty nodes that have met, and returns their ids. Rejects with `cluster_exists`. */
+  async init(): Promise<readonly string[]> {
+    return this.caller.field(call('POST', '/admin/init'), 'members')
+  }
+
   /** Returns the members, the staged steps, the running change and the history. */
   async topology(): Promise<TopologyStatus> {
     return this.caller.json(call('GET', '/admin/topology'), 'layout', 'members', 'change')

@@ -12,6 +12,7 @@ export const errorStatus = {
   method_not_allowed: 405,
   request_timeout: 408,
   too_many_siblings: 409,
+  cluster_exists: 409,
   impossible_change: 409,
   plan_changed: 409,
   plan_has_warnings: 409,

@@ -36,7 +36,7 @@ export type Step =
   | { readonly action: 'replicas'; readonly replicas: number }
   | { readonly action: 'cancel' }
 
-/** A numbered placement in the cluster metadata. Layout 0 is the ring of the founders. */
+/** A numbered placement in the cluster metadata. Layout 0 founds the cluster. */
 export interface Layout extends Placement {
   readonly number: number
   /** Unique. Of two layouts with one number, the greater id stands. */

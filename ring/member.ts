@@ -8,7 +8,7 @@ const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as cons
 /** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
 export type MemberState = (typeof memberStates)[number]
 
-/** The record of one node. Until the first membership change, the `normal` ones are the ring. */
+/** The record of one node. */
 export interface Member extends Claimant {
   readonly version: number
   readonly state: MemberState
@@ -48,8 +48,7 @@ export function nextVersion(version: number): number {
 export function writeMember(writer: ByteWriter, member: Member): void {
   writer.string(member.id).varint(member.version).varint(memberStates.indexOf(member.state))
   writer.string(member.http).string(member.peer).string(member.zone).string(member.region)
-  // Earlier releases hash two more numbers, which are always 0.
-  writer.varint(member.weight).varint(0).varint(0)
+  writer.varint(member.weight)
 }
 
 function memberBytes(member: Member): Uint8Array {

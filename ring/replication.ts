@@ -16,3 +16,7 @@ export function quotasOf(replication: Replication): { region: string | null; cop
     .map(([region, copies]) => ({ region, copies }))
     .sort((a, b) => (a.region < b.region ? -1 : 1))
 }
+
+export function majority(count: number): number {
+  return Math.floor(count / 2) + 1
+}

@@ -1,21 +1,26 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
-import { majority } from '../server/cluster/buckets/bucket-record.ts'
-import type { ClusterMetadata, Member } from '../server/cluster/cluster-metadata.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
-import { buildRing, type Ring, type RingOptions } from './ring.ts'
+import type { Member } from './member.ts'
+import { majority } from './replication.ts'
+import type { Ring, RingOptions } from './ring.ts'
 
-/**
- * Computes the ring from the metadata: from the founders until the first change, then from the layouts. Returns
- * `previous` if the epoch is unchanged.
- */
-export function ringOf(metadata: ClusterMetadata, options: RingOptions, previous?: Ring): Ring {
-  const { members, layouts } = metadata
-  if (layouts.length === 0) {
-    const replication = metadata.replication ?? options.replication
-    return buildRing(members.values(), { ...options, replication }, previous)
-  }
+/** The part of the cluster metadata that decides where the partitions are. */
+export interface Topology {
+  /** By id. Removed members stay, because their ids must not return. */
+  readonly members: ReadonlyMap<string, Member>
+  /** Sorted by `compareLayouts`. Empty on a node that belongs to no cluster. */
+  readonly layouts: readonly Layout[]
+}
+
+/** Computes the ring from the layouts. Returns `previous` if the ring epoch is unchanged. */
+export function ringOf(
+  { members, layouts }: Topology,
+  options: RingOptions,
+  previous?: Ring
+): Ring {
+  if (layouts.length === 0) return previous ?? emptyRing(options)
   const current = layoutsSince(layouts, 'complete')
   const inForce = current.filter((layout) => hasReached(layout, 'inForce'))
   const filling = current.at(-1)?.state === 'announced' ? current.slice(-1) : []
@@ -32,6 +37,14 @@ export function ringOf(metadata: ClusterMetadata, options: RingOptions, previous
   return { ...facts, ...tablesOf(inForce, filling[0] ?? null, facts) }
 }
 
+/** The ring of a node without a cluster. No partition has a replica. */
+function emptyRing({ partitions, replication }: RingOptions): Ring {
+  const replicas = Array.from({ length: partitions }, () => [])
+  const facts = { dead: new Set<string>(), partitions }
+  const tables = tablesOf([{ members: [], replication, replicas }], null, facts)
+  return { epoch: '0'.repeat(16), phase: 'settled', memberIds: [], ...facts, ...tables }
+}
+
 function idsOf({ members }: Placement): string[] {
   return members.map(({ id }) => id)
 }
@@ -43,8 +56,8 @@ function phaseOf(inForce: readonly Layout[], filling: readonly Layout[]): Ring['
 }
 
 function tablesOf(
-  inForce: readonly Layout[],
-  filling: Layout | null,
+  inForce: readonly Placement[],
+  filling: Placement | null,
   { dead, partitions }: Pick<Ring, 'dead' | 'partitions'>
 ) {
   const newest = inForce.at(-1)

@@ -25,13 +25,13 @@ const row = 'filled-partitions'
  */
 export class FilledPartitions {
   readonly #options: FilledOptions
-  /** Null on the founders' ring, where every replica has been one from the start. */
+  /** Null in layout 0, where every replica has been one from the start. */
   #filled: Set<number> | null = null
   #moved: Moved = { layout: '', rows: 0, bytes: 0 }
 
-  constructor(options: FilledOptions, hasLayouts: boolean) {
+  constructor(options: FilledOptions, hasChangedMembers: boolean) {
     this.#options = options
-    if (!hasLayouts) return
+    if (!hasChangedMembers) return
     const stored = JSON.parse(options.store.readMeta(row)?.toString() ?? '{}')
     const listed: number[] = stored.filled ?? []
     this.#filled = new Set(listed.filter((one) => options.ring().holds(one, options.selfId)))

@@ -23,7 +23,7 @@ export interface WatermarksOptions {
   readonly partitions: number
   readonly replicasOf: (partition: number) => readonly string[]
   /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
-  readonly isRingProvisional?: () => boolean
+  readonly isRingUnknown?: () => boolean
   /**
    * Whether a membership change is under way. Proofs then conclude nothing, because a reported write may lie only
    * in the rows of a former replica.
@@ -60,7 +60,7 @@ export class Watermarks {
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
   readonly #voidCount = new Map<number, number>()
-  /** The partitions that were found damaged while the ring was provisional. */
+  /** The partitions that were found damaged while the ring was unknown. */
   readonly #deferredDamage = new Set<number>()
   /** The peers that each partition has been equal with since startup. */
   readonly #equalWith = new Map<number, Set<string>>()
@@ -256,7 +256,7 @@ export class Watermarks {
    * quarantine the third copy. One session is not enough: it may be between those two.
    */
   markDamaged(partition: number): void {
-    if (this.#options.isRingProvisional?.()) this.#deferredDamage.add(partition)
+    if (this.#options.isRingUnknown?.()) this.#deferredDamage.add(partition)
     else this.#deferredDamage.delete(partition)
     // A sole replica has no peer that could end the doubt.
     if (this.#proofs.ownPairs(partition).length === 0) return
@@ -328,8 +328,8 @@ export class Watermarks {
   }
 
   #isChained(partition: number): boolean {
-    const { isChanging, isRingProvisional } = this.#options
-    if (isChanging?.() || isRingProvisional?.() || this.#isInDoubt(partition)) return false
+    const { isChanging, isRingUnknown } = this.#options
+    if (isChanging?.() || isRingUnknown?.() || this.#isInDoubt(partition)) return false
     return this.#chain.appliesTo(partition) && this.#isReplica(partition)
   }
 
@@ -361,7 +361,7 @@ export class Watermarks {
   /** A sole replica needs no proofs: every reported write is in its rows. */
   #concludeAlone(): void {
     // A false watermark would collect unreplicated tombstones, and mark healthy peers as behind.
-    if (this.#options.isRingProvisional?.() || this.#options.isChanging?.()) return
+    if (this.#options.isRingUnknown?.() || this.#options.isChanging?.()) return
     const { selfId, partitions, replicasOf, onInSync } = this.#options
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)

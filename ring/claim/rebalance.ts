@@ -10,8 +10,8 @@ type Table = readonly (readonly string[])[]
  * Returns the replicas of each partition after a change, the owner first. Moves as few copies as balance and zones
  * allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
  *
- * `former` are the members of `previous`. If they all stay as they are, their copies are not evened out: a founding ring is
- * uneven, and a replacement or a join would move more than its share.
+ * `former` are the members of `previous`. If they all stay as they are, their copies are not evened out:
+ * otherwise a replacement or a join would move more than its share.
  */
 export function rebalance(
   previous: Table,

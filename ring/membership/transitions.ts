@@ -1,6 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
 import { layoutsMax } from '../../core/limits.ts'
-import type { ClusterMetadata, Member } from '../../server/cluster/cluster-metadata.ts'
 import { rebalance } from '../claim/rebalance.ts'
 import {
   hasReached,
@@ -11,10 +10,10 @@ import {
   mergeLayouts,
   type Step
 } from '../layout.ts'
-import { nextVersion } from '../member.ts'
+import { type Member, nextVersion } from '../member.ts'
 import { replicaCount } from '../replication.ts'
 import type { Ring } from '../ring.ts'
-import { targetOf } from '../topology.ts'
+import { type Topology, targetOf } from '../topology.ts'
 import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */
@@ -32,7 +31,7 @@ export interface Announcement {
  * Errors: those of `applySteps`.
  */
 export function propose(
-  { members: records, layouts }: ClusterMetadata,
+  { members: records, layouts }: Topology,
   ring: Ring,
   steps: readonly Step[],
   isUp: (id: string) => boolean
@@ -67,7 +66,7 @@ function carriedSteps(unfinished: Layout | undefined): Step[] {
  *
  * Errors: `impossible_change` if too few of those members are left for a majority.
  */
-export function proposeCancel({ members, layouts }: ClusterMetadata): Proposal | null {
+export function proposeCancel({ members, layouts }: Topology): Proposal | null {
   const newest = layouts.at(-1)
   if (newest === undefined || hasReached(newest, 'complete') || isCancel(newest)) return null
   const before = layouts.slice(0, -1).findLast((layout) => hasReached(layout, 'complete'))
@@ -91,23 +90,25 @@ export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
 
 /**
  * Adds a layout above all known ones. It is in force at once if it needs no filling, so that a cancel is immediate.
+ * Layout 0 has no data to move, so it is settled at once.
  *
  * Errors: `impossible_change` if too many changes have not settled.
  */
-export function announce(
-  metadata: ClusterMetadata,
+export function announce<Metadata extends Topology>(
+  metadata: Metadata,
   ring: Ring,
   proposal: Proposal,
   { id, nowMs }: Announcement
-): ClusterMetadata {
-  const known = metadata.layouts.length > 0 ? metadata.layouts : [foundingLayout(ring)]
+): Metadata {
+  const known = metadata.layouts
   if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
     const problem = `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
     throw new AnnealError('impossible_change', problem)
   }
-  const { number = 0, id: parent = '' } = known.at(-1) ?? {}
+  const { number = -1, id: parent = '' } = known.at(-1) ?? {}
   const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }
-  const layouts = mergeLayouts(known, [{ ...proposal, ...facts, state: 'announced' }])
+  const state = known.length === 0 ? 'settled' : 'announced'
+  const layouts = mergeLayouts(known, [{ ...proposal, ...facts, state }])
   const members = withState(metadata, 'normal', ({ id }) => includesMember(proposal, id))
   const announced = { ...metadata, layouts, members }
   const isFilled = proposal.replicas.every((ids, partition) =>
@@ -118,16 +119,11 @@ export function announce(
 
 const unfinished = { finishedMs: 0, rowsMoved: 0, bytesMoved: 0 }
 
-function foundingLayout(ring: Ring): Layout {
-  const facts = { number: 0, id: ring.epoch, parent: '', startedMs: 0, ...unfinished }
-  return { ...targetOf(ring), ...facts, state: 'settled', steps: [], dead: [] }
-}
-
 /** Records a new fact about the newest layout, and its effect on the members. */
-export function advance(
-  metadata: ClusterMetadata,
+export function advance<Metadata extends Topology>(
+  metadata: Metadata,
   facts: { readonly state: LayoutState } & Partial<typeof unfinished>
-): ClusterMetadata {
+): Metadata {
   const newest = metadata.layouts.at(-1)
   if (newest === undefined) return metadata
   const layouts = mergeLayouts(metadata.layouts, [{ ...newest, ...facts }])
@@ -140,10 +136,10 @@ export function advance(
 }
 
 function withState(
-  { members }: ClusterMetadata,
+  { members }: Topology,
   state: Member['state'],
   isAffected: (record: Member) => boolean
-): ClusterMetadata['members'] {
+): Topology['members'] {
   const changed = new Map(members)
   for (const record of members.values()) {
     if (record.state === state || record.state === 'removed' || !isAffected(record)) continue

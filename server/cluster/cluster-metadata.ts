@@ -2,17 +2,10 @@ import { ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { metadataMembersMax } from '../../core/limits.ts'
-import {
-  type Layout,
-  mergeLayouts,
-  mergeStaged,
-  nothingStaged,
-  type Staged
-} from '../../ring/layout.ts'
-import { compareMembers, type Member, validateMember, writeMember } from '../../ring/member.ts'
+import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../ring/layout.ts'
+import { compareMembers, validateMember, writeMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
-import type { Replication } from '../../ring/replication.ts'
-import { type ClusterIdentity, mergeClusterIds, validateClusterIds } from './cluster-identity.ts'
+import type { Topology } from '../../ring/topology.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
 export type { BucketProperties, BucketRecord, QuorumSpec } from './buckets/bucket-record.ts'
@@ -21,27 +14,21 @@ export type { BucketProperties, BucketRecord, QuorumSpec } from './buckets/bucke
  * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged
  * the same updates agree, whatever the order.
  */
-export interface ClusterMetadata extends ClusterIdentity {
-  /** By id. Removed members stay, because their ids must not return. */
-  readonly members: ReadonlyMap<string, Member>
-  /** The founders' number of replicas. Null until there is data, and from earlier releases. */
-  readonly replication: Replication | null
-  /** Sorted by `compareLayouts`. Empty until the first membership change. */
-  readonly layouts: readonly Layout[]
+export interface ClusterMetadata extends Topology {
+  /** Drawn together with layout 0, and never changed. Null on an empty node, which belongs to no cluster. */
+  readonly id: string | null
   readonly staged: Staged
 }
 
 export const emptyMetadata: ClusterMetadata = {
   members: new Map(),
-  sealed: false,
-  ids: [],
-  replication: null,
+  id: null,
   layouts: [],
   staged: nothingStaged
 }
 
 /**
- * Merges two valid states; returns `a` itself if `b` adds nothing. Drops new records beyond the size that nodes can
+ * Merges two valid states with the same id; returns `a` itself if `b` adds nothing. Drops new records beyond the size that nodes can
  * decode, since this node could not restart with them.
  */
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
@@ -49,9 +36,7 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
   const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
   const merged: ClusterMetadata = {
     members,
-    sealed: a.sealed || b.sealed,
-    ids: mergeClusterIds(a.ids, b.ids),
-    replication: a.replication ?? b.replication,
+    id: a.id,
     layouts: mergeLayouts(a.layouts, b.layouts),
     staged: mergeStaged(a.staged, b.staged)
   }
@@ -62,11 +47,8 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
 /** Hashes the canonical encoding. */
 export function metadataDigest(metadata: ClusterMetadata): string {
   const writer = new ByteWriter(4096)
-  writer.uint8(metadata.sealed ? 1 : 0).varint(metadata.members.size)
+  writer.string(metadata.id ?? '').varint(metadata.members.size)
   for (const [, member] of sortedByName(metadata.members)) writeMember(writer, member)
-  // No count, so that metadata without ids has the digest that release 0.1 computes.
-  for (const id of metadata.ids) writer.string(id)
-  // Likewise, these add nothing until an operator changes the members.
   for (const { id, state, finishedMs, rowsMoved, bytesMoved } of metadata.layouts) {
     writer.string([id, state, finishedMs, rowsMoved, bytesMoved].join())
   }
@@ -82,14 +64,22 @@ function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [stri
 
 /** Checks metadata from a peer or a disk. Errors: DecodeError. */
 export function validateMetadata(metadata: ClusterMetadata): void {
-  const { members, sealed, ids } = metadata
-  validateClusterIds(ids)
-  if (typeof sealed !== 'boolean') throw new DecodeError('the metadata lacks its seal flag')
+  const { id: clusterId, members, layouts } = metadata
+  if (clusterId !== null) validateClusterId(clusterId)
+  if ((clusterId === null) !== (layouts.length === 0)) {
+    throw new DecodeError('the metadata must have both a cluster id and a layout, or neither')
+  }
   checkSize('members', members.size, metadataMembersMax)
   for (const [id, member] of members) {
     validateMember(member)
     if (member.id !== id) throw new DecodeError(`member ${member.id} is filed under another id`)
   }
+}
+
+/** Errors: DecodeError. */
+export function validateClusterId(id: string): void {
+  if (/^[0-9a-f]{32}$/.test(id)) return
+  throw new DecodeError(`the cluster id ${JSON.stringify(id)} is not 32 hexadecimal digits`)
 }
 
 function checkSize(what: string, size: number, max: number): void {

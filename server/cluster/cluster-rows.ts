@@ -8,20 +8,10 @@ import { decodeMetadata, encodeMetadata } from './metadata-codec.ts'
 
 /** The row of the metadata. Its name is part of the disk format. */
 export const metadataKey = metaRowKey('cluster-document')
-/** A second copy of the ids: after a rollback, release 0.1 rewrites the metadata without them. */
-const idsRow = 'cluster-ids'
 
 /** Resolves once the metadata is durable. */
 export function writeCluster(store: Store, metadata: ClusterMetadata): Promise<void> {
-  const changes = [metadataRow(metadataKey, metadata)]
-  if (metadata.sealed && metadata.ids.length > 0) {
-    changes.push({
-      type: 'put',
-      key: metaRowKey(idsRow),
-      content: Buffer.from(metadata.ids.join())
-    })
-  }
-  return store.changeSystemRows(changes)
+  return store.changeSystemRows([metadataRow(metadataKey, metadata)])
 }
 
 export function metadataRow(key: Buffer, metadata: ClusterMetadata): SystemRowChange {
@@ -34,7 +24,5 @@ export function readMetadataRow(store: Store, key: Buffer): ClusterMetadata | nu
 }
 
 export function readCluster(store: Store): ClusterMetadata {
-  const metadata = readMetadataRow(store, metadataKey) ?? emptyMetadata
-  const lostIds = metadata.sealed && metadata.ids.length === 0 ? store.readMeta(idsRow) : null
-  return { ...metadata, ids: lostIds?.toString().split(',') ?? metadata.ids }
+  return readMetadataRow(store, metadataKey) ?? emptyMetadata
 }

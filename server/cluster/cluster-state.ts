@@ -1,34 +1,31 @@
+import { assert } from '../../core/assert.ts'
 import { asBuffer, equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { nextVersion } from '../../ring/member.ts'
-import type { Replication } from '../../ring/replication.ts'
 import type { Ring, RingOptions } from '../../ring/ring.ts'
 import { memberIn, ringOf } from '../../ring/topology.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { bucketKind } from './buckets/bucket-record.ts'
-import { type ClusterIdentity, mergeClusterIds, shareClusterId } from './cluster-identity.ts'
 import {
   type BucketProperties,
   type BucketRecord,
   type ClusterMetadata,
   type Member,
+  mergeMetadata,
   metadataDigest
 } from './cluster-metadata.ts'
-import { learnFromPeer } from './learn-from-peer.ts'
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
 import type { Records } from './table/records.ts'
 
 interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
-  /** The settings of this node. The replication counts only until the cluster has data. */
+  /** The settings of this node. The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
-  /** The cluster id that this node contributes if it is a founder. */
-  readonly newId: string
   readonly log: Log
   /** Resolves once the change is durable. */
   readonly persist: (metadata: ClusterMetadata) => Promise<void>
@@ -67,9 +64,8 @@ export class ClusterState {
       this.#lastMode = null
     })
     this.#options = options
-    const isNew = !stored.sealed && stored.ids.length === 0 && stored.members.size === 0
-    this.#metadata = this.#completed(isNew ? { ...stored, ids: [options.newId] } : stored)
-    this.#digest = metadataDigest(this.#metadata)
+    this.#metadata = stored
+    this.#digest = metadataDigest(stored)
     this.#ring = ringOf(this.#metadata, options.ring)
     this.#members = this.#describeMembers()
     this.#ownRecord = new OwnRecord(options, this)
@@ -100,25 +96,14 @@ export class ClusterState {
     return this.#ring
   }
 
-  /**
-   * Whether this node knows neither of data nor of other members. It is new, or damage has destroyed its metadata, so
-   * its ring does not show that it is the sole replica.
-   */
-  get isProvisional(): boolean {
-    return !this.#metadata.sealed && this.others.length === 0
+  /** The id of the cluster. Null while this node is empty: it is new, or has lost its disk or its metadata. */
+  get id(): string | null {
+    return this.#metadata.id
   }
 
-  /** Whether the members have ever been changed. Until then, the ring is that of the founders. */
-  get hasLayouts(): boolean {
-    return this.#metadata.layouts.length > 0
-  }
-
-  get foundingReplication(): Replication {
-    return this.#metadata.replication ?? this.#options.ring.replication
-  }
-
-  get identity(): ClusterIdentity {
-    return this.#metadata
+  /** Whether there has been a membership change since the cluster was founded. */
+  get hasChangedMembers(): boolean {
+    return hasChanges(this.#metadata)
   }
 
   get self(): Member | undefined {
@@ -171,28 +156,35 @@ export class ClusterState {
     return this.#lastMode
   }
 
-  /** Pools the ids of two founders at the handshake, since a write may arrive before they gossip. */
-  meet({ ids, sealed }: ClusterIdentity): void {
-    if (this.#metadata.sealed || sealed || this.#metadata.ids.length === 0) return
-    this.#replace({ ...this.#metadata, ids: mergeClusterIds(this.#metadata.ids, ids) })
-  }
-
-  /** Merges a peer's metadata. Returns false if the peer belongs to another cluster. */
+  /**
+   * Merges a peer's metadata. Returns false if the peer belongs to another cluster. An empty node adopts the first cluster
+   * that it hears of, and forgets the empty nodes that it has met.
+   */
   merge(other: ClusterMetadata): boolean {
-    const learned = learnFromPeer(this.#metadata, other)
-    if (learned === null) return false
-    const hadAnnounced = this.self !== undefined
-    const hasJoined = learned.sealed && !this.#metadata.sealed
-    // Experiments on a new node must neither give access to a cluster that it joins nor change its buckets.
-    if (hasJoined && !shareClusterId(learned.ids, this.#metadata.ids)) this.table.clear()
-    this.#replace(learned)
-    if (hadAnnounced && hasJoined) this.announceSelf()
-    return true
+    if (other.id === this.id) this.#replace(mergeMetadata(this.#metadata, other))
+    else if (this.id === null) {
+      // A node that has lost only its metadata may hold the access tokens of another cluster.
+      this.table.clear()
+      this.#replace(other)
+      this.announceSelf()
+    }
+    return other.id === this.id || other.id === null
   }
 
-  /** Whether records may pass between this node and a peer with these cluster ids. */
-  sharesTableWith(ids: readonly string[]): boolean {
-    return shareClusterId(this.#metadata.ids, ids)
+  /**
+   * Makes this empty node the first member of a new cluster. No peer hears of the cluster before it is durable, so a crash
+   * cannot make its only witness forget it.
+   */
+  async found(metadata: ClusterMetadata): Promise<void> {
+    assert(this.id === null, 'only an empty node founds a cluster')
+    await this.#options.persist(metadata)
+    // If this node has adopted a cluster meanwhile, that write has replaced this one.
+    if (this.id === null) this.#replace(metadata)
+  }
+
+  /** Whether records may pass between this node and a peer with this cluster id. */
+  sharesTableWith(clusterId: string): boolean {
+    return this.id === clusterId
   }
 
   /** Applies a change that this node has made to the metadata. */
@@ -204,55 +196,6 @@ export class ClusterState {
   announceSelf(): void {
     const record = this.#ownRecord.next()
     if (record !== null) this.putMember(record)
-  }
-
-  /**
-   * Admits one joining node while there are fewer members than replicas, so that no data moves. Only the member with
-   * the lowest id admits. If nodes admitted themselves, several could take the last place at once, and some keys would
-   * have only empty replicas.
-   */
-  admitNextMember(isUp: (id: string) => boolean): void {
-    if (this.hasLayouts || this.#ring.memberIds[0] !== this.#options.self.id) return
-    const waiting = this.others.filter(({ state }) => state === 'joining')
-    const next = waiting.find((member) => isUp(member.id) && this.hasRoomFor(member))
-    if (next === undefined) return
-
-    this.#options.log.info({ member: next.id }, 'admitted a joining node to the ring')
-    this.putMember({ ...next, state: 'normal' })
-  }
-
-  /** Whether every member (of the region) would still hold every key with one more member. */
-  hasRoomFor({ region }: Pick<Member, 'region'>): boolean {
-    const { memberIds, replication } = this.#ring
-    if (this.hasLayouts) return false
-    if ('n' in replication) return memberIds.length < replication.n
-    const copies = replication.regions.get(region)
-    // A region without replicas holds no data.
-    if (copies === undefined) return true
-    return memberIds.filter((id) => this.regionOf(id) === region).length < copies
-  }
-
-  /** Whether the cluster has data and admits no more members without a join. */
-  get isClosed(): boolean {
-    const { replication } = this.#ring
-    const regions = 'n' in replication ? [''] : [...replication.regions.keys()]
-    return this.#metadata.sealed && !regions.some((region) => this.hasRoomFor({ region }))
-  }
-
-  /**
-   * Assigns an id to a cluster upgraded from release 0.1. Only the member with the lowest id does so, and only while
-   * all others are upgraded and in sync, so there is never a second id.
-   */
-  assignId(isInSync: (id: string) => boolean): void {
-    const { sealed, ids } = this.#metadata
-    const [lowest, ...others] = this.#ring.memberIds
-    if (!sealed || ids.length > 0 || lowest !== this.#options.self.id) return
-    if (others.every(isInSync)) this.#replace({ ...this.#metadata, ids: [this.#options.newId] })
-  }
-
-  /** Records that the cluster has data. This is durable before any write staged after the call. */
-  seal(): void {
-    if (!this.#metadata.sealed) this.#replace({ ...this.#metadata, sealed: true })
   }
 
   /** Null resets the properties. Errors: `bad_parameter` if there are too many buckets. */
@@ -287,18 +230,18 @@ export class ClusterState {
     this.#replace({ ...this.#metadata, members })
   }
 
-  #replace(changed: ClusterMetadata): void {
-    if (changed === this.#metadata) return
-    const metadata = this.#completed(changed)
+  #replace(metadata: ClusterMetadata): void {
+    if (metadata === this.#metadata) return
     const digest = metadataDigest(metadata)
     if (digest === this.#digest) return
     const ring = ringOf(metadata, this.#options.ring, this.#ring)
-    if (ring !== this.#ring && metadata.layouts.length > 0) {
+    if (ring !== this.#ring && hasChanges(metadata)) {
       for (const listener of this.#epochListeners) listener(ring, metadata.layouts)
     }
     this.#metadata = metadata
     this.#digest = digest
-    this.#persisted = this.#options.persist(metadata)
+    // An empty node stores nothing, so a restart makes it forget the nodes that it has met.
+    if (metadata.id !== null) this.#persisted = this.#options.persist(metadata)
     // The store reports its own failure, which stops the node.
     this.#persisted.catch(() => {})
     this.#ring = ring
@@ -306,17 +249,15 @@ export class ClusterState {
     for (const listener of this.#listeners) listener()
   }
 
-  /** The first write turns the replication setting into a fact. */
-  #completed(metadata: ClusterMetadata): ClusterMetadata {
-    if (!metadata.sealed || metadata.replication !== null) return metadata
-    return { ...metadata, replication: this.#options.ring.replication }
-  }
-
   #describeMembers(): ReadonlyMap<string, Member> {
     const { members, layouts } = this.#metadata
     const sorted = [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
     return new Map(sorted.map((record) => [record.id, memberIn(this.#ring, layouts, record)]))
   }
+}
+
+function hasChanges({ layouts }: ClusterMetadata): boolean {
+  return (layouts.at(-1)?.number ?? 0) > 0
 }
 
 export function isPresent({ state }: Member): boolean {

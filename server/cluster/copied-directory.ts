@@ -1,7 +1,8 @@
+import { toHex } from '../../core/bytes.ts'
+import { hash128 } from '../../core/hash.ts'
 import type { Log } from '../../core/ports.ts'
 import { metaRowKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import { copiedClusterIds } from './cluster-identity.ts'
 import type { ClusterMetadata } from './cluster-metadata.ts'
 import { metadataKey, metadataRow, readMetadataRow } from './cluster-rows.ts'
 
@@ -46,7 +47,7 @@ export class DataDirectory {
     this.#peerMarks = new Map(JSON.parse(store.readMeta(peerMarksRow)?.toString() ?? '[]'))
   }
 
-  /** Returns the metadata to start with. A copy at a new address gets cluster ids of its own. */
+  /** Returns the metadata to start with. A copy at a new address gets a cluster id of its own. */
   async recognize(
     stored: ClusterMetadata,
     copiedFrom: string | null,
@@ -62,11 +63,12 @@ export class DataDirectory {
     const hasMoved = before !== undefined && before !== peerAddress && before !== movedFrom
     const isOtherDirectory = knownMark !== undefined && ![knownMark, ''].includes(directoryMark)
     const isCopy = hasMoved && (isOtherDirectory || before === copiedFrom)
-    if (isCopy && stored.ids.length > 0) {
-      const copy = { ...stored, sealed: true, ids: copiedClusterIds(stored.ids) }
+    if (isCopy && stored.id !== null) {
+      // All copies of one cluster derive the same id, so they form a cluster together.
+      const copy = { ...stored, id: toHex(hash128(Buffer.from(`copy of ${stored.id}`))) }
       // A copy that returns to the address of its original can still become that original.
       await this.#switchTo(copy, this.#addressIn(original) === peerAddress ? original : stored)
-      log.warn({ original: before, cluster: copy.ids[0] }, this.copyNotice ?? '')
+      log.warn({ original: before, cluster: copy.id }, this.copyNotice ?? '')
       return copy
     }
     this.isUnconfirmed = isOtherDirectory && before === peerAddress && stored.members.size > 1

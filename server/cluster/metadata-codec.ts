@@ -1,14 +1,7 @@
 import { create } from '@bufbuild/protobuf'
 import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { nothingStaged } from '../../ring/layout.ts'
-import {
-  decodeLayouts,
-  decodeReplication,
-  decodeStaged,
-  encodeLayout,
-  encodeReplication,
-  encodeStaged
-} from '../../ring/layout-codec.ts'
+import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { type ClusterMetadata, type Member, validateMetadata } from './cluster-metadata.ts'
 
 export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadata {
@@ -16,13 +9,11 @@ export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadat
     ...member,
     version: BigInt(member.version)
   }))
-  const { sealed, ids, replication, layouts, staged } = metadata
+  const { id, layouts, staged } = metadata
   return create(schema.ClusterMetadataSchema, {
     members,
-    sealed,
-    ids: [...ids],
+    id: id ?? '',
     layouts: layouts.map(encodeLayout),
-    ...(replication && { replication: encodeReplication(replication) }),
     ...(staged.version > 0 && { staged: encodeStaged(staged) })
   })
 }
@@ -31,9 +22,7 @@ export function encodeMetadata(metadata: ClusterMetadata): schema.ClusterMetadat
 export function decodeMetadata(wire: schema.ClusterMetadata): ClusterMetadata {
   const metadata = {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
-    sealed: wire.sealed,
-    ids: wire.ids,
-    replication: wire.replication ? decodeReplication(wire.replication) : null,
+    id: wire.id === '' ? null : wire.id,
     layouts: decodeLayouts(wire.layouts),
     staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
   }

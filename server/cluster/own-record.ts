@@ -16,7 +16,6 @@ interface Cluster {
   readonly metadata: ClusterMetadata
   readonly ring: Ring
   readonly self: Member | undefined
-  hasRoomFor(member: Pick<Member, 'region'>): boolean
 }
 
 export const removedNotice =
@@ -31,6 +30,8 @@ export class OwnRecord {
   #isCurrent = false
   /** A node that leaves stays outside until it is started again. Otherwise `cluster.autoJoin` would undo the leave. */
   #wasMember = false
+  /** Two empty nodes with one id would otherwise take the record from each other for ever. */
+  #hasTakenRecord = false
 
   constructor(settings: Settings, cluster: Cluster) {
     this.#settings = settings
@@ -46,28 +47,32 @@ export class OwnRecord {
     this.#isCurrent = true
     if (known === undefined) return this.#first()
     if (known.state === 'removed') return this.#logOnce('error', removedNotice)
+    if (metadata.id === null && known.peer !== self.peer) {
+      if (this.#hasTakenRecord) return null
+      this.#hasTakenRecord = true
+    }
     const isMember = ring.memberIds.includes(self.id)
     const { zone, region, weight } = known
-    const fixed = metadata.sealed && isMember ? { zone, region, weight } : {}
+    const fixed = isMember ? { zone, region, weight } : {}
     const isBack = known.state === 'left' && !this.#wasMember
     const state = isMember ? 'normal' : isBack ? 'joining' : known.state
-    if (metadata.sealed) this.#warnOfSettings(isMember)
+    if (metadata.id !== null) this.#warnOfSettings(isMember)
     const wanted = { ...known, ...self, ...fixed, state }
     return compareMembers(known, wanted) === 0 ? null : wanted
   }
 
-  /** A new node enters the ring at once if the cluster has no data. Otherwise it waits. */
+  /** A new node waits outside the ring until a layout names it. */
   #first(): Member | null {
     const { self, log } = this.#settings
-    const { members, sealed } = this.#cluster.metadata
+    const { members, id } = this.#cluster.metadata
     if (members.size >= membersMax) {
       return this.#logOnce('error', 'cannot join: too many members, counting removed ones')
     }
-    if (sealed && !this.#cluster.hasRoomFor(self)) {
+    if (id !== null) {
       const advice = `run \`anneal node join ${self.id}\` and \`anneal node commit\`, or set cluster.autoJoin`
       log.info({ member: self.id }, `this node waits to join the cluster: ${advice}`)
     }
-    return { ...self, state: sealed ? 'joining' : 'normal', version: 0 }
+    return { ...self, state: 'joining', version: 0 }
   }
 
   #warnOfSettings(isMember: boolean): void {

@@ -7,7 +7,7 @@ export function replicationOf({ n, regions }: Setting): Replication {
   return regions === null ? { n } : { regions: new Map(Object.entries(regions)) }
 }
 
-/** The replica counts as canonical text. All founders must have the same. */
+/** The replica counts as canonical text. All initial members must have the same. */
 export function describeReplication(replication: Replication): string {
   if ('n' in replication) return `replication.n ${replication.n}`
   const counts = [...replication.regions].map(([region, count]) => `${region}=${count}`)

@@ -112,12 +112,12 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The node becomes ready once it knows this many members. 0: it becomes ready alone. Applies until the members are first changed.'
+      'The nodes found a cluster once this many empty ones have met and all their seeds answer. 0: a node whose seeds name no other founds a cluster of one, and any other waits for `anneal init` or a join.'
     ),
     autoJoin: setting(
       flag,
       false,
-      'A new node joins a cluster with data by itself, together with others that start at the same time.'
+      'A new node joins an existing cluster by itself, together with others that start at the same time.'
     )
   },
   replication: {

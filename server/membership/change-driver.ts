@@ -110,7 +110,7 @@ export class ChangeDriver {
   #markLeft(): void {
     const { selfId, cluster, log } = this.#parts
     const record = cluster.metadata.members.get(selfId)
-    const isOutside = cluster.hasLayouts && !cluster.ring.memberIds.includes(selfId)
+    const isOutside = !cluster.ring.memberIds.includes(selfId)
     if (!isOutside || record?.state !== 'normal' || !hasHandedOver(this.#parts)) return
     cluster.putMember({ ...record, state: 'left' })
     log.info({}, 'this node has left the cluster and holds no data; it can be stopped')
@@ -152,7 +152,8 @@ export class ChangeDriver {
   #logState(): void {
     const { cluster, log } = this.#parts
     const newest = cluster.metadata.layouts.at(-1)
-    if (newest === undefined || this.#logged === this.#describeNewest()) return
+    if (newest === undefined || newest.number === 0 || this.#logged === this.#describeNewest())
+      return
     this.#logged = this.#describeNewest()
     const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
     log.info(fields, `the membership change is ${stateWords[newest.state]}`)

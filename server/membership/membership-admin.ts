@@ -90,13 +90,7 @@ export class MembershipAdmin {
 
   /** Announces the planned layout. Errors: `impossible_change`, `plan_changed`, `plan_has_warnings`. */
   async commit({ digest, force = false }: { digest: string; force?: boolean }) {
-    const { cluster } = this.#parts
     await this.#prepare()
-    if (!cluster.metadata.sealed && cluster.metadata.staged.steps.length > 0) {
-      // From now on, new nodes must wait for a join.
-      cluster.seal()
-      await this.#spread()
-    }
     const answers = await this.#askSizes()
     const proposal = this.#proposeStaged()
     const { warnings, ...plan } = describePlan(this.#parts, proposal, answers)
@@ -175,6 +169,7 @@ export class MembershipAdmin {
     const refuse = (problem: string) => {
       throw new AnnealError('not_ready', `cannot change the members: ${problem}`)
     }
+    if (cluster.id === null) refuse('this node belongs to no cluster; `anneal init` founds one')
     if (cluster.self?.state === 'removed') refuse(removedNotice)
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
       refuse('this node has not found its cluster yet; retry, or use another node')

@@ -1,4 +1,5 @@
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
+import { Founding } from '../membership/founding.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
@@ -79,6 +80,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     requests,
     repair,
     history,
+    founding: new Founding(core),
     data: requests.data,
     topology: repair.topology,
     foreground: governor.foreground,

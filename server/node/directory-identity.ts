@@ -1,6 +1,5 @@
 import type { Store } from '../../storage/rows/store.ts'
 import { ConfigError } from '../config/config-error.ts'
-import { replicasSetting } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
 
 const identityRow = 'cluster-identity'
@@ -17,17 +16,11 @@ export async function checkIdentity(store: Store, config: Config): Promise<void>
   await store.writeMeta(identityRow, Buffer.from(JSON.stringify({ ...identity, ...recorded })))
 }
 
-/** Earlier releases kept the number of replicas only in the settings, so it must be unchanged at the upgrade. */
-export function checkFoundingReplicas(store: Store, config: Config): void {
-  check(store, config, ['replicas'])
-}
-
-function settingsOf({ node, cluster, replication }: Config) {
+function settingsOf({ node, cluster }: Config) {
   return {
     id: { setting: 'node.id', value: node.id },
     cluster: { setting: 'cluster.name', value: cluster.name },
-    partitions: { setting: 'cluster.partitions', value: cluster.partitions },
-    replicas: { setting: 'replication', value: replicasSetting(replication) }
+    partitions: { setting: 'cluster.partitions', value: cluster.partitions }
   }
 }
 

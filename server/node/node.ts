@@ -1,7 +1,7 @@
 import type { NodeBackup } from '../../backup/node-backup.ts'
-import type { TimerHandle } from '../../core/ports.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import { removedNotice } from '../cluster/own-record.ts'
+import type { Founding } from '../membership/founding.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { History } from '../status/history/history.ts'
 import type { OverviewService } from '../status/overview-service.ts'
@@ -22,6 +22,7 @@ interface NodeParts extends Readonly<NodeCore> {
   readonly data: Requests['data']
   readonly repair: NodeRepair
   readonly topology: NodeRepair['topology']
+  readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
   readonly history: History
@@ -33,15 +34,12 @@ export interface ReadinessCheck {
   readonly detail: string
 }
 
-/** How long a new node waits for its seeds before it announces itself. */
-const announceAfterMs = 1500
-
 /** Starts and stops the parts of a node, and decides whether it is ready. */
 export class NodeLifecycle {
   readonly id: string
   readonly #parts: NodeParts
   readonly #startedMs: number
-  #announceTimer: TimerHandle | null = null
+  #isRepairing = false
   #isStopping = false
   /** Work that needs the whole node, and starts and stops with it. */
   readonly services: { start(): void; stop(): Promise<void> | void }[] = []
@@ -54,14 +52,21 @@ export class NodeLifecycle {
 
   /** Dials the peers, joins the cluster and starts the background work. */
   async start(): Promise<void> {
-    const { disk, config, cluster, timers, peers, repair } = this.#parts
+    const { disk, cluster, peers, founding } = this.#parts
     await disk?.start()
-    const knowsOthers = config.seeds.length > 0 || cluster.metadata.members.size > 1
-    if (!knowsOthers || cluster.self !== undefined) cluster.announceSelf()
-    else this.#announceTimer = timers.set(() => cluster.announceSelf(), announceAfterMs)
+    cluster.announceSelf()
     peers.start()
-    repair.start()
+    cluster.onChange(() => this.#startRepair())
+    this.#startRepair()
     for (const service of this.services) service.start()
+    await founding.start()
+  }
+
+  /** An empty node may hold rows and hints, if it has lost only its metadata. It leaves them alone until it has a ring. */
+  #startRepair(): void {
+    if (this.#isRepairing || this.#isStopping || this.#parts.cluster.id === null) return
+    this.#isRepairing = true
+    this.#parts.repair.start()
   }
 
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
@@ -73,9 +78,9 @@ export class NodeLifecycle {
 
   /** Stops the node and records a clean stop. */
   async stop(): Promise<void> {
-    const { timers, disk, repair, peers, store } = this.#parts
+    const { founding, disk, repair, peers, store } = this.#parts
     this.#isStopping = true
-    if (this.#announceTimer !== null) timers.clear(this.#announceTimer)
+    founding.stop()
     // A backup may be waiting for the budget, which ends with repair.
     const stopped = this.services.map((service) => service.stop())
     disk?.close()
@@ -107,7 +112,7 @@ export class NodeLifecycle {
     const { self } = cluster
     return (
       failure() === null &&
-      cluster.ring.memberIds.length >= this.#expectedMembers &&
+      cluster.id !== null &&
       self !== undefined &&
       self.state !== 'removed' &&
       this.#peerProblem === null
@@ -115,19 +120,16 @@ export class NodeLifecycle {
   }
 
   readiness(): readonly ReadinessCheck[] {
-    const { cluster, peers, failure } = this.#parts
+    const { cluster, peers, failure, founding } = this.#parts
     const { self, others } = cluster
-    const members = cluster.ring.memberIds.length
     const up = others.filter(({ id }) => peers.isUp(id)).length
-    const advice = this.expectsTooMany
-      ? `: add nodes with \`anneal node join\`, or set cluster.expectedNodes to ${members}`
-      : ''
     return [
       { name: 'storage', ok: failure() === null, detail: failure()?.message ?? 'open' },
       {
         name: 'members',
-        ok: members >= this.#expectedMembers,
-        detail: `${members} known, ${this.#expectedMembers} expected${advice}`
+        ok: cluster.id !== null,
+        detail:
+          cluster.id === null ? founding.waitingReason : `${cluster.ring.memberIds.length} known`
       },
       {
         name: 'membership',
@@ -149,12 +151,6 @@ export class NodeLifecycle {
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
-  /** Whether the node waits for members that no longer join by themselves. */
-  get expectsTooMany(): boolean {
-    const { cluster } = this.#parts
-    return cluster.isClosed && cluster.ring.memberIds.length < this.#expectedMembers
-  }
-
   /** Why the cluster has too few members for its quorums; null if it has enough. */
   get shortage(): string | null {
     return this.#parts.requests.shortage()
@@ -173,12 +169,6 @@ export class NodeLifecycle {
   /** Waits for a write, but rejects with `disk_full` if the disk fills up first. */
   written<T>(work: Promise<T>): Promise<T> {
     return this.#parts.disk?.unlessFull(work) ?? work
-  }
-
-  /** The setting is for the founders. Later, the operator decides how many members there are. */
-  get #expectedMembers(): number {
-    const { cluster, config } = this.#parts
-    return cluster.hasLayouts ? 1 : Math.max(1, config.cluster.expectedNodes)
   }
 
   get #peerProblem(): string | null {

@@ -75,7 +75,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
   return new Schedule({
     ...node,
     plan: target === null ? null : { intervalMs, at },
-    canRun: () => node.isReady && cluster.metadata.sealed,
+    canRun: () => node.isReady,
     async run() {
       // One incomplete backup in each interval saves what can be read. The retries wait for a complete one.
       const hasSaved = jobs.all.some(
@@ -232,5 +232,5 @@ function destinationOf(node: Parts): Destination {
 }
 
 function clusterOf({ config, cluster }: Parts) {
-  return { name: config.cluster.name, id: cluster.identity.ids[0] ?? '' }
+  return { name: config.cluster.name, id: cluster.id ?? '' }
 }

@@ -1,4 +1,3 @@
-import { toHex } from '../../core/bytes.ts'
 import { regionIn } from '../../ring/topology.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
@@ -11,7 +10,6 @@ import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import { Relays } from '../peers/regions/relays.ts'
-import { checkFoundingReplicas } from './directory-identity.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'
 
@@ -36,11 +34,9 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     movedFrom: config.node.movedFrom ?? ''
   })
   const stored = await directory.recognize(readCluster(store), config.node.copiedFrom, log)
-  if (stored.sealed && stored.replication === null) checkFoundingReplicas(store, config)
   const cluster = new ClusterState(
     {
       self,
-      newId: toHex(process),
       ring: { partitions, replication: replicationOf(config.replication) },
       log,
       // Async, so that a failed store rejects instead of throwing into a peer's request.
@@ -66,8 +62,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
     regionOf: (id: string) => regionIn(cluster.ring, id),
     changesIn: (partition: number) => storage.trees.of(partition).changes,
-    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket),
-    beforeWrite: () => cluster.seal()
+    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket)
   }
 }
 
@@ -89,7 +84,7 @@ function openPeers(
     process,
     peerAddress,
     get replicas() {
-      return describeReplication(cluster.foundingReplication)
+      return describeReplication(replicationOf(config.replication))
     }
   }
   const addresses = { listenAddress: config.node.peer, seeds: config.seeds }

@@ -48,9 +48,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),
-    // A node that has lost its metadata would take itself for the sole replica, and found a cluster with its own hints.
-    canTake: (id, kind) =>
-      id === selfId ? !cluster.isProvisional && core.accepts(kind) : peers.accepts(id, kind),
+    canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),
     isUp: (id) => peers.isUp(id),
     otherRegionOf: (id) => (cluster.isFar(id) ? cluster.regionOf(id) : null),
     send: (...delivery) => send(core, replica, ...delivery),

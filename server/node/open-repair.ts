@@ -215,9 +215,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const { config } = core
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
-  // A node that has lost its metadata would take itself for the sole replica, and found a cluster with the repair.
-  const readFromAll = (key: ObjectKey) =>
-    core.cluster.isProvisional ? Promise.resolve() : requests.reads.read(key, fromAll)
+  const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
   const collection = new Collection({ ...core, ...replica, ...config.tombstones })
   const { tasks, scrubbed } = maintenanceTasks({
     ...core,
@@ -253,7 +251,7 @@ function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Hando
     governor,
     hints: handoff.store,
     isRingKnown: () =>
-      cluster.metadata.sealed && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
+      cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     async compare(peer, partition, digests) {
       const body = { kind: 'compareLeaves', partition, digests } as const
       const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)

@@ -33,7 +33,7 @@ export async function openReplica(core: NodeCore) {
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
   const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
-  const filled = new FilledPartitions(core, cluster.hasLayouts)
+  const filled = new FilledPartitions(core, cluster.hasChangedMembers)
   const watermarks = await openNodeWatermarks(core, watermarkAges)
   const standings = new Standings({
     partitions,
@@ -78,7 +78,7 @@ function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
       const replicas = cluster.ring.replicas(partition)
       return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas
     },
-    isRingProvisional: () => cluster.isProvisional,
+    isRingUnknown: () => cluster.id === null,
     isChanging: () => cluster.ring.phase !== 'settled',
     store: new WatermarkStore(store, core.partitions),
     onWatermark: (partition) => ages.reset(partition),
@@ -109,7 +109,7 @@ function enterLayout(
     next.holds(partition, selfId) &&
     (isKnown ? ring.holds(partition, selfId) : ring.replicas(partition).includes(selfId))
   watermarks.endEpoch(isKept)
-  filled.enter(isKept, metadata.sealed)
+  filled.enter(isKept, metadata.id !== null)
   // A leftover row lacks the writes that this node has since coordinated as a fallback.
   const regainsRows = Array.from({ length: ring.partitions }).some(
     (_, i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0
@@ -130,7 +130,7 @@ export function createReportGossip(
     ...options,
     dotGenerator: store.dotGenerator,
     // Members that this node has forgotten may hold hints with its writes.
-    hinted: (incarnations) => (cluster.isProvisional ? null : options.hinted(incarnations)),
+    hinted: (incarnations) => (cluster.id === null ? null : options.hinted(incarnations)),
     members: () => {
       const isInside = ({ id, state }: Member) =>
         state === 'leaving' || cluster.ring.memberIds.includes(id)
@@ -138,7 +138,7 @@ export function createReportGossip(
         cluster.members.filter(({ id }) => id !== selfId),
         (member) => (isInside(member) ? 'inside' : 'outside')
       )
-      const departed = cluster.hasLayouts ? outside : []
+      const departed = cluster.hasChangedMembers ? outside : []
       return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
     },
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),

@@ -22,6 +22,8 @@ type Handler<Kind extends RequestKind> = (
 
 type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
+const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
+
 /** Names the part of the node that answers each request of the request table. */
 function handlersOf(node: Node, service: PeerService): Handlers {
   const replica = new ReplicaService({ ...node, ...node.replica })
@@ -64,6 +66,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),
     report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
+    init: ({ nodes }, { nodeId }) => node.founding.answer(nodes, nodeId),
     askProgress: ({ wantsSizes }) => node.repair.topology.progress(wantsSizes),
     async compareLeaves({ partition, digests }) {
       if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
@@ -118,10 +121,13 @@ export class PeerService implements PeerHandler {
 
   #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
     const { cluster } = this.#node
+    if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
+      throw new AnnealError('not_ready', `node ${this.#node.id} belongs to no cluster yet`)
+    }
     const { epoch } = requestTable[request.kind]
     if (epoch !== 'any') {
       if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-      if (cluster.hasLayouts && isRemoved(cluster, origin.nodeId)) throw removedError(origin.nodeId)
+      if (isRemoved(cluster, origin.nodeId)) throw removedError(origin.nodeId)
     }
     const response = callHandler(this.#handlers, request.kind, request, origin)
     if (!(response instanceof Promise)) return respond(response)

@@ -12,14 +12,14 @@ export function logStartup(node: Node): void {
 }
 
 async function logReadiness(node: Node): Promise<void> {
-  node.log[node.expectsTooMany ? 'warn' : 'info']({ reason: node.unreadiness }, 'not ready yet')
+  node.log.info({ reason: node.unreadiness }, 'not ready yet')
   while (!node.isReady && !node.isStopping) await sleep(100)
   if (node.isReady) node.log.info({}, 'ready')
 }
 
 async function logShortage(node: Node): Promise<void> {
   await sleep(peersStartWithinMs)
-  if (node.shortage === null || node.isStopping) return
+  if ((node.shortage === null && node.cluster.id !== null) || node.isStopping) return
   // If peers refuse this node, the advice to run a smaller cluster would be wrong.
   const reason = node.peers.refusals[0]?.detail ?? (node.isReady ? node.shortage : null)
   if (reason === null) node.log.info({ reason: node.unreadiness }, 'waiting for the other nodes')

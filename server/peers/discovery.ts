@@ -3,7 +3,7 @@ import type { Channel, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
-import { identityOf, idsMustBeCompared, isNowForeign } from './foreign-cluster.ts'
+import { isForeign } from './foreign-cluster.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
@@ -20,6 +20,9 @@ interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' |
   readonly onLinked: (id: string, remote: RemoteNode) => void
 }
 
+/** The node that has answered at an address. */
+type Answer = Pick<Greeting, 'nodeId' | 'clusterId'>
+
 /** How long an address is assumed to lead to the same node. A DNS name may lead to several. */
 const rememberMs = { alone: 2000, linked: 60_000 }
 
@@ -30,7 +33,7 @@ export class Discovery {
   /** By node id, while both links are ready. */
   readonly linked = new Map<string, RemoteNode>()
   readonly #options: DiscoveryOptions
-  readonly #found = new Map<string, { readonly id: string; readonly atMs: number }>()
+  readonly #found = new Map<string, { readonly peer: Answer; readonly atMs: number }>()
   #closed = false
 
   constructor(options: DiscoveryOptions) {
@@ -42,7 +45,20 @@ export class Discovery {
     const found = this.#found.get(address)
     if (found === undefined) return undefined
     const ageMs = this.#options.clock.monotonic() - found.atMs
-    return ageMs < rememberMs[this.linked.size > 0 ? 'linked' : 'alone'] ? found.id : undefined
+    return ageMs < rememberMs[this.linked.size > 0 ? 'linked' : 'alone']
+      ? found.peer.nodeId
+      : undefined
+  }
+
+  /**
+   * Whether the seed is known to hold no cluster: it leads to this node, or to an empty node that is up. A seed that is
+   * silent may belong to a cluster of which this node was a member before it lost its disk.
+   */
+  leadsToEmptyNode(seed: string, isUp: (id: string) => boolean): boolean {
+    const { nodeId, peerAddress } = this.#options.handshake.self
+    if (seed === peerAddress) return true
+    const { peer } = this.#found.get(seed) ?? {}
+    return peer?.clusterId === '' && (peer.nodeId === nodeId || isUp(peer.nodeId))
   }
 
   /** Dials new addresses, closes the links that are no longer needed, and lets standbys take over. */
@@ -60,11 +76,11 @@ export class Discovery {
     }
   }
 
-  /** Disconnects from the peers that belong to another cluster now that this node has data. */
+  /** Disconnects from the peers that belong to another cluster now that this node has one. */
   dropForeign(): void {
     for (const link of this.links) {
-      if (!isNowForeign(this.#options.cluster.identity, link.peer)) continue
-      link.reconnect(idsMustBeCompared)
+      if (!isForeign(this.#options.cluster.id, link.peer)) continue
+      link.reconnect('the peer belongs to another cluster')
       this.#found.delete(link.address)
     }
   }
@@ -112,12 +128,11 @@ export class Discovery {
   }
 
   #dial(address: string): void {
-    const { cluster, clock, log, refusals, handshake, silenceMs } = this.#options
-    const found = (id: string) => this.#found.set(address, { id, atMs: clock.monotonic() })
+    const { clock, log, refusals, handshake, silenceMs } = this.#options
+    const found = (peer: Answer) => this.#found.set(address, { peer, atMs: clock.monotonic() })
     const events: PeerLinkOptions['events'] = {
       onReady: (peer, clockMs) => {
-        cluster.meet(identityOf(peer))
-        found(peer.nodeId)
+        found(peer)
         remote.clock.set(clockMs, clock.monotonic())
         remote.bulk.start()
         this.#link(remote)
@@ -130,14 +145,12 @@ export class Discovery {
         const peer = this.#unlink(remote)
         if (peer === undefined) return
         if (remote.pong?.stopping) log.info({ peer, address }, 'peer has stopped')
-        else if (reason.endsWith(idsMustBeCompared))
-          log.info({ peer, address }, 'reconnecting to compare the cluster ids')
         else log.warn({ peer, address, reason }, 'peer is down')
       },
       onRefused: (code, detail) => {
         if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')
         if (remote.small.isReady) return this.#dropSplit(remote)
-        found(handshake.self.nodeId)
+        found({ nodeId: handshake.self.nodeId, clusterId: '' })
         this.refresh()
       }
     }
@@ -170,7 +183,7 @@ export class Discovery {
   #introduce(remote: RemoteNode, peer: Greeting): void {
     const { cluster, directory } = this.#options
     if (!directory.isUnconfirmed) return
-    if (!identityOf(peer).sealed || directory.placement.movedFrom !== '') gossip(cluster, remote)
+    if (peer.clusterId === '' || directory.placement.movedFrom !== '') gossip(cluster, remote)
   }
 
   /** Returns the id under which the node was linked. */

@@ -164,10 +164,10 @@ export class AcceptorHandshake {
 }
 
 function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
-  const { ids, sealed } = cluster.identity
-  const seeds = sealed ? [] : cluster.seeds().slice(0, seedsMax)
+  const clusterId = cluster.id ?? ''
+  const seeds = cluster.id === null ? cluster.seeds().slice(0, seedsMax) : []
   const nonce = random.bytes(nonceBytes)
-  const described = { ...cluster.directory.greeted, ...self, clusterIds: [...ids], sealed, seeds }
+  const described = { ...cluster.directory.greeted, ...self, clusterId, seeds }
   return createGreeting({ ...described, nonce, secretDigests: secretDigests(keys, nonce) })
 }
 
@@ -184,13 +184,13 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
     const both = `node ${peer.nodeId} has cluster.partitions ${peer.partitions}, node ${self.nodeId} has ${self.partitions}`
     return refuse('partitions', `${both}: the number ${fixed}`)
   }
-  // A cluster with data tells its nodes the number of replicas.
-  const isOverruled = self.sealed || peer.sealed
+  // A cluster tells its nodes the number of replicas.
+  const isOverruled = self.clusterId !== '' || peer.clusterId !== ''
   if (peer.replicas !== self.replicas && !isOverruled) {
     const both = `node ${peer.nodeId} has ${peer.replicas}, node ${self.nodeId} has ${self.replicas}`
     return refuse(
       'replicas',
-      `${both}: the founders of a cluster must agree on the number of replicas`
+      `${both}: the initial members of a cluster must agree on the number of replicas`
     )
   }
   const foreign = foreignClusterReason(cluster, self, peer)

@@ -28,7 +28,7 @@ function pullAndPush(cluster: ClusterState, remote: RemoteNode, done: () => void
   small.request({ kind: 'gossip', metadata: null, knownDigest }, timeoutMs, (pulled) => {
     if (pulled.kind !== 'gossiped' || isRemoved(cluster, small.peer?.nodeId)) return done()
     if (pulled.metadata !== null && !cluster.merge(pulled.metadata)) {
-      // Both nodes took their first writes during the handshake. The next handshake refuses.
+      // The two nodes have entered different clusters since the handshake. The next handshake refuses.
       for (const link of remote.links) link.backOff('the peer belongs to another cluster')
       return done()
     }
@@ -88,6 +88,11 @@ function fetchRecords(
   done: () => void
 ): void {
   const { small } = remote
+  // An empty node has no records.
+  if (cluster.id === null) {
+    remote.hasGossiped = true
+    return done()
+  }
   if (isRemoved(cluster, small.peer?.nodeId)) return done()
   const send: Send = (request, callback) => small.request(request, timeoutMs, callback)
   pullRecords(cluster, tableDigest, send, (result) => {

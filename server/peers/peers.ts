@@ -9,7 +9,7 @@ import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.
 import type { FullDisk, NodeCondition, Ping, Request } from './codec/frames.ts'
 import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery } from './discovery.ts'
-import { identityOf, idsMustBeCompared, isNowForeign } from './foreign-cluster.ts'
+import { isForeign } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
@@ -68,6 +68,7 @@ export class Peers {
   readonly #silenceMs: number
   /** Null once the start is over. */
   #awaitUntilMs: number | null
+  #wasEmpty: boolean
   #handler: PeerHandler | null = null
   #listener: ports.Listener | null = null
 
@@ -76,6 +77,7 @@ export class Peers {
     this.#cluster = cluster
     this.#silenceMs = options.heartbeatMs * silentHeartbeats
     this.#awaitUntilMs = this.#nowMs + awaitedMsMax
+    this.#wasEmpty = cluster.id === null
     this.#refusals = new RefusalLog(options.log, options.clock)
     this.#handshake = this.#handshakeOptions()
     const shared = { ...options, cluster, silenceMs: this.#silenceMs }
@@ -114,7 +116,6 @@ export class Peers {
       epoch: () => this.#cluster.ring.epoch,
       onReady: (acceptor, peer) => {
         this.#accepted.add(acceptor)
-        this.#cluster.meet(identityOf(peer))
         this.#discovery.dialBack(peer, acceptor.connection.channel)
       },
       onGone: (acceptor) => {
@@ -130,8 +131,6 @@ export class Peers {
 
   start(): void {
     this.#heartbeats.run(() => {
-      this.#cluster.admitNextMember((id) => this.isUp(id))
-      this.#cluster.assignId((id) => this.#isInSync(id))
       this.#discovery.refresh()
       if (!this.#heartbeats.isIdle) this.polls.release()
     })
@@ -315,7 +314,7 @@ export class Peers {
   get awaited(): readonly string[] {
     if (this.#awaitUntilMs === null || this.#nowMs >= this.#awaitUntilMs) return []
     const { dialed } = this.#discovery
-    const { self, others, identity } = this.#cluster
+    const { self, others } = this.#cluster
     // A member that is not at its address may have moved, and a seed may still lead to it.
     const isDialing = [...dialed.values()].some(({ isReady, hasFailed }) => !isReady && !hasFailed)
     const awaited = others.filter(({ id, peer }) => {
@@ -324,10 +323,14 @@ export class Peers {
       return !this.#isFullyLinked(id) && !isGone && !isDisplaced
     })
     if (awaited.length > 0) return awaited.map(({ id }) => id)
-    // Otherwise the first write to an empty node would found a second cluster.
-    if (isDialing && !identity.sealed) return ['its seeds']
-    if (self !== undefined) this.#awaitUntilMs = null
+    if (this.#cluster.id !== null) this.#awaitUntilMs = null
     return []
+  }
+
+  /** The seeds that may hold a cluster, as far as this empty node knows. */
+  get unclearSeeds(): readonly string[] {
+    const isUp = (id: string) => this.isUp(id)
+    return this.#options.seeds.filter((seed) => !this.#discovery.leadsToEmptyNode(seed, isUp))
   }
 
   /** The dialed addresses whose last handshake was refused, except those of other clusters. */
@@ -377,10 +380,6 @@ export class Peers {
     return this.#ifUp(id)?.hasGossiped === true && channels.has('small') && channels.has('bulk')
   }
 
-  #isInSync(id: string): boolean {
-    return this.#ifUp(id)?.pong?.metadataDigest === this.#cluster.digest
-  }
-
   #routeTo({ peer: { nodeId } }: AgreedPeer): Route {
     return {
       traffic: this.traffic.with(nodeId),
@@ -394,15 +393,14 @@ export class Peers {
     return {
       ...this.#options,
       cluster: {
-        get identity() {
-          return cluster.identity
+        get id() {
+          return cluster.id
         },
         directory,
         seeds: () => seeds.filter((seed) => !this.#discovery.isOwnAddress(seed)),
         knowsAddress: (address) =>
           [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
-        member: (id) => cluster.member(id),
-        seesAllMembers: () => cluster.others.every(({ id }) => this.isUp(id))
+        member: (id) => cluster.member(id)
       },
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
@@ -411,19 +409,28 @@ export class Peers {
   #onLinked(id: string, remote: RemoteNode): void {
     this.#heartbeats.ping(remote)
     gossip(this.#cluster, remote, () => {
-      this.#cluster.admitNextMember((other) => this.isUp(other))
       this.#discovery.refresh()
-      this.#handler?.onUp(id)
+      if (this.#cluster.id !== null) this.#handler?.onUp(id)
     })
   }
 
   #onClusterChange(): void {
     this.#discovery.dropForeign()
     for (const { peer, connection } of this.#accepted) {
-      if (!isNowForeign(this.#cluster.identity, peer)) continue
-      connection.close(idsMustBeCompared)
+      if (isForeign(this.#cluster.id, peer)) connection.close('the peer belongs to another cluster')
     }
     this.#discovery.refresh()
+    if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()
     for (const remote of this.#linked.values()) gossip(this.#cluster, remote)
+  }
+
+  /** The node starts over as a member. It must hear from each peer again before it is ready. */
+  #onEnteredCluster(): void {
+    this.#wasEmpty = false
+    this.#awaitUntilMs = this.#nowMs + awaitedMsMax
+    for (const [id, remote] of this.#linked) {
+      remote.hasGossiped = false
+      this.#onLinked(id, remote)
+    }
   }
 }

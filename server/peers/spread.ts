@@ -1,4 +1,4 @@
-import { majority } from '../cluster/buckets/bucket-record.ts'
+import { majority } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Peers } from './peers.ts'

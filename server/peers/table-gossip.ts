@@ -57,7 +57,7 @@ export function pullRecords(
  */
 export async function answerSync(cluster: ClusterState, request: SyncTable): Promise<TableSynced> {
   const { table } = cluster
-  if (!cluster.sharesTableWith(request.clusterIds)) {
+  if (!cluster.sharesTableWith(request.clusterId)) {
     throw new AnnealError('not_ready', 'the two nodes are not yet in the same cluster')
   }
   if (request.records.length > 0) {
@@ -70,21 +70,21 @@ export async function answerSync(cluster: ClusterState, request: SyncTable): Pro
   const { records, next } = request.wantsPage
     ? table.page(request.groupDigests, request.after)
     : { records: table.superseding(request.records), next: '' }
-  const clusterIds = cluster.identity.ids
-  return { kind: 'tableSynced', clusterIds, records, next, digest: table.digest }
+  const clusterId = cluster.id ?? ''
+  return { kind: 'tableSynced', clusterId, records, next, digest: table.digest }
 }
 
 function exchange(
   cluster: ClusterState,
-  fields: Omit<SyncTable, 'kind' | 'clusterIds'>,
+  fields: Omit<SyncTable, 'kind' | 'clusterId'>,
   send: Send,
   done: (result: TableSynced | SyncFailure) => void
 ): void {
-  send({ kind: 'syncTable', clusterIds: cluster.identity.ids, ...fields }, (outcome) => {
+  send({ kind: 'syncTable', clusterId: cluster.id ?? '', ...fields }, (outcome) => {
     if (outcome.kind === 'noResponse') return done('silent')
     if (outcome.kind !== 'tableSynced') return done('refused')
     // This node may have joined another cluster while it waited.
-    if (!cluster.sharesTableWith(outcome.clusterIds)) return done('refused')
+    if (!cluster.sharesTableWith(outcome.clusterId)) return done('refused')
     try {
       cluster.table.merge(outcome.records)
     } catch (thrown) {

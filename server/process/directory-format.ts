@@ -1,7 +1,7 @@
-import { existsSync } from 'node:fs'
-import { mkdir, open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import { makeDirectory } from '../../storage/leveldb/level.ts'
 
 /** Raise this number whenever a stored row or file changes its meaning. Format 1 had no format file. */
 export const directoryFormat = 2
@@ -30,7 +30,7 @@ export async function claimDirectory(directory: string): Promise<void> {
 }
 
 async function formatProblem(directory: string): Promise<string | null> {
-  if (!existsSync(directory)) await mkdir(directory, { recursive: true, mode: 0o700 })
+  await makeDirectory(directory)
   const names = await readdir(directory)
   if (names.includes(formatFile)) {
     const [, format] = formatPattern.exec(await readFile(join(directory, formatFile), 'utf8')) ?? []

@@ -67,8 +67,7 @@ export class LocalHints {
     rules: WriteRules,
     targets: readonly string[]
   ): StagedWrite {
-    const { store, hints, beforeWrite } = this.#options
-    beforeWrite()
+    const { store, hints } = this.#options
     store.checkRoom()
     const held = { versions: hints.heldFor(key), localActor: null }
     const result = applyWrite(key, held, write, store.dotGenerator, rules)

@@ -20,8 +20,6 @@ import type { Inspected } from '../peers/codec/frames.ts'
 
 export interface LocalStore {
   readonly store: Store
-  /** Records that the cluster holds data. */
-  readonly beforeWrite: () => void
 }
 
 interface LocalReplicaOptions extends LocalStore {
@@ -56,8 +54,7 @@ export class LocalReplica {
     rules: WriteRules,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
-    const { store, beforeWrite } = this.#options
-    beforeWrite()
+    const { store } = this.#options
     const apply = (row: Pick<Row, 'versions' | 'localActor'> | null) => {
       // Large values are loaded first, so that a damaged one throws before a dot is generated.
       const held = row && {
@@ -144,8 +141,7 @@ function retryOnDamage<T>(mutate: () => T): T {
 }
 
 /** A node that has forgotten one of its own dots must not generate that dot again. */
-export function beforeIngest({ store, beforeWrite }: LocalStore, versions: Versions): void {
-  beforeWrite()
+export function beforeIngest({ store }: LocalStore, versions: Versions): void {
   if (store.dotGenerator.hasForgotten(versions)) {
     store.renewIncarnation('a peer holds a dot of this node that it does not remember')
   }

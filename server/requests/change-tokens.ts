@@ -23,7 +23,10 @@ interface Coordinator {
  * Errors: `token_exists`, `bad_parameter`, `quorum_unavailable`, `disk_full`.
  */
 export async function addToken(node: Coordinator, token: TokenRecord): Promise<string[]> {
-  const { tokens } = node.cluster
+  const { id: clusterId, tokens } = node.cluster
+  if (clusterId === null) {
+    throw new AnnealError('not_ready', 'this node belongs to no cluster; `anneal init` founds one')
+  }
   if (tokens.size >= tokensMax) {
     const problem = `this cluster has created ${tokens.size} tokens, which is the limit`
     throw new AnnealError('bad_parameter', problem)

@@ -106,6 +106,7 @@ function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): Fu
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */
 export function memberShortage(context: CoordinatorContext): string | null {
   const { config, cluster, region } = context
+  if (cluster.id === null) return null
   const { replication } = cluster.ring
   // Every partition has the same number of replicas.
   const holders = cluster.ring.replicas(0)
@@ -115,8 +116,7 @@ export function memberShortage(context: CoordinatorContext): string | null {
   if (missed === undefined) return null
   const { replicas, needed } = missed
   const members = replicas.length === 1 ? 'is 1 member' : `are ${replicas.length} members`
-  const advice = cluster.hasLayouts
-    ? 'join more nodes, or lower the number with `anneal node replicas`'
-    : 'start more nodes with this one among their seeds or, to run one alone, give it `replication.n` 1 and a new data directory'
+  const advice =
+    'add nodes with `anneal node join`, or lower `replication.n` with `anneal node replicas`'
   return `a quorum is ${needed} replicas and there ${members} to hold them, so reads and writes are refused: ${advice}`
 }

@@ -1,6 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { type Replication, replicaCount } from '../../ring/replication.ts'
-import { majority } from '../cluster/buckets/bucket-record.ts'
+import { majority, type Replication, replicaCount } from '../../ring/replication.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 

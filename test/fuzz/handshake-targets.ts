@@ -51,7 +51,7 @@ function optionsOf({ nodeId, nonce, ...rest }: Who): HandshakeOptions {
 }
 
 /** The cluster of a node without data. */
-export const withoutData = ownCluster({ ids: ['0123456789abcdef0123456789abcdef'], sealed: false })
+export const withoutData = ownCluster(null)
 
 const self: Who = { nodeId: 'self', nonce: 1 }
 const selfOptions = optionsOf(self)

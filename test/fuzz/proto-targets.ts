@@ -3,7 +3,6 @@ import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
 import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { buildRing } from '../../ring/ring.ts'
 import {
   type ClusterMetadata,
   emptyMetadata,
@@ -25,7 +24,7 @@ import {
   encodeHandshake,
   type HandshakeStep
 } from '../../server/peers/codec/handshake-codec.ts'
-import { documents, memberOf } from '../ring/arbitraries.ts'
+import { clusterId, documents, foundedRing, layoutOf, memberOf } from '../ring/arbitraries.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
 import { mutateFields } from './field-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
@@ -137,8 +136,8 @@ export function handshakeTarget(seed: string): FuzzTarget {
 const ours: ClusterMetadata = {
   ...emptyMetadata,
   members: new Map(['a', 'b', 'c'].map((id) => [id, memberOf(id, { version: 2, zone: id })])),
-  sealed: true,
-  ids: ['0123456789abcdef0123456789abcdef']
+  id: clusterId,
+  layouts: [layoutOf(0, ['a', 'b', 'c'])]
 }
 const ringOptions = { partitions: 16, replication: { n: 3 } } as const
 const largestRing = 12
@@ -179,8 +178,8 @@ function checkMetadata(metadata: ClusterMetadata): void {
   mustHold(metadataDigest(merged) === metadataDigest(other), 'merging is commutative')
   mustHold(mergeMetadata(merged, metadata) === merged, 'merging is idempotent')
   if (merged.members.size > largestRing) return
-  const ring = buildRing(merged.members.values(), ringOptions)
-  const { epoch } = buildRing(other.members.values(), ringOptions)
+  const ring = foundedRing(merged.members.values(), ringOptions)
+  const { epoch } = foundedRing(other.members.values(), ringOptions)
   mustHold(ring.epoch === epoch, 'nodes that heard the same agree on the ring')
   for (let partition = 0; partition < ring.partitions; partition++) {
     const replicas = ring.replicas(partition)

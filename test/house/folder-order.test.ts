@@ -32,9 +32,6 @@ const order = [
 
 /** The upward imports that remain, as "importing file -> imported file". This list may only shrink. */
 const exceptions = new Set<string>([
-  'ring/membership/transitions.ts -> server/cluster/cluster-metadata.ts',
-  'ring/topology.ts -> server/cluster/buckets/bucket-record.ts',
-  'ring/topology.ts -> server/cluster/cluster-metadata.ts',
   'server/config/setting-kinds.ts -> server/cluster/buckets/bucket-record.ts',
   'server/membership/change-driver.ts -> server/status/wording.ts',
   'server/process/full-disk.ts -> server/peers/codec/frames.ts'

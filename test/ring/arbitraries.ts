@@ -7,6 +7,9 @@ import {
   type Staged,
   type Step
 } from '../../ring/layout.ts'
+import { announce, propose } from '../../ring/membership/transitions.ts'
+import type { Ring, RingOptions } from '../../ring/ring.ts'
+import { ringOf } from '../../ring/topology.ts'
 import type {
   BucketRecord,
   ClusterMetadata,
@@ -34,6 +37,18 @@ export function foundersOf(count: number, zones = 1): Member[] {
   return Array.from({ length: count }, (_, index) =>
     memberOf(`n${String(index).padStart(3, '0')}`, { zone: `z${index % zones}` })
   )
+}
+
+/** The ring of a cluster that the `normal` ones of these members have founded. */
+export function foundedRing(records: Iterable<Member>, options: RingOptions): Ring {
+  const initial = [...records].filter(({ state }) => state === 'normal')
+  const topology = { members: new Map(initial.map((member) => [member.id, member])), layouts: [] }
+  const empty = ringOf(topology, options)
+  if (initial.length === 0) return empty
+  const steps = initial.map(({ id }) => ({ action: 'join', node: id }) as const)
+  const proposal = propose(topology, empty, steps, () => true)
+  const id = JSON.stringify(proposal.replicas)
+  return ringOf(announce(topology, empty, proposal, { id, nowMs: 0 }), options)
 }
 
 // Deep equality compares prototypes.
@@ -77,10 +92,7 @@ export const bucketRecords: fc.Arbitrary<BucketRecord> = fc.record(
   plain
 )
 
-/** Few distinct ids, so that two samples share one about half of the time. */
-export const clusterIds: fc.Arbitrary<readonly string[]> = fc
-  .subarray(['a', 'b', 'c', 'd'], { maxLength: 3 })
-  .map((digits) => digits.map((digit) => digit.repeat(32)))
+export const clusterId = '0123456789abcdef'.repeat(2)
 
 const threeReplicas = { n: 3 }
 
@@ -129,7 +141,7 @@ export const layoutLists: fc.Arbitrary<readonly Layout[]> = fc
     maxLength: 3
   })
   .map((picked) => picked.map(([layout, state, rowsMoved]) => ({ ...layout, state, rowsMoved })))
-  .map((known) => (known.length === 0 ? [] : mergeLayouts([layoutOf(0, ['a', 'b', 'c'])], known)))
+  .map((known) => mergeLayouts([layoutOf(0, ['a', 'b', 'c'])], known))
 
 const stagedSteps: fc.Arbitrary<Staged> = fc.oneof(
   fc.constant(nothingStaged),
@@ -149,9 +161,7 @@ export const documents: fc.Arbitrary<ClusterMetadata> = fc.record(
     members: fc
       .array(memberRecords, { maxLength: 4 })
       .map((members) => new Map(members.map((member) => [member.id, member]))),
-    sealed: fc.boolean(),
-    ids: clusterIds,
-    replication: fc.constantFrom(null, threeReplicas),
+    id: fc.constant(clusterId),
     layouts: layoutLists,
     staged: stagedSteps
   },

@@ -6,7 +6,7 @@ metadata:
     app.kubernetes.io/name: anneal
 spec:
   serviceName: anneal-peers
-  # At the first start, this must match ANNEAL_CLUSTER__EXPECTED_NODES. Later, change only this number.
+  # At the first start, this must match ANNEAL_CLUSTER__EXPECTED_NODES and cover ANNEAL_SEEDS. Later, change only this number.
   replicas: 5
   # No pod is ready until all know each other, so an ordered start would never finish.
   podManagementPolicy: Parallel
@@ -89,7 +89,7 @@ spec:
               value: anneal
             - name: ANNEAL_CLUSTER_SECRET_FILE
               value: /run/secrets/anneal/cluster-secret
-            # Applies only until the first membership change.
+            # The pods found the cluster once this many have met. The number has no effect after that.
             - name: ANNEAL_CLUSTER__EXPECTED_NODES
               value: '5'
             # A pod that is added by scaling joins by itself.

@@ -110,10 +110,6 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   if (w !== null && !isQuorumSpec(w)) refuse(`its w, ${JSON.stringify(w)}, is not a quorum`)
 }
 
-export function majority(count: number): number {
-  return Math.floor(count / 2) + 1
-}
-
 /** Checks the form of a quorum, not whether that many replicas exist. */
 export function isQuorumSpec(value: unknown): value is QuorumSpec {
   return isWithin(value, membersMax) || quorumNames.some((name) => name === value)

@@ -113,7 +113,7 @@ function describeStatus(node: Node) {
     },
     cluster: {
       name: config.cluster.name,
-      id: cluster.identity.ids[0] ?? null,
+      id: cluster.id,
       epoch: cluster.ring.epoch,
       partitions: cluster.ring.partitions,
       members,

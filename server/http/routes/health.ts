@@ -12,11 +12,9 @@ const querystring = Type.Object({
 })
 /** These let a client check an address before it sends a token or data. */
 const headers = {
-  'X-Cluster-Id': text('The ids of the cluster, separated by commas'),
+  'X-Cluster-Id': text('The id of the cluster; absent while the node belongs to none'),
   'X-Ring-Epoch': text('Changes with the members')
 }
-/** Keeps the header short. */
-const idsMax = 16
 const liveness = operation('health', 'Liveness probe', {
   200: { ...plain('The process is running'), headers }
 })
@@ -29,8 +27,8 @@ const metrics = operation('health', 'Prometheus metrics', { 200: plain('The expo
 /** `/livez`, `/readyz` and `/metrics`. */
 export function registerHealthRoutes(app: App, { node, authenticator }: HttpContext): void {
   app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) => {
-    const { identity, ring } = node.cluster
-    if (identity.ids.length > 0) reply.header('X-Cluster-Id', identity.ids.slice(0, idsMax).join())
+    const { id, ring } = node.cluster
+    if (id !== null) reply.header('X-Cluster-Id', id)
     return reply.header('X-Ring-Epoch', ring.epoch).type('text/plain').send('ok\n')
   })
 

@@ -1,3 +1,4 @@
+import { Type } from 'typebox'
 import { json, operation } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
@@ -15,6 +16,13 @@ const bodyErrors = [...errors, 'bad_body', 'value_too_large'] as const
 const staged = { 200: json('All staged steps', stagedSchema) }
 const announced = { 202: json('The layout is announced', announcedSchema) }
 
+const init = operation(
+  'admin',
+  'Found a cluster from the empty nodes that have met',
+  { 202: json('The cluster is founded', Type.Object({ members: Type.Array(Type.String()) })) },
+  'cluster_exists',
+  ...errors
+)
 const show = operation('admin', 'Show the members, the running change and the history', {
   200: json('The topology', membershipSchema)
 })
@@ -37,8 +45,12 @@ const cancel = operation(
   ...errors
 )
 
-/** `/admin/topology`: membership changes. */
-export function registerMembershipRoutes(app: App, { topology }: Node): void {
+/** `/admin/init` and `/admin/topology`: founding and membership changes. */
+export function registerMembershipRoutes(app: App, { founding, topology }: Node): void {
+  app.post('/admin/init', { schema: init }, async (_request, reply) =>
+    reply.code(202).send(await founding.init())
+  )
+
   app.get('/admin/topology', { schema: show }, () => topology.status())
 
   app.post('/admin/topology/stage', { schema: stage }, async (request) => {

@@ -8,7 +8,7 @@ import {
   LinkMessageSchema
 } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { timeMsMax } from '../../../storage/versions/timestamp.ts'
-import { validateClusterIds } from '../../cluster/cluster-identity.ts'
+import { validateClusterId } from '../../cluster/cluster-metadata.ts'
 
 const handshakeBytesMax = 16 * 1024
 
@@ -90,7 +90,7 @@ function greetingFrom(hello: Hello): Greeting {
     if (bytes.length > greetingBytesMax)
       throw new DecodeError('a bytes field of the greeting is too long')
   }
-  validateClusterIds(hello.clusterIds)
+  if (hello.clusterId !== '') validateClusterId(hello.clusterId)
   return hello
 }
 

@@ -6,9 +6,8 @@ import { FilledPartitions } from '../../../repair/membership/filled-partitions.t
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
 import type { SessionRequest } from '../../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../../repair/schedule/repair-service.ts'
-import { buildRing } from '../../../ring/ring.ts'
 import { pairReports, summarizePairs } from '../../../server/node/repair-report.ts'
-import { memberOf } from '../../ring/arbitraries.ts'
+import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
@@ -58,7 +57,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     concurrency: 2
   }
   const ring = () =>
-    buildRing(
+    foundedRing(
       world.members.map((id) => memberOf(id)),
       { partitions, replication: { n: 3 } }
     )

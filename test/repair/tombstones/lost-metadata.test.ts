@@ -35,7 +35,7 @@ async function restartAlone({ replicas = 3, hasHint = false, row = 'intact' }: C
   for (const peer of ['n2', 'n3']) cluster.network.cut('n1', peer)
   void victim.start()
   await cluster.time.advance(3000)
-  assert.deepEqual(cluster.nodeAt(0).cluster.ring.memberIds, ['n1'])
+  assert.deepEqual(cluster.nodeAt(0).cluster.ring.memberIds, [])
   return { cluster, incarnation, watermarks: cluster.nodeAt(0).replica.watermarks }
 }
 
@@ -69,7 +69,7 @@ describe('a node that has lost its cluster metadata', () => {
       await cluster.time.advance(30_000)
       cluster.network.healAll()
       assert.equal(await cluster.untilReady(60_000), true)
-      const idsOf = (index: number) => cluster.nodeAt(index).cluster.identity.ids
+      const idsOf = (index: number) => cluster.nodeAt(index).cluster.id
       assert.deepEqual(idsOf(0), idsOf(1))
     })
   }

@@ -5,8 +5,7 @@ import type { Claimant } from '../../../ring/claim/claimant.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'
 import { ZoneRule } from '../../../ring/claim/shares.ts'
 import type { Replication } from '../../../ring/replication.ts'
-import { buildRing } from '../../../ring/ring.ts'
-import { foundersOf, memberOf } from '../arbitraries.ts'
+import { foundedRing, foundersOf, memberOf } from '../arbitraries.ts'
 
 type Table = readonly (readonly string[])[]
 
@@ -14,7 +13,7 @@ const three = { n: 3 }
 
 function found(members: readonly Claimant[], replication: Replication = three, partitions = 256) {
   const records = members.map((member) => memberOf(member.id, member))
-  const ring = buildRing(records, { partitions, replication })
+  const ring = foundedRing(records, { partitions, replication })
   return Array.from({ length: partitions }, (_, partition) => ring.replicas(partition))
 }
 

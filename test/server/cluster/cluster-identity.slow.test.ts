@@ -17,7 +17,7 @@ async function clusterWithData(options: SimClusterOptions): Promise<SimCluster> 
 
 async function assertWhole(cluster: SimCluster): Promise<void> {
   const addresses = cluster.nodes.map(({ address }) => address)
-  const ids = new Set<string>()
+  const ids = new Set<string | null>()
   for (const [index, { id }] of cluster.nodes.entries()) {
     const node = cluster.nodeAt(index)
     const members = [...node.cluster.metadata.members.values()]
@@ -26,41 +26,10 @@ async function assertWhole(cluster: SimCluster): Promise<void> {
     const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))
     const values = siblings.map(({ value }) => Buffer.from(value ?? []).toString())
     assert.deepEqual(values, [`of cluster ${cluster.place}`])
-    ids.add(node.cluster.identity.ids.join())
+    ids.add(node.cluster.id)
   }
   assert.equal(ids.size, 1)
 }
-
-describe('founders that are written to as soon as they are ready', () => {
-  test('are one cluster for good', async () => {
-    for (let seed = 0; seed < 5; seed++) {
-      const latencyMs = { minMs: 1, maxMs: 60 }
-      const cluster = new SimCluster({ seed, nodes: 4, expectedNodes: 0, latencyMs })
-      // Each pair connects before the two pairs meet.
-      for (const a of ['n1', 'n2'])
-        for (const b of ['n3', 'n4']) cluster.network.setLatency(a, b, { minMs: 100, maxMs: 400 })
-      const startsIn = cluster.random.fork('starts')
-      const isWritten = new Set<string>()
-      for (const node of cluster.nodes) {
-        cluster.time.schedule(() => void node.start(), startsIn.between(0, 300))
-      }
-      const writeToReady = () => {
-        for (const { id, node } of cluster.nodes) {
-          if (!node?.isReady || isWritten.has(id)) continue
-          isWritten.add(id)
-          node.data.put('b', `from ${id}`, { ...write, w: 1 }).catch(() => {})
-        }
-        return isWritten.size === cluster.nodes.length
-      }
-      assert.ok(await cluster.time.runUntil(writeToReady, 30_000), `seed ${seed}`)
-      await later(cluster, 20_000)
-      const identities = cluster.nodes.map(({ node }) => node?.cluster.identity.ids.join())
-      assert.equal(new Set(identities).size, 1, `seed ${seed}`)
-      for (const { node } of cluster.nodes)
-        assert.deepEqual(node?.peers.foreignRefusals, [], `seed ${seed}`)
-    }
-  })
-})
 
 describe('an empty node whose seeds name two clusters with data', () => {
   test('joins one of them and leaves the other unchanged', async () => {
@@ -77,9 +46,7 @@ describe('an empty node whose seeds name two clusters with data', () => {
       await later(first, 30_000)
       const { cluster, peers } = lost.node ?? assert.fail()
       assert.equal(cluster.self?.state, 'joining')
-      const home = clusters.filter(
-        ({ nodes }) => nodes[0]?.node?.cluster.identity.ids.join() === cluster.identity.ids.join()
-      )
+      const home = clusters.filter(({ nodes }) => nodes[0]?.node?.cluster.id === cluster.id)
       assert.equal(home.length, 1)
       assert.ok(peers.foreignRefusals.length > 0, 'it reports the other cluster')
       await first.settle(lost.stop())
@@ -102,29 +69,6 @@ describe('an empty node whose seeds name two clusters with data', () => {
     await later(first, 20_000)
     await assertWhole(second)
   })
-})
-
-test('two empty clusters with the same node ids keep their own ids if a wrong seed joins them', async () => {
-  const first = new SimCluster({ seed: 1, nodes: 3 })
-  assert.ok(await first.start())
-  const second = new SimCluster({ seed: 2, nodes: 3, beside: first })
-  assert.ok(await second.start())
-  const [wrongSeed = assert.fail(), namesake = assert.fail()] = first.nodes
-  const [, misled = assert.fail()] = second.nodes
-  for (const node of [namesake, misled]) await first.settle(node.stop())
-  misled.changeSettings([`seeds=${[wrongSeed, ...second.nodes].map(({ address }) => address)}`])
-  // Its own peers are slower, so it reaches the other cluster first.
-  for (const { host } of second.nodes)
-    first.network.setLatency(host, misled.host, { minMs: 200, maxMs: 200 })
-  void misled.start()
-  await later(first, 20_000)
-  const identities = [first, second].map((one) => one.nodeAt(0).cluster.identity.ids)
-  assert.equal(new Set(identities.flat()).size, 6)
-  assert.deepEqual(
-    identities.map((ids) => ids.length),
-    [3, 3]
-  )
-  assert.match(wrongSeed.node?.peers.foreignRefusals[0] ?? '', /both have a node n2/)
 })
 
 test('a member that missed the first write does not join another cluster that it meets first', async () => {
@@ -191,7 +135,7 @@ describe('an empty node that a cluster dials', () => {
     old.network.alias(gone.address, empty.address)
     void empty.start()
     await later(old, 10_000)
-    assert.equal(empty.node?.cluster.identity.sealed, false)
+    assert.equal(empty.node?.cluster.id, null)
     assert.ok(await fresh.start())
   })
 

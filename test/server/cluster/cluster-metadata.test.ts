@@ -11,7 +11,7 @@ import {
   metadataDigest,
   validateMetadata
 } from '../../../server/cluster/cluster-metadata.ts'
-import { documents, memberOf } from '../../ring/arbitraries.ts'
+import { clusterId, documents, memberOf } from '../../ring/arbitraries.ts'
 
 const empty = emptyMetadata
 
@@ -87,12 +87,6 @@ describe('merging cluster metadata', () => {
         }
       })
     )
-  })
-
-  it('is sealed once either side is', () => {
-    assert.equal(mergeMetadata(empty, { ...empty, sealed: true }).sealed, true)
-    assert.equal(mergeMetadata({ ...empty, sealed: true }, empty).sealed, true)
-    assert.equal(mergeMetadata(empty, empty).sealed, false)
   })
 })
 
@@ -181,7 +175,8 @@ describe('validating cluster metadata', () => {
       { ...empty, members: new Map([['b', memberOf('a')]]) },
       /member a is filed under another id/
     ],
-    ['a seal that is no boolean', Object.assign({ ...empty }, { sealed: 1 }), /seal/]
+    ['a malformed cluster id', { ...empty, id: 'x' }, /cluster id "x"/],
+    ['a cluster id without a layout', { ...empty, id: clusterId }, /both a cluster id and a layout/]
   ]
   for (const [what, metadata, message] of cases) {
     it(`refuses ${what} and says so`, () => {
@@ -200,12 +195,11 @@ describe('validating cluster metadata', () => {
   it('accepts the merge of nodes that each reached the local limit', () => {
     const all = ['a', 'b', 'c', 'd'].map((name) => ({
       ...empty,
-      members: membersNamed(name, membersMax),
-      sealed: true
+      members: membersNamed(name, membersMax)
     }))
     const { members } = all.reduce(mergeMetadata, empty)
     assert.equal(members.size, 4 * membersMax)
-    validateMetadata({ ...empty, members, sealed: true })
+    validateMetadata({ ...empty, members })
   })
 
   it('at the decoding limit, a merge drops new members', () => {

@@ -54,7 +54,7 @@ test('copies of all nodes are a cluster of their own', async () => {
   assert.ok(await copy.start())
   await later(copy, 10_000)
   for (const one of [cluster, copy]) assertMembers(one)
-  const [first, second] = [cluster, copy].map((one) => one.nodeAt(0).cluster.identity.ids)
+  const [first, second] = [cluster, copy].map((one) => one.nodeAt(0).cluster.id)
   assert.notDeepEqual(first, second)
 })
 
@@ -171,7 +171,7 @@ test('a copy does not capture a new node at the address of a member of the origi
   fresh.replaceDisk(new Map())
   fresh.changeSettings([`node.advertisePeer=${third(cluster).address}`, `seeds=${copy.address}`])
   await run(cluster, fresh)
-  assert.equal(fresh.node?.cluster.identity.sealed, false)
+  assert.equal(fresh.node?.cluster.id, null)
   assert.match(copy.node?.peers.foreignRefusals.join() ?? '', /does not join the copy/)
 })
 

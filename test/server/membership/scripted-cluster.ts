@@ -36,7 +36,6 @@ export class ScriptedCluster extends OperatedCluster {
     })
     const ids = cluster.sim.nodes.map(({ id }) => id)
     await cluster.startNodes(...ids.slice(0, founders))
-    for (const node of cluster.running) node.cluster.seal()
     await cluster.startNodes(...ids.slice(founders))
     return cluster
   }

@@ -119,26 +119,12 @@ describe('nodes of different releases', () => {
 
 describe('nodes with the same cluster name and secret', () => {
   const versions = { protocolVersion: 3, latestProtocolVersion: 4 }
-  const [x = '', y = '', z = ''] = ['1', '2', '3'].map((digit) => digit.repeat(32))
-  const members = ['a', 'b']
-  const cluster = (ids: readonly string[], sealed: boolean, seesAll = true): OwnCluster => ({
-    ...ownCluster({ ids, sealed }),
-    member: (id) => (members.includes(id) ? { peer: 'elsewhere:9801' } : undefined),
-    seesAllMembers: () => seesAll
-  })
-  const withData = (...ids: readonly string[]) => cluster(ids, true)
-  const withoutData = (...ids: readonly string[]) => cluster(ids, false)
-
-  const looking = (...ids: readonly string[]) => cluster(ids, false, false)
-
+  const [x = '', y = ''] = ['1', '2'].map((digit) => digit.repeat(32))
   const cases: readonly [string, OwnCluster, OwnCluster, 'ready' | 'refused'][] = [
-    ['have data and an id in common', withData(x, y), withData(y, z), 'ready'],
-    ['have data and none in common', withData(x), withData(y), 'refused'],
-    ['of which one has no data', withData(x), withoutData(y), 'ready'],
-    ['have no data', withoutData(x), withoutData(y), 'ready'],
-    ['of which one looks for members who may have data', withData(x), looking(y), 'refused'],
-    ['of which one finds such a member', withData(x, y), looking(y), 'ready'],
-    ['of which one has data without an id', withData(x), withData(), 'ready']
+    ['have the same cluster id', ownCluster(x), ownCluster(x), 'ready'],
+    ['have different cluster ids', ownCluster(x), ownCluster(y), 'refused'],
+    ['of which one is empty', ownCluster(x), ownCluster(null), 'ready'],
+    ['are empty', ownCluster(null), ownCluster(null), 'ready']
   ]
   for (const [what, first, second, outcome] of cases) {
     test(`and ${what} are ${outcome === 'ready' ? 'let in' : 'refused'}`, () => {
@@ -157,14 +143,6 @@ describe('nodes with the same cluster name and secret', () => {
       }
     })
   }
-
-  test('are refused if one has data without an id and is not a member', () => {
-    const stranger = { ...node('stranger', 3, versions), cluster: withData() }
-    for (const own of [withData(x), withData()]) {
-      const { acceptor } = meet(stranger, { ...node('a', 1, versions), cluster: own })
-      assert.ok(acceptor.kind === 'refused' && acceptor.code === 'cluster_id')
-    }
-  })
 })
 
 describe('secrets', () => {

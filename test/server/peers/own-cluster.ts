@@ -1,14 +1,12 @@
-import type { ClusterIdentity } from '../../../server/cluster/cluster-identity.ts'
 import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 
 /** A cluster without seeds or other members, on a directory that is not a copy. */
-export function ownCluster(identity: ClusterIdentity): OwnCluster {
+export function ownCluster(id: string | null): OwnCluster {
   const greeted = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
   return {
-    identity,
+    id,
     directory: { greeted, outdatedReason: () => null, isOriginalMember: () => false },
     member: () => undefined,
-    seesAllMembers: () => true,
     seeds: () => [],
     knowsAddress: () => false
   }

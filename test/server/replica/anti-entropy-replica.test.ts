@@ -31,8 +31,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     local: new LocalReplica({
       store,
       ingest,
-      modeOf,
-      beforeWrite: () => {}
+      modeOf
     }),
     ingest,
     facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),

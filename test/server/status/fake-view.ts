@@ -1,5 +1,4 @@
 import type { Member } from '../../../ring/member.ts'
-import { buildRing } from '../../../ring/ring.ts'
 import type {
   Answer,
   ClusterView,
@@ -7,6 +6,7 @@ import type {
   NodeFacts,
   NodeFigures
 } from '../../../server/status/cluster-view.ts'
+import { foundedRing } from '../../ring/arbitraries.ts'
 
 const gibi = 1024 ** 3
 
@@ -35,7 +35,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     return { id: `n${i + 1}`, version: 1, state: 'normal', ...place, ...member }
   })
   const n = records.filter(({ state }) => state === 'normal').length
-  const ring = buildRing(records, { partitions: 4, replication: { n: Math.max(1, n) } })
+  const ring = foundedRing(records, { partitions: 4, replication: { n: Math.max(1, n) } })
   const down = records.filter((_, i) => nodes[i]?.isDown).map(({ id }) => id)
   const answerOf = (
     id: string,

@@ -1,4 +1,3 @@
-import { buildRing } from '../../../ring/ring.ts'
 import {
   decodeLinkMessage,
   encodeFrame,
@@ -13,6 +12,7 @@ import {
 import type { ClusterView, NodeStatus } from '../../../server/status/cluster-view.ts'
 import { History } from '../../../server/status/history/history.ts'
 import { OverviewService } from '../../../server/status/overview-service.ts'
+import { foundedRing } from '../../ring/arbitraries.ts'
 import { memoryTable } from '../cluster/table/memory-table.ts'
 import { fakeView } from './fake-view.ts'
 
@@ -22,7 +22,7 @@ const log = { debug() {}, info() {}, warn() {}, error() {} }
 /** The overview services of many nodes, which exchange real frames. The rest of each node is made up. */
 export function largeCluster(size: number, down: readonly string[] = []) {
   const small = fakeView(Array.from({ length: size }, () => ({})))
-  const ring = buildRing(small.members, { partitions, replication: { n: 3 } })
+  const ring = foundedRing(small.members, { partitions, replication: { n: 3 } })
   const running = ring.memberIds.filter((id) => !down.includes(id))
   const traffic = { requests: 0, bytes: 0 }
   const overWire = <Body extends Request | Response>(body: Body) => {

@@ -1,7 +1,7 @@
 import { noWatermark, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
+import { majority } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
-import { majority } from '../../../server/cluster/buckets/bucket-record.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import type { Node } from '../../../server/node/node.ts'
@@ -68,7 +68,7 @@ export class LayoutHistory {
     let last = ''
     const note = () => {
       const state = node.cluster
-      if (state.metadata.sealed) this.#noteHeld(node.id, state.ring)
+      if (state.id !== null) this.#noteHeld(node.id, state.ring)
       if (nameOf(state) === last) return
       last = nameOf(state)
       this.#epochOf(state)
@@ -90,8 +90,7 @@ export class LayoutHistory {
   isFilled({ id }: SimNode, partition: number, ring: Ring): boolean {
     if (!this.hasChanged) return true
     const node = this.#processes.get(id)
-    // An erased node that reaches no seed takes itself for the founder of a new ring.
-    if (node === undefined || !node.cluster.metadata.sealed) return false
+    if (node === undefined || node.cluster.id === null) return false
     const own = node.cluster.ring
     // A pending replica may have missed a cancel. It is then filled again when it learns of the later layout.
     const holds =
@@ -158,9 +157,9 @@ export class LayoutHistory {
   }
 }
 
-/** The founding ring has many epochs while its members meet. */
-function nameOf({ metadata, ring }: ClusterState): string {
-  return metadata.layouts.length === 0 ? founding : ring.epoch
+/** Layout 0 and the ring of an empty node count as one epoch. */
+function nameOf({ hasChangedMembers, ring }: ClusterState): string {
+  return hasChangedMembers ? ring.epoch : founding
 }
 
 function describe({ metadata, ring }: ClusterState): string {

@@ -118,7 +118,7 @@ async function converse(
     process: Buffer.alloc(16),
     peerAddress: ''
   }
-  const { identity } = cluster.nodeAt(index).cluster
+  const { id: clusterId } = cluster.nodeAt(index).cluster
   const keys = simulatedKeys
   const random = cluster.random.fork(`stale/${index}`)
   return new Promise((resolve, reject) => {
@@ -129,7 +129,7 @@ async function converse(
       clock,
       timers,
       random,
-      handshake: { self, cluster: ownCluster(identity), keys, random },
+      handshake: { self, cluster: ownCluster(clusterId), keys, random },
       epoch,
       events: {
         onHeard: () => {},

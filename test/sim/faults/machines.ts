@@ -26,7 +26,7 @@ export class Machines {
 
   /** Whether all running nodes have found the cluster. Enough nodes with empty disks would found their own. */
   get areIntroduced(): boolean {
-    return this.#cluster.present.every(({ node }) => node?.cluster.metadata.sealed === true)
+    return this.#cluster.present.every(({ node }) => node !== null && node.cluster.id !== null)
   }
 
   switchOn(host: SimNode): void {

@@ -58,8 +58,6 @@ export class MemberChanges {
   async prepare(limitMs: number): Promise<string | null> {
     const { cluster, parameters } = this.#options
     if (parameters.changesPerMinute === 0) return null
-    // Otherwise the spare nodes would be founders.
-    for (const { node } of cluster.present) node?.cluster.seal()
     // An empty node joins the first cluster that it meets.
     const share = parameters.meetingsPerMinute > 0 || parameters.onlySpares ? 1 : 0.6
     for (const spare of this.#spares.filter(() => this.#random.chance(share))) {

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
+import { majority } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/token.ts'
-import { majority } from '../../../server/cluster/buckets/bucket-record.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyView, WriteReceipt } from '../../../server/requests/data-service.ts'

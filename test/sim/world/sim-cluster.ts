@@ -21,7 +21,7 @@ export interface SimClusterOptions {
   readonly spareSettings?: readonly string[]
   /** Another cluster that shares the network and has the same node ids. */
   readonly beside?: SimCluster
-  /** How many members a node waits for before it serves. Defaults to all. */
+  /** How many of the first nodes found the cluster. Defaults to all. With 0, they wait for `init`. */
   readonly expectedNodes?: number
   /** 16 by default. */
   readonly partitions?: number
@@ -73,6 +73,20 @@ export class SimCluster {
     const length = options.nodes + (options.spares ?? 0)
     const addresses = Array.from({ length }, (_, i) => seedNames[i] ?? peerAddress(i))
     const seeds = addresses.join(',')
+    // A cluster is founded only if all seeds answer, so the further nodes become seeds afterwards.
+    const initial = addresses.slice(0, options.expectedNodes || options.nodes)
+    let isFounded = false
+    const isWithheld = (seed: string) =>
+      !isFounded && addresses.includes(seed) && !initial.includes(seed)
+    const onUp = (host: SimNode) => {
+      const cluster = host.node?.cluster
+      const noteFounding = () => {
+        isFounded ||= typeof cluster?.id === 'string'
+      }
+      cluster?.onChange(noteFounding)
+      noteFounding()
+      this.onNodeUp(host)
+    }
     this.nodes = Array.from({ length }, (_, i) => {
       const disk = new SimDisk({
         image: new Map(),
@@ -90,10 +104,9 @@ export class SimCluster {
       const config = configWith([])
       const host = this.place === 0 ? config.node.id : `${config.node.id}/${this.place}`
       network.expect(config.node.peer, host)
-      const onUp = (node: SimNode) => this.onNodeUp(node)
       const ports = { time, network, disk, random, driftPpm, offsetMs, log }
       return new SimNode({
-        ...{ config, host, configWith, contextEntriesMax, onUp },
+        ...{ config, host, configWith, contextEntriesMax, isWithheld, onUp },
         ...ports
       })
     })

@@ -25,6 +25,8 @@ export interface SimNodeOptions {
   readonly contextEntriesMax: number
   readonly offsetMs: number
   readonly log: Log
+  /** Whether the seed is left out of the settings at this start. */
+  readonly isWithheld: (seed: string) => boolean
   readonly onUp: (node: SimNode) => void
 }
 
@@ -91,6 +93,7 @@ export class SimNode {
     this.#nodeTime = nodeTime
     const transport = network.transportFor(this.host)
     const lifeRandom = random.fork(`${this.id}/${life}`)
+    const seeds = this.#config.seeds.filter((seed) => !this.#options.isWithheld(seed))
     const { isSalvaged } = this.disk
     const database = await this.disk.open(nodeTime.timers)
     try {
@@ -104,7 +107,7 @@ export class SimNode {
         database,
         isSalvaged,
         log,
-        config: this.#config,
+        config: { ...this.#config, seeds },
         directoryMark: this.directoryMark,
         release: 'simulated',
         contextEntriesMax,

@@ -153,7 +153,7 @@ export const tokenRecords = fc.record(
   plain
 )
 const tablePage = {
-  clusterIds: fc.array(text, { maxLength: 2 }),
+  clusterId: text,
   records: fc.array(fc.record({ kind: text, key: text, value: bytes }, plain), { maxLength: 3 })
 }
 
@@ -225,6 +225,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
+  fc.record({ kind: kind('init'), nodes: fc.array(text) }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
   fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),

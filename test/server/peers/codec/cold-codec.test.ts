@@ -11,7 +11,7 @@ import {
 } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { emptyMetadata, metadataDigest } from '../../../../server/cluster/cluster-metadata.ts'
 import { decodeColdBody, encodeColdBody } from '../../../../server/peers/codec/cold-codec.ts'
-import { memberOf } from '../../../ring/arbitraries.ts'
+import { clusterId, layoutOf, memberOf } from '../../../ring/arbitraries.ts'
 
 function gossip(metadata: MessageInitShape<typeof ClusterMetadataSchema>): Uint8Array {
   return toBinary(GossipSchema, create(GossipSchema, { metadata }))
@@ -37,8 +37,8 @@ describe('cluster metadata from a peer', () => {
     const metadata = {
       ...emptyMetadata,
       members: new Map([['n1', memberOf('n1', { zone: 'größer', weight: 3 })]]),
-      sealed: true,
-      ids: ['0123456789abcdef0123456789abcdef']
+      id: clusterId,
+      layouts: [layoutOf(0, ['n1'])]
     }
     const body = decodeColdBody(
       'gossip',

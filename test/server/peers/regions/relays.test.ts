@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
-import { buildRing } from '../../../../ring/ring.ts'
 import type { Request } from '../../../../server/peers/codec/frames.ts'
 import type { RequestOrigin } from '../../../../server/peers/peer-acceptor.ts'
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
@@ -11,7 +10,7 @@ import { passOn } from '../../../../server/peers/regions/pass-on.ts'
 import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
 import { Relays } from '../../../../server/peers/regions/relays.ts'
 import { RoundTrip } from '../../../../server/peers/round-trip.ts'
-import { memberOf } from '../../../ring/arbitraries.ts'
+import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
 import { VirtualTime } from '../../../sim/world/virtual-time.ts'
 
 const object = { bucket: noBytes, key: noBytes, object: noBytes, synced: true }
@@ -35,7 +34,7 @@ describe('the sender', () => {
     const members = ['eu1', 'us1', 'us2', 'us3'].map((id) =>
       memberOf(id, { region: id.slice(0, 2) })
     )
-    const ringOf = (n: number) => buildRing(members, { partitions: 4, replication: { n } })
+    const ringOf = (n: number) => foundedRing(members, { partitions: 4, replication: { n } })
     const regionOf = (id: string) => id.slice(0, 2)
     const cluster = { ring: ringOf(3), regionOf, isFar: (id: string) => id !== 'eu1' }
     const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }

@@ -1,0 +1,216 @@
+import { noBytes, toHex } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import type { TimerHandle, Timers } from '../../core/ports.ts'
+import type { Member } from '../../ring/member.ts'
+import { announce, propose } from '../../ring/membership/transitions.ts'
+import { objectsRange } from '../../storage/rows/keys.ts'
+import type { Acknowledged } from '../peers/codec/frames.ts'
+import type { MembershipParts } from './progress.ts'
+
+type FoundingParts = Pick<
+  MembershipParts,
+  'selfId' | 'config' | 'clock' | 'random' | 'log' | 'cluster' | 'peers' | 'store' | 'disk'
+> & { readonly timers: Timers }
+
+const clusterIdBytes = 16
+const agreeTimeoutMs = 3000
+const foundTimeoutMs = 10_000
+const retryMs = 100
+/** How long `init` gives nodes that have just started to meet. */
+const patienceMs = 3000
+
+/**
+ * Founds a cluster from the empty nodes that have met. The node with the lowest id asks all others to agree, draws the
+ * cluster id and commits layout 0. See docs/internals/founding.md.
+ */
+export class Founding {
+  readonly #parts: FoundingParts
+  /** The nodes that this one has allowed to found a cluster. Each may have done so, and must take part in any other attempt. */
+  readonly #agreedWith = new Set<string>()
+  #isFounding = false
+  /** The directory has rows, so this node has lost its metadata. Only an operator may give them a new cluster. */
+  #hasRows = false
+  #lastRefusal: string | null = null
+  #timer: TimerHandle | null = null
+  #isStopped = false
+
+  constructor(parts: FoundingParts) {
+    this.#parts = parts
+  }
+
+  /** Calls `init` by itself if the settings ask for that. A cluster of one exists when this resolves. */
+  async start(): Promise<void> {
+    const { cluster, store } = this.#parts
+    if (cluster.id !== null) return
+    this.#hasRows = (await store.scan(objectsRange, 1)).rows.length > 0
+    if (!this.#hasRows && this.#expectedNodes > 0) await this.#foundOnceComplete()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    if (this.#timer !== null) this.#parts.timers.clear(this.#timer)
+  }
+
+  /** Resolves once the cluster is durable on one node. Errors: `cluster_exists`, `not_ready`, `disk_full`. */
+  async init(): Promise<{ members: string[] }> {
+    const { clock, timers } = this.#parts
+    const deadlineMs = clock.monotonic() + patienceMs
+    for (;;) {
+      try {
+        return { members: await this.#attempt() }
+      } catch (thrown) {
+        const isEarly = AnnealError.from(thrown).code === 'not_ready'
+        if (!isEarly || this.#isStopped || clock.monotonic() >= deadlineMs) throw thrown
+      }
+      await new Promise<void>((resolve) => timers.set(resolve, retryMs))
+    }
+  }
+
+  /** Answers a peer that wants to found a cluster of these nodes, or wants this node to found it. */
+  async answer(nodes: readonly string[], sender: string): Promise<Acknowledged> {
+    const { selfId } = this.#parts
+    const met = this.#checkedNodes()
+    if (describe(met).join() !== nodes.join()) {
+      throw notYet(
+        `node ${selfId} has met other nodes than ${sender} has: ${describe(met).join(', ')}`
+      )
+    }
+    if (met[0]?.id === selfId) await this.#found(met)
+    else this.#agreedWith.add(sender)
+    return { kind: 'acknowledged', quarantined: noBytes }
+  }
+
+  /** Says why this empty node serves nothing, and what to do. */
+  get waitingReason(): string {
+    const [met, expected] = [this.#met.length, this.#expectedNodes]
+    const orJoin = 'or add a member of an existing cluster to its seeds'
+    if (this.#hasRows) {
+      return `this node has data but has lost its cluster metadata: start the other members, or run \`anneal init\` if there are none`
+    }
+    const state = `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met`
+    const obstacle = this.#obstacle ?? (met >= expected ? this.#lastRefusal : null)
+    if (expected > 0) return `${state}: ${obstacle ?? `start the others, ${orJoin}`}`
+    return `this node belongs to no cluster: ${obstacle === null ? '' : `${obstacle}; then `}run \`anneal init\` to found one, ${orJoin}`
+  }
+
+  /** 0 if the node waits for an operator. A DNS name may lead to several nodes, so it never counts as this node alone. */
+  get #expectedNodes(): number {
+    const { cluster, node, seeds } = this.#parts.config
+    const isOwn = (seed: string) =>
+      [node.peer, node.advertisePeer].some(
+        (own) => own === seed || own === seed.replace(/^localhost:/, '127.0.0.1:')
+      )
+    return cluster.expectedNodes || (seeds.every(isOwn) ? 1 : 0)
+  }
+
+  async #foundOnceComplete(): Promise<void> {
+    const { cluster, timers } = this.#parts
+    const isComplete = this.#met.length >= this.#expectedNodes && this.#obstacle === null
+    if (isComplete) {
+      await this.#attempt().catch((thrown: unknown) => {
+        this.#lastRefusal = AnnealError.from(thrown).message
+      })
+    }
+    if (cluster.id !== null || this.#isStopped) return
+    this.#timer = timers.set(() => void this.#foundOnceComplete(), retryMs)
+  }
+
+  /** Resolves with the ids of the initial members. */
+  async #attempt(): Promise<string[]> {
+    const met = this.#checkedNodes()
+    const ids = met.map(({ id }) => id)
+    const [lowest = ''] = ids
+    if (lowest === this.#parts.selfId) await this.#found(met)
+    else await this.#ask(lowest, met, foundTimeoutMs)
+    return ids
+  }
+
+  async #found(met: readonly Member[]): Promise<void> {
+    const founding = this.#agreeAndCommit(met)
+    await (this.#parts.disk?.unlessFull(founding) ?? founding)
+  }
+
+  async #agreeAndCommit(met: readonly Member[]): Promise<void> {
+    const { selfId, cluster, clock, random, log } = this.#parts
+    this.#isFounding = true
+    try {
+      await Promise.all(met.slice(1).map(({ id }) => this.#ask(id, met, agreeTimeoutMs)))
+      this.#checkEmpty()
+      const id = toHex(random.bytes(clusterIdBytes))
+      const metadata = {
+        ...cluster.metadata,
+        id,
+        members: new Map(met.map((one) => [one.id, one]))
+      }
+      const steps = met.map(({ id: node }) => ({ action: 'join', node }) as const)
+      const proposal = propose(metadata, cluster.ring, steps, () => true)
+      const announcement = { id: `${selfId}/${id}`, nowMs: Math.max(0, Math.floor(clock.now())) }
+      await cluster.found(announce(metadata, cluster.ring, proposal, announcement))
+      if (cluster.id !== id) this.#checkEmpty()
+      log.info({ cluster: id, members: cluster.ring.memberIds }, 'founded the cluster')
+    } finally {
+      this.#isFounding = false
+    }
+  }
+
+  async #ask(id: string, met: readonly Member[], timeoutMs: number): Promise<void> {
+    const request = { kind: 'init', nodes: describe(met) } as const
+    const outcome = await this.#parts.peers.ask(id, 'small', request, timeoutMs)
+    if (outcome.kind === 'acknowledged') return
+    if (outcome.kind !== 'failure' || outcome.code === 'epoch') {
+      throw notYet(`node ${id} did not answer`)
+    }
+    throw new AnnealError(outcome.code, outcome.message)
+  }
+
+  /** Returns the nodes that have met, if this node can take part in founding a cluster now. */
+  #checkedNodes(): readonly Member[] {
+    this.#checkEmpty()
+    if (this.#isFounding) throw notYet(`node ${this.#parts.selfId} is already founding one`)
+    const obstacle = this.#obstacle
+    if (obstacle !== null) throw notYet(obstacle)
+    return this.#met
+  }
+
+  #checkEmpty(): void {
+    const { selfId, cluster } = this.#parts
+    if (cluster.id === null) return
+    const problem = `node ${selfId} already belongs to the cluster ${cluster.id}: add nodes with \`anneal node join\``
+    throw new AnnealError('cluster_exists', problem)
+  }
+
+  /** This node and the peers that are up, sorted by id. */
+  get #met(): readonly Member[] {
+    const { selfId, cluster, peers } = this.#parts
+    return cluster.members.filter(({ id }) => id === selfId || peers.isUp(id))
+  }
+
+  /** Why this node cannot rule out that a cluster exists, or null. */
+  get #obstacle(): string | null {
+    const { selfId, config, cluster, peers } = this.#parts
+    const [seed] = peers.unclearSeeds
+    if (seed !== undefined) {
+      const refusal = peers.refusals.find(({ address }) => address === seed)
+      if (refusal !== undefined)
+        return `node ${selfId} and its seed ${seed} refuse each other: ${refusal.detail}`
+      return `the seed ${seed} of node ${selfId} has not answered, and may belong to a cluster: start that node, or remove it from the seeds`
+    }
+    const silent = [...this.#agreedWith].find((id) => !peers.isUp(id))
+    if (silent !== undefined) {
+      return `node ${silent} began to found a cluster and is down: start it, or restart node ${selfId} if it will never return`
+    }
+    if (cluster.self?.peer !== (config.node.advertisePeer ?? config.node.peer)) {
+      return `there are two nodes with the id ${selfId}: check the seeds, and restart this node`
+    }
+    const [connecting] = peers.awaited
+    return connecting === undefined ? null : `node ${selfId} is still connecting to ${connecting}`
+  }
+}
+
+function describe(nodes: readonly Member[]): string[] {
+  return nodes.map(({ id, peer }) => `${id} at ${peer}`)
+}
+
+function notYet(problem: string): AnnealError {
+  return new AnnealError('not_ready', `cannot found a cluster: ${problem}`)
+}

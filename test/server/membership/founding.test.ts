@@ -1,0 +1,100 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
+
+const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
+const idsOf = ({ nodes }: SimCluster) => nodes.map(({ node }) => node?.cluster.id ?? null)
+const hostOf = ({ nodes }: SimCluster, index: number) => nodes[index] ?? assert.fail()
+
+/** Starts three empty nodes that wait for `init`. */
+async function waiting(options: Partial<SimClusterOptions> = {}): Promise<SimCluster> {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, expectedNodes: 0, ...options })
+  for (const node of cluster.nodes) void node.start()
+  await cluster.time.advance(5000)
+  return cluster
+}
+
+async function assertOneCluster(cluster: SimCluster): Promise<void> {
+  assert.ok(await cluster.untilReady(30_000))
+  assert.equal(new Set(idsOf(cluster)).size, 1)
+  for (const { node } of cluster.nodes) {
+    assert.equal(node?.cluster.ring.memberIds.length, cluster.nodes.length)
+  }
+}
+
+test('empty nodes are not ready and say what to do, until init founds their cluster', async () => {
+  const cluster = await waiting()
+  assert.deepEqual(idsOf(cluster), [null, null, null])
+  assert.match(cluster.nodeAt(1).unreadiness, /belongs to no cluster: run `anneal init`/)
+  const { members } = await cluster.settle(cluster.nodeAt(2).founding.init())
+  assert.deepEqual(members, ['n1', 'n2', 'n3'])
+  await assertOneCluster(cluster)
+  await cluster.settle(cluster.nodeAt(1).data.put('b', 'k', write))
+  await assert.rejects(cluster.settle(cluster.nodeAt(1).founding.init()), {
+    code: 'cluster_exists'
+  })
+})
+
+test('a node whose seeds name no other founds a cluster of one', async () => {
+  await assertOneCluster(await waiting({ nodes: 1 }))
+})
+
+test('one of several concurrent inits founds the cluster, and the others are refused', async () => {
+  for (let seed = 0; seed < 5; seed++) {
+    const cluster = await waiting({ seed, latencyMs: { minMs: 1, maxMs: 60 } })
+    const inits = [2, 1, 0, 0].map((index) => cluster.nodeAt(index).founding.init())
+    const outcomes = await cluster.settle(Promise.allSettled(inits))
+    const codes = outcomes.map((one) => (one.status === 'rejected' ? one.reason.code : 'founded'))
+    assert.deepEqual(codes.sort(), [...Array(3).fill('cluster_exists'), 'founded'], `seed ${seed}`)
+    await assertOneCluster(cluster)
+  }
+})
+
+test('a crash at any moment of an init gives one cluster, even if the crashed node is no seed', async () => {
+  const settings = ['seeds=10.0.0.2:9801,10.0.0.3:9801']
+  for (let afterMs = 15; afterMs <= 55; afterMs += 5) {
+    const timing = { latencyMs: { minMs: 10, maxMs: 10 }, diskMs: { min: 10, max: 10 } }
+    const cluster = await waiting({ settings, ...timing })
+    const init = (index: number) => cluster.nodeAt(index).founding.init()
+    init(0).catch(() => {})
+    await cluster.time.advance(afterMs)
+    hostOf(cluster, 0).crash()
+    await cluster.time.advance(5000)
+    await assert.rejects(cluster.settle(init(1)), /n1 began to found a cluster|already belongs/)
+    void hostOf(cluster, 0).start()
+    await cluster.time.advance(5000)
+    await cluster.settle(Promise.allSettled([init(1)]))
+    await assertOneCluster(cluster)
+  }
+})
+
+test('wiped nodes found no second cluster while a seed is unreachable, and rejoin the first', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await cluster.start())
+  await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
+  const before = idsOf(cluster)
+  for (const node of cluster.nodes) node.crash()
+  for (const node of cluster.nodes.slice(0, 2)) {
+    node.replaceDisk(new Map())
+    node.changeSettings(['cluster.expectedNodes=2'])
+    void node.start()
+  }
+  await cluster.time.advance(40_000)
+  const silentSeed = /the seed 10.0.0.3:9801 of node n1 has not answered/
+  assert.match(cluster.nodeAt(0).unreadiness, silentSeed)
+  await assert.rejects(cluster.settle(cluster.nodeAt(0).founding.init()), silentSeed)
+  assert.ok(await cluster.start())
+  assert.deepEqual(idsOf(cluster), before)
+  const key = cluster.nodeAt(0).data.checkKey('b', 'k')
+  const isFilled = () => cluster.nodes.every(({ node }) => node?.store.read(key))
+  assert.ok(await cluster.time.runUntil(isFilled, 300_000))
+})
+
+test('a later node waits for a join, even if the cluster has no data and too few members', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, expectedNodes: 2 })
+  for (const node of cluster.nodes.slice(0, 2)) void node.start()
+  await cluster.time.advance(5000)
+  assert.ok(await cluster.start())
+  assert.deepEqual(cluster.nodeAt(2).cluster.ring.memberIds, ['n1', 'n2'])
+  assert.ok(cluster.nodeAt(0).cluster.isWaiting('n3'))
+})
