@@ -1,5 +1,5 @@
 import { hasAllBuckets } from '../server/cluster/access/grant.ts'
-import { isRejection } from '../server/http/auth/authenticator.ts'
+import { isRejection } from '../server/requests/gateway/authenticator.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
 import { visibleHistory } from '../server/status/history/history.ts'
 import { DashboardState } from './dashboard-state.ts'

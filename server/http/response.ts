@@ -3,9 +3,9 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
 import type { FastifyReply } from 'fastify'
 import type { Node } from '../node/node.ts'
 import type { Admission } from './admission.ts'
-import type { AuditLog } from './auth/audit-log.ts'
-import type { Authenticator } from './auth/authenticator.ts'
-import type { RequestMetrics } from './request-metrics.ts'
+import type { AuditLog } from '../requests/gateway/audit-log.ts'
+import type { Authenticator } from '../requests/gateway/authenticator.ts'
+import type { RequestMetrics } from '../requests/gateway/request-metrics.ts'
 
 /** A Fastify instance that derives the types of requests from their schemas. */
 export type App = Parameters<FastifyPluginAsyncTypebox>[0]

@@ -2,7 +2,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { noBytes } from '../../../core/bytes.ts'
 import { hasBucket, hasRole } from '../../cluster/access/grant.ts'
 import { uncountedBodyBytes } from '../admission.ts'
-import { isRejection, type Rejection } from '../auth/authenticator.ts'
+import { isRejection, type Rejection } from '../../requests/gateway/authenticator.ts'
 import { certificateRefusal } from '../connections/https.ts'
 import { readResponse, writeResponse } from '../kv/key-response.ts'
 import { putRequestOf } from '../kv/put-request.ts'
@@ -10,7 +10,7 @@ import { optionsOf } from '../kv/request-options.ts'
 import { problemResponse, sendError } from '../problem.ts'
 import { checkRequest } from '../request-checks.ts'
 import { type Call, type HttpContext, send } from '../response.ts'
-import { joinBatch } from '../tick-batching.ts'
+import { joinBatch } from '../../requests/gateway/tick-batching.ts'
 
 /** A bucket and a key in printable ASCII without `#`, `%`, `/` and `?`: nothing to decode, and no query. */
 const plainPath = /^\/kv\/([!"$&-.0->@-~]{1,512})\/([!"$&-.0->@-~]{1,512})$/

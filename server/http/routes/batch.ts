@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { checkGrant, type Grant } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
-import { checkStillWanted } from '../abandoned-writes.ts'
+import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { optionsOf } from '../kv/request-options.ts'
@@ -11,7 +11,7 @@ import { problemOf } from '../problem.ts'
 import { requireReady } from '../request-checks.ts'
 import { type App, callOf, type HttpContext } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/data.ts'
-import { joinBatch, requestsPerTick } from '../tick-batching.ts'
+import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
 export function registerBatchRoute(app: App, { node, admission, audit }: HttpContext): void {

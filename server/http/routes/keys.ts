@@ -1,5 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
-import { checkStillWanted } from '../abandoned-writes.ts'
+import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
 import { keepBodiesAsBytes } from '../body-parsers.ts'
 import { readResponse, writeResponse } from '../kv/key-response.ts'
 import { preconditionOf } from '../kv/preconditions.ts'
@@ -8,7 +8,7 @@ import { optionsOf } from '../kv/request-options.ts'
 import { requireReady } from '../request-checks.ts'
 import { type App, callOf, type HttpContext, send } from '../response.ts'
 import { deleteSchema, getSchema, putSchema } from '../schemas/data.ts'
-import { joinBatch } from '../tick-batching.ts'
+import { joinBatch } from '../../requests/gateway/tick-batching.ts'
 
 const path = '/kv/:bucket/:key'
 

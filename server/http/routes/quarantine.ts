@@ -2,7 +2,7 @@ import { Type } from 'typebox'
 import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { hasBucket } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
-import { checkStillWanted } from '../abandoned-writes.ts'
+import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
 import type { App } from '../response.ts'
 import { quarantinedSchema } from '../schemas/repair.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { IncomingMessage } from 'node:http'
 import { test } from 'node:test'
-import { hashOfToken, sentToken } from '../../../../server/http/auth/token-hash.ts'
+import { hashOfToken, sentToken } from '../../../../server/requests/gateway/credential.ts'
 
 test('each request on a shared connection is judged by its own token', () => {
   const socket = {}

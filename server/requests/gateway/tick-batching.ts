@@ -1,4 +1,4 @@
-import { scheduleEndOfTick } from '../process/system-ports.ts'
+import { scheduleEndOfTick } from '../../process/system-ports.ts'
 
 /** The replicas work on one batch while this node starts the next. */
 export const requestsPerTick = 32

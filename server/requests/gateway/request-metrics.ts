@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { Histogram } from 'prom-client'
-import type { Node } from '../node/node.ts'
-import type { Admission } from './admission.ts'
+import type { Node } from '../../node/node.ts'
+import type { Admission } from '../../http/admission.ts'
 
 const dataPrefix = '/kv/'
 const unrecordedMax = 64

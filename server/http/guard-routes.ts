@@ -1,11 +1,11 @@
 import type { FastifyRequest } from 'fastify'
-import { AnnealError } from '../../../core/errors.ts'
-import { problems } from '../../../core/schema-parts.ts'
-import { checkAllBuckets, checkGrant, type Grant } from '../../cluster/access/grant.ts'
-import { certificateRefusal } from '../connections/https.ts'
-import { type App, callOf, type HttpContext } from '../response.ts'
-import { accessOfRoute, type RouteAccess } from '../schemas/roles.ts'
-import { type Authenticator, isRejection } from './authenticator.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { problems } from '../../core/schema-parts.ts'
+import { checkAllBuckets, checkGrant, type Grant } from '../cluster/access/grant.ts'
+import { certificateRefusal } from './connections/https.ts'
+import { type App, callOf, type HttpContext } from './response.ts'
+import { accessOfRoute, type RouteAccess } from './schemas/roles.ts'
+import { type Authenticator, isRejection } from '../requests/gateway/authenticator.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {

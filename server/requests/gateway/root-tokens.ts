@@ -3,7 +3,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { AnnealError, messageOf } from '../../../core/errors.ts'
 import type { Clock, Log } from '../../../core/ports.ts'
 import { registerSecret, shownSecretFile } from '../../../core/redaction.ts'
-import { hashOfToken } from './token-hash.ts'
+import { hashOfToken } from './credential.ts'
 
 const rereadMs = 250
 const fileBytesMax = 4096

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { AuditLog } from '../../../../server/http/auth/audit-log.ts'
+import { AuditLog } from '../../../../server/requests/gateway/audit-log.ts'
 import type { Call } from '../../../../server/http/response.ts'
 
 const error = new AnnealError('unauthenticated', 'no token')

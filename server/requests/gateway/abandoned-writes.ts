@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { setImmediate, setTimeout } from 'node:timers/promises'
-import { AnnealError } from '../../core/errors.ts'
-import type { Node } from '../node/node.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Node } from '../../node/node.ts'
 
 /** Enough time to read everything that arrived during a process pause. */
 const catchUpMs = 100

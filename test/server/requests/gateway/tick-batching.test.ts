@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
-import { joinBatch } from '../../../server/http/tick-batching.ts'
-import { systemTimers } from '../../../server/process/system-ports.ts'
+import { joinBatch } from '../../../../server/requests/gateway/tick-batching.ts'
+import { systemTimers } from '../../../../server/process/system-ports.ts'
 
 /** The order of events for requests that arrive in one tick and each send a message at its end. */
 async function orderOf(requests: number, bytes?: number): Promise<string[]> {

@@ -5,7 +5,7 @@ import { stateOf } from '../../cluster/access/token-record.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { RootTokens } from './root-tokens.ts'
-import { sentToken } from './token-hash.ts'
+import { sentToken } from './credential.ts'
 
 /** Why a request has no grant. */
 export interface Rejection {
