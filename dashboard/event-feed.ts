@@ -16,7 +16,6 @@ interface EventFeedOptions {
   /** Called when the first listener connects. Returns the reader that all listeners share. `publish` sends events ahead of the next reading. */
   readonly open: (publish: (events: EventTexts) => void) => () => EventTexts
   readonly isStopping: () => boolean
-  readonly listenersMax: number
 }
 
 /** What a listener may receive. */
@@ -55,21 +54,14 @@ export class EventFeed {
     return this.#listeners.size
   }
 
-  /** Throws `overloaded` or `not_ready`. Call it before sending the response headers. */
-  checkRoom(): void {
-    const { listenersMax, isStopping } = this.#options
-    if (isStopping()) throw new AnnealError('not_ready', 'this node is stopping')
-    if (this.listenerCount < listenersMax) return
-    throw new AnnealError(
-      'overloaded',
-      `${listenersMax} clients listen to this node's events already; close a dashboard or use another node`,
-      { listenersMax }
-    )
+  /** Throws `not_ready`. Call it before sending the response headers. */
+  checkRunning(): void {
+    if (this.#options.isStopping()) throw new AnnealError('not_ready', 'this node is stopping')
   }
 
-  /** Sends all events at once and then their changes. Throws like `checkRoom`. */
+  /** Sends all events at once and then their changes. Throws like `checkRunning`. */
   add(sink: EventSink, access: ListenerAccess): void {
-    this.checkRoom()
+    this.checkRunning()
     if (this.listenerCount === 0) {
       const read = this.#options.open((events) => this.#publish(events, 0))
       this.#latest = read()

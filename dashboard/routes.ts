@@ -1,25 +1,21 @@
 import { hasAllBuckets } from '../server/cluster/access/grant.ts'
-import { isRejection } from '../server/requests/gateway/authenticator.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
+import { overloaded } from '../server/requests/gateway/ticket.ts'
 import { visibleHistory } from '../server/status/history/history.ts'
 import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
 import { registerPageRoutes } from './page-routes.ts'
 
-/** Each listener holds a connection and receives an event every second. */
-export const eventListenersMax = 32
-
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
 export const registerDashboard: ExtraRoutes = (app, http) => {
-  const { node, admission, authenticator } = http
+  const { node, gateway } = http
   const feed = new EventFeed({
     open: (publish) => {
       const state = new DashboardState(node, publish)
       return () => state.read()
     },
-    isStopping: () => node.isStopping,
-    listenersMax: eventListenersMax
+    isStopping: () => node.isStopping
   })
   app.addHook('preClose', async () => feed.close())
   const schema = {
@@ -28,9 +24,16 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
     response: eventResponses
   }
   app.get('/admin/events', { schema, exposeHeadRoute: false }, (request, reply) => {
-    feed.checkRoom()
+    const { call } = request
+    feed.checkRunning()
+    const stream = gateway.streams.hold(call.ticket.party)
+    if (!call.isConnected || !stream.tryGrow(1)) {
+      throw overloaded(`${gateway.streams.used} clients listen to its events`)
+    }
+    stream.waitForClient(() => reply.raw.destroy())
+    reply.raw.once('close', () => stream.release())
     // A hijacked reply skips the hook that normally does this.
-    admission.releaseBody(request.raw)
+    call.finish(200)
     reply.hijack()
     reply.raw.writeHead(200, {
       'content-type': 'text/event-stream',
@@ -41,7 +44,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
     })
     const seesAllBuckets = hasAllBuckets(request.grant)
     feed.add(reply.raw, {
-      isAllowed: () => !isRejection(authenticator.identify(request.raw)),
+      isAllowed: () => call.ticket.reauthenticate() === null,
       visible: (name, data) =>
         name === 'history' ? JSON.stringify(visibleHistory(JSON.parse(data), seesAllBuckets)) : data
     })

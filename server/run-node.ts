@@ -22,13 +22,17 @@ import { claimDirectory } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { keepObjectShapes } from './process/object-shapes.ts'
+import { connectionsWithin } from './process/open-file-limit.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { usageProbe } from './process/usage.ts'
+import { Gateway } from './requests/gateway/gateway.ts'
 import { openTls, reloadTls } from './tls/node-tls.ts'
 
+/** The clients' share of the open-file limit. Peers get a fifth, and the database the rest. */
+const clientsShare = 0.6
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 
@@ -107,7 +111,8 @@ async function serve(
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   try {
-    http = await startHttpServer(node, extraRoutes)
+    const gateway = new Gateway(node, connectionsWithin(clientsShare, config.limits.maxConnections))
+    http = await startHttpServer(node, gateway, extraRoutes)
     await node.start()
   } catch (thrown) {
     await node.stop()

@@ -253,7 +253,6 @@ export const configSchema = {
     requestTimeoutMs: setting(durationMs(1), 30_000, 'The time limit for receiving a request.'),
     defaultTimeoutMs: setting(durationMs(1), 5000, 'The default `timeout` of data requests.'),
     drainMs: setting(durationMs(), 5000, 'How long a stopping node lets requests finish.'),
-    fastPath: setting(flag, true, 'Serve plain gets and small puts without the HTTP framework.'),
     allowedHosts: setting(
       hostList,
       [],

@@ -6,19 +6,22 @@ export const jsonOnly = 'the body must be JSON: send it with Content-Type: appli
 // A lenient decoder would map different invalid keys to the same text.
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-/**
- * Parses every body as JSON, since many clients send no content type, or that of a form. A browser, recognised by
- * `Origin`, must declare JSON: a page can send the other types across sites without a preflight.
- */
-export function parseJsonBodies(app: FastifyInstance): void {
+/** Parses every body as JSON, since many clients send no content type, or that of a form. */
+export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): void {
+  // The largest value in base64, plus 1 MiB.
+  const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + 1024 * 1024
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser('*', { parseAs: 'buffer' }, parseJson)
+  app.addContentTypeParser('*', async (request: FastifyRequest) => {
+    const body = await request.call.readBody(bytesMax)
+    // Parsing takes time and memory, so the request is admitted first.
+    await request.call.start(body.length)
+    return parseJson(request, body)
+  })
 }
 
-async function parseJson({ headers }: FastifyRequest, body: Buffer): Promise<unknown> {
+function parseJson({ headers }: FastifyRequest, body: Buffer): unknown {
   if (body.length === 0) return undefined
   const isDeclared = /^application\/json\s*(;|$)/i.test(headers['content-type'] ?? '')
-  if (!isDeclared && headers.origin !== undefined) throw new AnnealError('bad_body', jsonOnly)
   try {
     return JSON.parse(utf8.decode(body))
   } catch (thrown) {
@@ -26,15 +29,4 @@ async function parseJson({ headers }: FastifyRequest, body: Buffer): Promise<unk
     const advice = isDeclared ? '' : '; send it with Content-Type: application/json'
     throw new AnnealError('bad_body', `the body is not JSON: ${reason}${advice}`)
   }
-}
-
-/** Leaves bodies as bytes. Fastify refuses a malformed `Content-Type`, so the header is hidden while it parses. */
-export function keepBodiesAsBytes(app: FastifyInstance): void {
-  app.removeAllContentTypeParsers()
-  app.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body))
-  app.addHook('onRequest', (request, _reply, done) => {
-    // This overrides the header for Fastify only. `request.raw` keeps the original.
-    if ('content-type' in request.headers) request.headers = { 'content-type': undefined }
-    done()
-  })
 }

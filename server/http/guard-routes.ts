@@ -1,15 +1,17 @@
-import type { FastifyRequest } from 'fastify'
-import { AnnealError } from '../../core/errors.ts'
+import type { FastifyReply, FastifyRequest } from 'fastify'
 import { problems } from '../../core/schema-parts.ts'
-import { checkAllBuckets, checkGrant, type Grant } from '../cluster/access/grant.ts'
-import { certificateRefusal } from './connections/https.ts'
-import { type App, callOf, type HttpContext } from './response.ts'
+import type { Grant } from '../cluster/access/grant.ts'
+import { everyBucket, noBucket, type Scope } from '../requests/gateway/ticket.ts'
+import { Call } from './call.ts'
+import { refuse } from './problem.ts'
+import { admit, strangerRefusal } from './request-checks.ts'
+import type { App, HttpContext } from './response.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/roles.ts'
-import { type Authenticator, isRejection } from '../requests/gateway/authenticator.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** What the sender may do. Not set on routes that need no token. */
+    call: Call
+    /** What the client may do. Not set on routes that need no token. */
     grant: Grant
     /** Further fields for the audit line, without secrets. Set on administrative actions. */
     audited: object
@@ -20,12 +22,12 @@ declare module 'fastify' {
 }
 
 /** Without a token, a client does not even learn which routes exist. */
-const unknownRoute: RouteAccess = { role: 'read', buckets: 'any' }
+const unknownRoute: RouteAccess = { role: 'read', buckets: 'any', operation: 'other' }
 
-/** Gives every later route its role, shows that in the OpenAPI document, and enforces it before the body is read. */
-export function guardRoutes(app: App, { node, authenticator, audit }: HttpContext): void {
-  app.decorateRequest('grant')
-  app.decorateRequest('audited')
+/** Takes the requests of every later route through the gateway, and shows the route's role in the OpenAPI document. */
+export function guardRoutes(app: App, http: HttpContext): void {
+  const { node, gateway } = http
+  for (const name of ['call', 'grant', 'audited']) app.decorateRequest(name)
   app.addHook('onRoute', (route) => {
     const isOpen = route.url === '/metrics' && !node.config.http.auth.metrics
     const needed = accessOfRoute(String(route.method), route.url)
@@ -34,41 +36,61 @@ export function guardRoutes(app: App, { node, authenticator, audit }: HttpContex
     route.schema = { ...route.schema, ...documented(access, route.schema?.response) }
   })
   app.addHook('onRequest', (request, reply, done) => {
-    const { role, buckets } = request.routeOptions.config.access ?? unknownRoute
-    if (role === 'none') return done()
-    const grant = grantOf(authenticator, request)
-    checkGrant(grant, role, buckets === 'path' ? bucketOf(request) : undefined)
-    if (buckets === 'all') checkAllBuckets(grant)
-    request.grant = grant
-    if (role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD') {
-      request.audited = {}
-      audit.action(callOf(reply), grant.name, request.audited)
+    const { role, buckets, operation } = request.routeOptions.config.access ?? unknownRoute
+    const call = new Call(gateway, request.id, reply.raw, operation)
+    request.call = call
+    const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
+    const scope = scopeOf(request, buckets)
+    if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(http, request)
+    const refusal = admit(http, call, role, scope)
+    if (refusal !== null) {
+      reply.hijack()
+      return refuse(http, call, refusal)
     }
+    if (role !== 'none') request.grant = call.ticket.grant
     done()
   })
-  // Otherwise a thief could hold a body back, even an empty one, and have the call applied after the revocation.
-  app.addHook('preHandler', (request, _reply, done) => {
-    if (request.grant !== undefined) grantOf(authenticator, request)
-    done()
+  // Probes are not admitted: refusing one would get a busy node restarted.
+  app.addHook('preHandler', async ({ call, grant }) => {
+    if (grant !== undefined) await call.start(0)
+  })
+  // `onResponse` would not run if the client has disconnected.
+  app.addHook('onSend', ({ call }, reply, payload, done) => {
+    reply.header('Request-Id', call.id).header('X-Coordinator', node.id)
+    if (!http.server.listening) reply.header('Connection', 'close')
+    if (typeof payload === 'string' || Buffer.isBuffer(payload)) call.countResponse(payload.length)
+    call.finish(reply.statusCode)
+    done(null, payload)
+  })
+  app.setErrorHandler((thrown, { call }, reply) => {
+    reply.hijack()
+    refuse(http, call, thrown)
   })
 }
 
-/** The refusal of a request that the router rejects before any hook runs; null if its sender is known. */
-export function strangerRefusal(http: HttpContext, { raw }: FastifyRequest): AnnealError | null {
-  const identity = http.authenticator.identify(raw)
-  const refusal = isRejection(identity) ? new AnnealError(identity.code, identity.message) : null
-  return certificateRefusal(http.node, raw) ?? refusal
+/** Answers a request that the router rejects before any hook runs. Only a known client learns why. */
+export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Error): void {
+  const call = new Call(http.gateway, reply.request.id, reply.hijack().raw, 'other')
+  refuse(http, call, strangerRefusal(http, call) ?? error)
 }
 
-function grantOf(authenticator: Authenticator, { raw }: FastifyRequest): Grant {
-  const identity = authenticator.identify(raw)
-  if (isRejection(identity)) throw new AnnealError(identity.code, identity.message)
-  return identity
-}
-
-/** `GET /kv/batch` has its bucket in the path, but not as a parameter. */
-function bucketOf({ params }: FastifyRequest): string {
+function scopeOf({ params }: FastifyRequest, buckets: RouteAccess['buckets']): Scope {
+  if (buckets !== 'path') return buckets === 'all' ? everyBucket : noBucket
+  // `GET /kv/batch` has its bucket in the path, but not as a parameter.
   return (params as { bucket?: string }).bucket ?? 'batch'
+}
+
+/** Logs an administrative action when it ends, with the fields that its route has added by then. */
+function auditWhenClosed({ gateway }: HttpContext, request: FastifyRequest): void {
+  const { call } = request
+  const { response } = call
+  request.audited = {}
+  const write = () => {
+    const status = response.headersSent ? response.statusCode : null
+    gateway.audit.action(call, call.ticket.tokenName, status, request.audited)
+  }
+  if (response.closed) write()
+  else response.once('close', write)
 }
 
 function documented({ role, buckets }: RouteAccess, responses: unknown): object {

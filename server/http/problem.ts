@@ -1,13 +1,9 @@
 import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
 import type { Config } from '../config/schema.ts'
 import { jsonOnly } from './body-parsers.ts'
-import {
-  type Call,
-  type FlatHeaders,
-  type HttpContext,
-  type HttpResponse,
-  send
-} from './response.ts'
+import type { Call } from './call.ts'
+import { discardBody } from './connections/unread-body.ts'
+import { type FlatHeaders, type HttpContext, type HttpResponse, send } from './response.ts'
 
 export const problemType = 'application/problem+json'
 
@@ -45,50 +41,57 @@ export function problemResponse(
   return { status: problem.status, headers, body: Buffer.from(JSON.stringify(problem)) }
 }
 
-/** Logs an error that Fastify or a handler threw, and sends it to the client. */
-export function sendError(http: HttpContext, call: Call, thrown: unknown): void {
-  const { log, config, id } = http.node
-  const error = toAnnealError(thrown, config.limits)
-  if (error.code === 'unauthenticated' || error.code === 'forbidden') {
-    http.audit.refusal(call, http.authenticator.identify(call.request).name, error)
-  } else log.debug({ requestId: call.id, code: error.code }, 'a request was refused')
-  if (error.code === 'internal') {
-    const { method, url = '' } = call.request
-    const [path] = url.split('?', 1)
-    log.error({ requestId: call.id, method, path, error: thrown }, 'a request failed')
-  }
-  if (call.response.headersSent) call.response.destroy()
-  else send(http, call, problemResponse(http, error, ['x-coordinator', id]))
+/** Answers a call with an error, whether or not its body has been read. */
+export function refuse(http: HttpContext, call: Call, thrown: unknown): void {
+  const failure = toFailure(thrown, http.node.config.limits)
+  // The rest of the body may take long to arrive, and must not keep the request in flight.
+  call.finish(errorStatus[failure.code])
+  logFailure(http, call, failure, thrown)
+  void discardBody(call.response, !http.server.listening).then(() => {
+    if (call.response.headersSent) call.response.destroy()
+    else send(http, call, problemResponse(http, failure, ['x-coordinator', http.node.id]))
+  })
 }
 
-function toAnnealError(
-  thrown: unknown,
-  { maxKeyBytes, maxValueBytes }: Config['limits']
-): AnnealError {
-  if (thrown instanceof AnnealError) return thrown
+export function badPath(): AnnealError {
+  const advice = 'encode the bucket and the key with encodeURIComponent'
+  return new AnnealError('bad_key', `the path is not percent-encoded UTF-8: ${advice}`)
+}
+
+function logFailure(
+  { node, gateway }: HttpContext,
+  call: Call,
+  failure: Failure,
+  error: unknown
+): void {
+  const { code } = failure
+  if (code === 'unauthenticated' || code === 'forbidden') {
+    gateway.audit.refusal(call, call.ticket.tokenName, failure)
+  } else if (code === 'internal') node.log.error({ ...call.describe(), error }, 'a request failed')
+  else node.log.debug({ requestId: call.id, code }, 'a request was refused')
+}
+
+function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): Failure {
+  if (thrown instanceof AnnealError || isPlainFailure(thrown)) return thrown
   const {
     code,
     message,
     statusCode = 500
   } = thrown as Error & { code?: string; statusCode?: number }
   switch (code) {
-    case 'FST_ERR_CTP_BODY_TOO_LARGE': {
-      const detail = `the body is too large: a value may have up to ${maxValueBytes} bytes; split it, or raise limits.maxValueBytes`
-      return new AnnealError('value_too_large', detail, { maxValueBytes })
-    }
     case 'FST_ERR_MAX_PARAM_LENGTH': {
       const detail = `the bucket or the key is longer than the limit of ${maxKeyBytes} bytes`
       return new AnnealError('bad_key', detail, { maxKeyBytes })
     }
-    case 'FST_ERR_BAD_URL': {
-      const advice = 'encode the bucket and the key with encodeURIComponent'
-      return new AnnealError('bad_key', `the path is not percent-encoded UTF-8: ${advice}`)
-    }
+    case 'FST_ERR_BAD_URL':
+      return badPath()
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
       return new AnnealError('bad_body', jsonOnly)
-    case 'FST_ERR_CTP_INVALID_CONTENT_LENGTH':
-      return new AnnealError('bad_body', 'the length of the body differs from its Content-Length')
     default:
       return statusCode < 500 ? new AnnealError('bad_request', message) : AnnealError.from(thrown)
   }
+}
+
+function isPlainFailure(thrown: unknown): thrown is Failure {
+  return !(thrown instanceof Error) && Object.hasOwn(errorStatus, Object(thrown).code)
 }

@@ -1,12 +1,38 @@
 import type { IncomingMessage } from 'node:http'
-import type { onRequestHookHandler } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
-import type { Node } from '../node/node.ts'
+import type { Role } from '../cluster/access/grant.ts'
+import { noBucket, type Scope } from '../requests/gateway/ticket.ts'
+import type { Call } from './call.ts'
+import { certificateRefusal } from './connections/https.ts'
+import type { Failure } from './problem.ts'
 import type { HttpContext } from './response.ts'
 import { checkOrigin } from './web-pages.ts'
 
-/** The checks that every request passes, on the routes and on the fast path. Throws the error to respond with. */
-export function checkRequest({ node, checkHost }: HttpContext, request: IncomingMessage): void {
+/**
+ * The checks that every request passes before its body is read. Returns why the client may not make the request, or
+ * null. Throws if the request is malformed or the node is not ready.
+ */
+export function admit(
+  http: HttpContext,
+  call: Call,
+  role: Role | 'none',
+  scope: Scope
+): Failure | null {
+  const refusal =
+    certificateRefusal(http.node, call.request) ??
+    (role === 'none' ? null : call.ticket.refusal(role, scope))
+  if (refusal !== null) return refusal
+  checkRequest(http, call.request)
+  call.ticket.checkReady()
+  return null
+}
+
+/** Why a client may make no request at all; null if it is known. */
+export function strangerRefusal({ node }: HttpContext, { request, ticket }: Call): Failure | null {
+  return certificateRefusal(node, request) ?? ticket.refusal('read', noBucket)
+}
+
+function checkRequest({ node, checkHost }: HttpContext, request: IncomingMessage): void {
   const { headers, httpVersion, url = '' } = request
   const { host, expect, 'transfer-encoding': encoding } = headers
   if (host === undefined && httpVersion === '1.1') {
@@ -27,14 +53,4 @@ export function checkRequest({ node, checkHost }: HttpContext, request: Incoming
   }
   checkHost(request)
   checkOrigin(request, node.config.http.allowedHosts)
-}
-
-/** A hook that refuses data requests until the node is ready. */
-export function requireReady(node: Node): onRequestHookHandler {
-  return (_request, _reply, done) => {
-    const why = node.servesData ? '' : node.unreadiness
-    if (why === '') return done()
-    const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
-    done(new AnnealError('not_ready', detail))
-  }
 }

@@ -40,12 +40,7 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
     const isQuery = httpPart === 'querystring'
     // The schemas of paths, headers and values are only documentation.
     if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
-    const byReplicas: ReturnType<typeof compileValidator>[] = []
-    return (value) => {
-      const count = replicas()
-      byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
-      return byReplicas[count](value)
-    }
+    return validatorOf(schema, isQuery, replicas)
   })
   // An administrative call with a mistyped parameter must not run as if it had none.
   app.addHook('onRoute', ({ url, schema }) => {
@@ -53,9 +48,19 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
   })
 }
 
+/** Returns the validator of a query or a body. It converts the numbers and flags of a query in place. */
+export function validatorOf(schema: object, isQuery: boolean, replicas: () => number) {
+  const byReplicas: ReturnType<typeof compileValidator>[] = []
+  return (value: Record<string, unknown>) => {
+    const count = replicas()
+    byReplicas[count] ??= compileValidator(withReplicas(schema, count), isQuery)
+    return byReplicas[count](value)
+  }
+}
+
 function compileValidator(schema: Schema, isQuery: boolean) {
   const validator = Compile(schema as object)
-  return (value: Record<string, unknown>) => {
+  return (value: Record<string, unknown>): true | { error: AnnealError } => {
     // Bodies are not coerced: `"ttl": true` is a mistake, not one second.
     if (isQuery) coerceQuery(schema, value)
     if (validator.Check(value)) return true

@@ -1,11 +1,8 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
-import type { FastifyReply } from 'fastify'
 import type { Node } from '../node/node.ts'
-import type { Admission } from './admission.ts'
-import type { AuditLog } from '../requests/gateway/audit-log.ts'
-import type { Authenticator } from '../requests/gateway/authenticator.ts'
-import type { RequestMetrics } from '../requests/gateway/request-metrics.ts'
+import type { Gateway } from '../requests/gateway/gateway.ts'
+import type { Call } from './call.ts'
 
 /** A Fastify instance that derives the types of requests from their schemas. */
 export type App = Parameters<FastifyPluginAsyncTypebox>[0]
@@ -13,31 +10,10 @@ export type App = Parameters<FastifyPluginAsyncTypebox>[0]
 /** The parts that all routes share. */
 export interface HttpContext {
   readonly node: Node
-  readonly admission: Admission
-  readonly authenticator: Authenticator
-  readonly audit: AuditLog
-  readonly requestMetrics: RequestMetrics
+  readonly gateway: Gateway
+  readonly requestId: (request: IncomingMessage) => string
   readonly checkHost: (request: IncomingMessage) => void
   readonly server: { readonly listening: boolean }
-}
-
-/** One request and its response, from a route or from the fast path. */
-export interface Call {
-  readonly id: string
-  /** When the headers arrived, by `performance.now()`. */
-  readonly arrivedMs: number
-  readonly request: IncomingMessage
-  readonly response: ServerResponse
-}
-
-declare module 'fastify' {
-  interface FastifyRequest {
-    arrivedMs: number
-  }
-}
-
-export function callOf({ request, raw }: FastifyReply): Call {
-  return { id: request.id, arrivedMs: request.arrivedMs, request: request.raw, response: raw }
 }
 
 /** Alternating header names and values. */
@@ -52,18 +28,17 @@ export interface HttpResponse {
 const smallBodyBytesMax = 8 * 1024
 
 /**
- * Sends a response without Fastify, and counts it. A route must call `reply.hijack()` afterwards.
+ * Sends a response without Fastify, and ends its call. A route must call `reply.hijack()`.
  *
  * Errors: throws before anything is sent if a header has an invalid character.
  */
 export function send(http: HttpContext, call: Call, { status, headers, body }: HttpResponse): void {
-  const { request, response } = call
+  const { response } = call
   headers.push('request-id', call.id)
   if (!http.server.listening) headers.push('connection', 'close')
   if (body !== null) headers.push('content-length', String(body.length))
   response.writeHead(status, headers)
-  http.admission.releaseBody(request)
-  http.requestMetrics.record(request, call.arrivedMs, status)
+  call.finish(status)
   if (body === null) response.end()
   else if (body.length > smallBodyBytesMax) response.end(body)
   // Node.js joins a string with the headers into one write. A buffer takes a slower writev.

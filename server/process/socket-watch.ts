@@ -8,9 +8,7 @@ export class SocketWatch {
   #wasFull = false
 
   constructor(socket: Socket) {
-    // A TLS socket shows no progress within a large write, but the TCP socket below it does.
-    const below: unknown = Reflect.get(socket, '_parent')
-    this.#socket = below instanceof Socket ? below : socket
+    this.#socket = tcpSocketOf(socket)
   }
 
   /**
@@ -20,14 +18,26 @@ export class SocketWatch {
   hasMoved(): boolean {
     const { bytesRead, bytesWritten } = this.#socket
     const waiting = waitingBytes(this.#socket)
-    const bytesTaken = bytesWritten - waiting
-    const wasTaken = this.#wasFull && bytesTaken > this.#bytesTaken
+    const taken = bytesWritten - waiting
+    const wasTaken = this.#wasFull && taken > this.#bytesTaken
     const hasMoved = wasTaken || bytesRead > this.#bytesRead
     this.#bytesRead = bytesRead
-    this.#bytesTaken = bytesTaken
+    this.#bytesTaken = taken
     this.#wasFull = waiting > 0
     return hasMoved
   }
+}
+
+/** The TCP socket below a TLS socket, or the socket itself. Only it shows progress within a large write. */
+export function tcpSocketOf(socket: Socket): Socket {
+  const below: unknown = Reflect.get(socket, '_parent')
+  return below instanceof Socket ? below : socket
+}
+
+/** The bytes that the kernel has taken from a socket so far. */
+export function bytesTaken(socket: Socket): number {
+  const tcp = tcpSocketOf(socket)
+  return tcp.bytesWritten - waitingBytes(tcp)
 }
 
 /** Bytes not yet handed to the kernel. Node.js has no public API for this; 0 if unavailable. */

@@ -46,8 +46,16 @@ export class TlsEndpoint {
     this.options = options
   }
 
-  /** Calls `serve` once the connection is ready. A refused plain one gets `plainReply`, any other nothing. */
-  accept(socket: Socket, serve: (ready: Socket) => void, plainReply = ''): void {
+  /**
+   * Calls `serve` once the connection is ready. A refused plain one gets `plainReply`, any other nothing.
+   * A handshake waits for `takeTurn`.
+   */
+  accept(
+    socket: Socket,
+    serve: (ready: Socket) => void,
+    plainReply = '',
+    takeTurn = async () => {}
+  ): void {
     const timer = setTimeout(() => socket.destroy(), handshakeTimeoutMs).unref()
     socket.on('error', () => {}).once('close', () => clearTimeout(timer))
     const ready = (outcome: 'tls' | 'plain', readySocket: Socket) => {
@@ -59,8 +67,9 @@ export class TlsEndpoint {
       const first: Buffer | null = socket.read(1)
       if (first === null) return void socket.destroy()
       socket.unshift(first)
-      if (first[0] === handshakeRecord) this.#pace(socket, (secure) => ready('tls', secure))
-      else if (this.options.allowPlain) {
+      if (first[0] === handshakeRecord) {
+        void takeTurn().then(() => this.#pace(socket, (secure) => ready('tls', secure)))
+      } else if (this.options.allowPlain) {
         this.openPlain++
         socket.once('close', () => this.openPlain--)
         ready('plain', socket)

@@ -36,7 +36,7 @@ class FakeClient extends EventEmitter implements EventSink {
 }
 
 /** Opens a feed with mock timers and events that the test controls. */
-function openFeed(context: TestContext, listenersMax = 2) {
+function openFeed(context: TestContext) {
   context.mock.timers.enable({ apis: ['setInterval'] })
   const world = { events: new Map([['a', '1']]), reads: 0, awakenings: 0, isStopping: false }
   const feed = new EventFeed({
@@ -47,8 +47,7 @@ function openFeed(context: TestContext, listenersMax = 2) {
         return new Map(world.events)
       }
     },
-    isStopping: () => world.isStopping,
-    listenersMax
+    isStopping: () => world.isStopping
   })
   const tick = (times = 1) => context.mock.timers.tick(intervalMs * times)
   return { feed, world, tick }
@@ -93,19 +92,6 @@ test('a listener that reads nothing is disconnected', (context) => {
   tick()
   assert.equal(stuck.isDestroyed, true)
   assert.equal(feed.listenerCount, 0)
-})
-
-test('listeners beyond the limit are refused until one leaves', (context) => {
-  const { feed } = openFeed(context)
-  const first = new FakeClient()
-  feed.add(first, everything)
-  feed.add(new FakeClient(), everything)
-  const isOverloaded = (error: unknown) =>
-    error instanceof AnnealError && error.code === 'overloaded'
-  assert.throws(() => feed.add(new FakeClient(), everything), isOverloaded)
-  first.emit('close')
-  feed.add(new FakeClient(), everything)
-  assert.equal(feed.listenerCount, 2)
 })
 
 test('the feed reads nothing while it has no listeners', (context) => {

@@ -3,7 +3,7 @@ import { after, before, test } from 'node:test'
 import type { TSchema } from 'typebox'
 import { Check, Errors } from 'typebox/value'
 import { eventSchemas } from '../../dashboard/event-schemas.ts'
-import { eventListenersMax } from '../../dashboard/routes.ts'
+import { streamsMax } from '../../server/requests/gateway/gateway.ts'
 import type { ClusterLoad } from '../../server/status/schemas.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { jsonOf, keyPath, send } from '../support/http-request.ts'
@@ -88,9 +88,7 @@ test('a listener beyond the limit gets Retry-After, and the others continue', as
   const { url } = cluster.node(2)
   const leave = new AbortController()
   const streams = await Promise.all(
-    Array.from({ length: eventListenersMax }, () =>
-      fetch(`${url}/admin/events`, { signal: leave.signal })
-    )
+    Array.from({ length: streamsMax }, () => fetch(`${url}/admin/events`, { signal: leave.signal }))
   )
   assert.ok(streams.every(({ status }) => status === 200))
   const refused = await send(url, 'GET', '/admin/events')

@@ -1,7 +1,7 @@
 import { Server, type Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
 import type { FastifyInstance } from 'fastify'
-import type { Admission } from '../admission.ts'
+import type { FairShare } from '../../requests/gateway/fair-share.ts'
 
 const pollMs = 20
 const shortTickMs = 0.2
@@ -13,13 +13,13 @@ const acceptingShare = 0.2
 /** Closes the HTTP server without resetting a connection that has a request in flight. */
 export class Drain {
   readonly #app: FastifyInstance
-  readonly #admission: Admission
+  readonly #memory: FairShare
   readonly #sockets = new Set<Socket>()
   #accepted = 0
 
-  constructor(app: FastifyInstance, admission: Admission) {
+  constructor(app: FastifyInstance, memory: FairShare) {
     this.#app = app
-    this.#admission = admission
+    this.#memory = memory
     const track = (socket: Socket) => {
       this.#accepted++
       this.#sockets.add(socket)
@@ -44,7 +44,7 @@ export class Drain {
       // A busy process may not have read those last requests yet.
       await nextTick()
       // Node.js considers a connection idle once the response is complete, even if the client is still reading it.
-      await waitWhile(() => this.#admission.bytesInFlight > 0, deadlineMs)
+      await waitWhile(() => this.#memory.used > 0, deadlineMs)
       const closed = this.#app.close()
       // Node.js does not consider a connection idle before its first request.
       for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy()

@@ -2,9 +2,14 @@ import type { IncomingMessage, Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../node/node.ts'
+import { joinBatch } from '../../requests/gateway/tick-batching.ts'
 import { clientCertificateProblem } from '../../tls/client-certificate.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
+import { connectionOf } from './connection.ts'
 import { closingResponse } from './malformed-request.ts'
+
+/** The share of a tick that a handshake fills. The handshakes of one address thus leave time for other clients. */
+const handshakeLoad = 1 / 4
 
 /**
  * Puts TLS between an HTTP server's listener and its parser. Unlike `https.Server`, one port can then serve both
@@ -19,7 +24,9 @@ export function serveHttps(server: Server, endpoint: TlsEndpoint): void {
       if (ready !== socket) server.emit('secureConnection', ready)
       for (const parse of parsers) parse.call(server, ready)
     }
-    endpoint.accept(socket, serve, plainReply)
+    endpoint.accept(socket, serve, plainReply, () =>
+      joinBatch(connectionOf(socket).party, handshakeLoad)
+    )
   })
 }
 

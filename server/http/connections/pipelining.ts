@@ -1,12 +1,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
+import type { FairShare, Hold } from '../../requests/gateway/fair-share.ts'
+import { connectionOf } from './connection.ts'
 
 // Limits for the waiting requests of one connection. Node.js keeps reading requests until responses pile up.
 const requestsMax = 1000
 const headerBytesMax = 512 * 1024
 const bodyBytesMax = 4 * 1024 * 1024
+/** The memory of a waiting request apart from its headers and its body. */
+const requestBytes = 2048
+/** A shorter queue is not counted: the connection limit bounds it. */
+const uncountedBytes = 64 * 1024
 
 interface Queue {
+  readonly hold: Hold
   readonly entries: { readonly request: IncomingMessage; bodyBytes: number }[]
   headerBytes: number
   bodyBytes: number
@@ -18,13 +25,17 @@ const queues = new WeakMap<Socket, Queue>()
  * Calls `start` once the earlier requests of the connection are answered: a pipelined request may read what the
  * previous one writes. Disconnects a client that pipelines too much.
  */
-export function afterEarlierRequests(response: ServerResponse, start: () => void): void {
+export function afterEarlierRequests(
+  response: ServerResponse,
+  memory: FairShare,
+  start: () => void
+): void {
   // Node.js assigns the socket to one response at a time.
   if (response.socket !== null) return start()
   const request = response.req
   const { socket, url = '', rawHeaders } = request
-  const queue = queues.get(socket) ?? { entries: [], headerBytes: 0, bodyBytes: 0 }
-  queues.set(socket, queue)
+  if (socket.destroyed) return
+  const queue = queues.get(socket) ?? openQueue(socket, memory)
   // The size of a buffered body is known when the next request begins.
   const previous = queue.entries.at(-1)
   if (previous !== undefined) {
@@ -34,13 +45,33 @@ export function afterEarlierRequests(response: ServerResponse, start: () => void
   const headerBytes = rawHeaders.reduce((sum, text) => sum + text.length, url.length)
   queue.headerBytes += headerBytes
   const count = queue.entries.push({ request, bodyBytes: 0 })
-  if (count > requestsMax || queue.headerBytes > headerBytesMax || queue.bodyBytes > bodyBytesMax) {
+  const isTooLong =
+    count > requestsMax || queue.headerBytes > headerBytesMax || queue.bodyBytes > bodyBytesMax
+  const growth = countedBytes(queue) - queue.hold.amount
+  if (isTooLong || (growth > 0 && !queue.hold.tryGrow(growth))) {
     socket.destroy()
     return
   }
   response.once('socket', () => {
     queue.headerBytes -= headerBytes
     queue.bodyBytes -= queue.entries.shift()?.bodyBytes ?? 0
+    if (!socket.destroyed) {
+      queue.hold.resize(countedBytes(queue))
+      queue.hold.waitForClient(() => socket.destroy())
+    }
     start()
   })
+}
+
+function openQueue(socket: Socket, memory: FairShare): Queue {
+  const hold = memory.hold(connectionOf(socket).party)
+  hold.waitForClient(() => socket.destroy())
+  socket.once('close', () => hold.release())
+  const queue = { hold, entries: [], headerBytes: 0, bodyBytes: 0 }
+  queues.set(socket, queue)
+  return queue
+}
+
+function countedBytes({ entries, headerBytes, bodyBytes }: Queue): number {
+  return Math.max(0, entries.length * requestBytes + headerBytes + bodyBytes - uncountedBytes)
 }

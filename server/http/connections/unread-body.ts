@@ -26,7 +26,6 @@ export async function discardBody(response: ServerResponse, isDraining: boolean)
     response.setHeader('connection', 'close')
     return
   }
-  request.unpipe()
   let bytes = 0
   request.on('data', (chunk: Buffer) => {
     bytes += chunk.length

@@ -2,9 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { etagOf, type KeyView, type WriteReceipt } from '../../requests/data-service.ts'
+import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { type Failure, problemResponse } from '../problem.ts'
-import type { Call, FlatHeaders, HttpContext, HttpResponse } from '../response.ts'
+import type { FlatHeaders, HttpContext, HttpResponse } from '../response.ts'
 import { addMetaHeaders } from './meta-headers.ts'
 import { listsEtag } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
@@ -75,23 +76,22 @@ function viewResponse(
     return problemResponse(http, notFound(view), headers)
   }
   addCacheHeaders(headers, view)
-  if (view.siblings.length > 1) return siblingsResponse(http, call, view.siblings, headers)
-  http.admission.holdResponse(call.response, version.size)
+  if (view.siblings.length > 1) return siblingsResponse(call, view.siblings, headers)
+  call.holdResponse(version.size)
   headers.push('last-modified', httpDate(version.timeMs), 'content-type', version.contentType)
   addMetaHeaders(headers, version.meta)
   return { status: 200, headers, body: valueBytes(version) }
 }
 
 function siblingsResponse(
-  { admission }: HttpContext,
-  { request, response }: Call,
+  call: Call,
   siblings: readonly Version[],
   headers: FlatHeaders
 ): HttpResponse {
-  const isMultipart = prefersOverJson(request.headers.accept, 'multipart/mixed')
+  const isMultipart = prefersOverJson(call.request.headers.accept, 'multipart/mixed')
   const bytes = siblings.reduce((sum, { size }) => sum + size, 0)
   // Reserve the memory before the body is built. Base64 adds a third.
-  admission.holdResponse(response, isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
+  call.holdResponse(isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
   headers.push('last-modified', httpDate(Math.max(...siblings.map(({ timeMs }) => timeMs))))
   if (!isMultipart) {
     headers.push('content-type', 'application/json; charset=utf-8')

@@ -1,8 +1,7 @@
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
-import type { Node } from '../../node/node.ts'
 import type { PutRequest } from '../../requests/data-service.ts'
-import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
+import type { Call } from '../call.ts'
 import { metaOf } from './meta-headers.ts'
 import { preconditionOf } from './preconditions.ts'
 import { type DataQuery, optionsOf } from './request-options.ts'
@@ -10,10 +9,9 @@ import { defaultContentType } from './value-formats.ts'
 
 /** Reads a put from the headers and the query of its request. Errors: `bad_parameter`. */
 export function putRequestOf(
-  node: Node,
-  request: IncomingMessage,
+  { request, ticket }: Call,
   query: DataQuery,
-  value: Buffer
+  value: Uint8Array
 ): PutRequest {
   const { headers } = request
   checkWholeValue(headers)
@@ -32,7 +30,7 @@ export function putRequestOf(
     returnObject: query.return === 'body',
     precondition: conditions?.precondition,
     replacesChecked: conditions?.replacesChecked,
-    stillWanted: () => checkStillWanted(node, request)
+    stillWanted: () => ticket.checkStillWanted()
   }
 }
 

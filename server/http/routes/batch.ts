@@ -1,45 +1,45 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { checkGrant, type Grant } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
 import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
-import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
+import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
+import type { Call } from '../call.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-formats.ts'
 import { problemOf } from '../problem.ts'
-import { requireReady } from '../request-checks.ts'
-import { type App, callOf, type HttpContext } from '../response.ts'
+import type { App, HttpContext } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/data.ts'
-import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
-export function registerBatchRoute(app: App, { node, admission, audit }: HttpContext): void {
-  const route = { schema: batchSchema, onRequest: requireReady(node) }
-  app.post('/kv/batch', route, ({ raw, query, body, grant }, reply) =>
-    admission.admit(async () => {
-      const stillWanted = () => checkStillWanted(node, raw, true)
-      const options = { ...optionsOf(raw, query), stillWanted }
-      const hold = admission.holdGrowingResponse(reply.raw)
-      let isAudited = false
-      const results = await runAll(body.ops, async (operation) => {
-        const refusal = refusalOf(grant, operation)
-        if (refusal === null) return runOne(node, operation, options, hold)
-        if (!isAudited) audit.refusal(callOf(reply), grant.name, refusal)
-        isAudited = true
-        return toJson(problemOf(refusal))
-      })
-      return reply.type('application/json; charset=utf-8').send(joinResults(results))
+export function registerBatchRoute(app: App, { node, gateway }: HttpContext): void {
+  app.post('/kv/batch', { schema: batchSchema }, async ({ raw, query, body, call }, reply) => {
+    const { ticket } = call
+    const options = { ...optionsOf(raw, query), stillWanted: () => ticket.checkStillWanted() }
+    const hold = resultHolder(call)
+    let isAudited = false
+    const results = await runAll(call, body.ops, async (operation) => {
+      const refusal = ticket.refusal(operation.op === 'get' ? 'read' : 'write', operation.bucket)
+      if (refusal === null) return runOne(node, operation, options, hold)
+      if (!isAudited) gateway.audit.refusal(call, ticket.tokenName, refusal)
+      isAudited = true
+      return toJson(problemOf(refusal))
     })
-  )
+    return reply.type('application/json; charset=utf-8').send(joinResults(results))
+  })
 }
 
-function refusalOf(grant: Grant, { op, bucket }: BatchOperation): AnnealError | null {
-  try {
-    checkGrant(grant, op === 'get' ? 'read' : 'write', bucket)
-    return null
-  } catch (thrown) {
-    return AnnealError.from(thrown)
+/** Returns a function that counts the bytes of each result. Once a result did not fit, every call throws. */
+function resultHolder(call: Call): (bytes: number) => void {
+  let refusal: unknown = null
+  return (bytes) => {
+    if (refusal !== null) throw refusal
+    try {
+      call.growResponse(bytes)
+    } catch (thrown) {
+      refusal = thrown
+      throw thrown
+    }
   }
 }
 
@@ -48,6 +48,7 @@ function refusalOf(grant: Grant, { op, bucket }: BatchOperation): AnnealError | 
  * Reads are awaited before more operations start, because their values take memory.
  */
 async function runAll(
+  { ticket }: Call,
   operations: readonly BatchOperation[],
   run: (operation: BatchOperation) => Promise<Buffer>
 ): Promise<Buffer[]> {
@@ -62,7 +63,10 @@ async function runAll(
       results.push(result)
       if (operation.op === 'get') reads.push(result)
     }
-    await Promise.all([joinBatch(), ...reads])
+    if (from + requestsPerTick >= operations.length) break
+    await Promise.all([joinBatch(ticket.party, 1), ...reads])
+    // The remaining operations are refused if the access token has ended.
+    ticket.reauthenticate()
   }
   return Promise.all(results)
 }

@@ -4,7 +4,6 @@ import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket, resetBucket } from '../../requests/change-bucket.ts'
-import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
 import { bucketSchemas } from '../schemas/buckets.ts'
@@ -39,7 +38,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
       w: quorumOf(w) ?? null
     }
     Object.assign(request.audited, { subject: properties })
-    await checkStillWanted(node, request.raw)
+    await request.call.ticket.checkStillWanted()
     const isDefault = isDeepStrictEqual(properties, defaultProperties)
     await changeBucket(node, bucket, isDefault ? null : properties)
     return describe(bucket, properties)
@@ -48,7 +47,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   app.delete('/buckets/:bucket', { schema: { ...reset, params } }, async (request, reply) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
-    await checkStillWanted(node, request.raw)
+    await request.call.ticket.checkStillWanted()
     await resetBucket(node, bucket)
     return reply.code(204).send()
   })

@@ -25,7 +25,7 @@ const readiness = operation('health', 'Readiness probe', {
 const metrics = operation('health', 'Prometheus metrics', { 200: plain('The exposition format') })
 
 /** `/livez`, `/readyz` and `/metrics`. */
-export function registerHealthRoutes(app: App, { node, authenticator }: HttpContext): void {
+export function registerHealthRoutes(app: App, { node, gateway }: HttpContext): void {
   app.get('/livez', { schema: { ...liveness, querystring } }, (_request, reply) => {
     const { id, ring } = node.cluster
     if (id !== null) reply.header('X-Cluster-Id', id)
@@ -34,7 +34,7 @@ export function registerHealthRoutes(app: App, { node, authenticator }: HttpCont
 
   app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
     const checks = [...node.readiness()]
-    const notice = authenticator.formerMemberNotice
+    const notice = gateway.authenticator.formerMemberNotice
     if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
     const ready = checks.every(({ ok }) => ok)
     reply.code(ready ? 200 : 503).type('text/plain')

@@ -4,10 +4,8 @@ import { noBytes } from '../../../core/bytes.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import type { Node } from '../../node/node.ts'
 import { decodeCursor, encodeCursor, withoutForeignKey } from '../../requests/list/cursor.ts'
-import type { Admission } from '../admission.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import { requireReady } from '../request-checks.ts'
 import type { App } from '../response.ts'
 import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
 
@@ -18,16 +16,15 @@ const cursorHeaderMax = answerHeadBytesMax - 1024
 const ndjson = 'application/x-ndjson'
 
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
-export function registerListRoutes(app: App, node: Node, admission: Admission): void {
-  const onRequest = requireReady(node)
+export function registerListRoutes(app: App, node: Node): void {
   const schema = { ...listSchema, params: bucketParams }
-  app.get('/kv/:bucket', { schema, onRequest }, ({ params, query }, reply) =>
-    admission.admit(() => listKeys(node, params.bucket, query, reply))
+  app.get('/kv/:bucket', { schema }, ({ params, query }, reply) =>
+    listKeys(node, params.bucket, query, reply)
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
-  app.get('/kv/batch', { schema: { ...listSchema, summary }, onRequest }, ({ query }, reply) =>
-    admission.admit(() => listKeys(node, 'batch', query, reply))
+  app.get('/kv/batch', { schema: { ...listSchema, summary } }, ({ query }, reply) =>
+    listKeys(node, 'batch', query, reply)
   )
 }
 

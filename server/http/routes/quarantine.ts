@@ -2,7 +2,6 @@ import { Type } from 'typebox'
 import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { hasBucket } from '../../cluster/access/grant.ts'
 import type { Node } from '../../node/node.ts'
-import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
 import type { App } from '../response.ts'
 import { quarantinedSchema } from '../schemas/repair.ts'
 
@@ -36,7 +35,7 @@ export function registerQuarantineRoutes(app: App, node: Node): void {
   )
 
   app.post('/admin/quarantine/:id/restore', { schema: restore }, async (request, reply) => {
-    await checkStillWanted(node, request.raw)
+    await request.call.ticket.checkStillWanted()
     await node.quarantine.restore(request.params.id)
     return reply.code(204).send()
   })

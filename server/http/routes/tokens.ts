@@ -3,12 +3,11 @@ import { AnnealError } from '../../../core/errors.ts'
 import { allBuckets } from '../../cluster/access/grant.ts'
 import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
+import type { Node } from '../../node/node.ts'
 import { addToken, revokeTokens } from '../../requests/change-tokens.ts'
-import { checkStillWanted } from '../../requests/gateway/abandoned-writes.ts'
-import { isRejection, rootName } from '../../requests/gateway/authenticator.ts'
+import { rootName } from '../../requests/gateway/authenticator.ts'
 import { hashOfToken } from '../../requests/gateway/credential.ts'
-import { requireReady } from '../request-checks.ts'
-import type { App, HttpContext } from '../response.ts'
+import type { App } from '../response.ts'
 import {
   bucketPatternsTake,
   createTokenSchema,
@@ -21,10 +20,8 @@ const idBytes = 8
 const secretBytes = 32
 
 /** `/admin/tokens` and `/admin/whoami`. */
-export function registerTokenRoutes(app: App, { node, authenticator }: HttpContext): void {
+export function registerTokenRoutes(app: App, node: Node): void {
   const describe = (token: TokenRecord) => describeToken(token, node.clock.now())
-  // A member with a new disk knows no other members yet, and would be a majority by itself.
-  const onRequest = requireReady(node)
 
   app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => {
     const { name, role, buckets, expiresAtMs } = grant
@@ -38,7 +35,7 @@ export function registerTokenRoutes(app: App, { node, authenticator }: HttpConte
       .map(describe)
   }))
 
-  app.post('/admin/tokens', { schema: createTokenSchema, onRequest }, async (request, reply) => {
+  app.post('/admin/tokens', { schema: createTokenSchema }, async (request, reply) => {
     const { name, role = 'read', buckets = allBuckets, expiresInSeconds } = request.body
     checkNewToken(name, buckets)
     if (node.cluster.self !== undefined && !isPresent(node.cluster.self)) {
@@ -47,7 +44,7 @@ export function registerTokenRoutes(app: App, { node, authenticator }: HttpConte
         `node ${node.id} is no longer a member: create the token on one`
       )
     }
-    await checkStillWanted(node, request.raw)
+    await request.call.ticket.checkStillWanted()
     const id = toHex(node.random.bytes(idBytes))
     const token = `${id}.${asBuffer(node.random.bytes(secretBytes)).toString('base64url')}`
     const createdAtMs = Math.floor(node.clock.now())
@@ -59,16 +56,16 @@ export function registerTokenRoutes(app: App, { node, authenticator }: HttpConte
     Object.assign(request.audited, { subject })
     const unreached = await addToken(node, record)
     // The majority that has stored the token may have told this node that its creator was revoked.
-    const creator = authenticator.identify(request.raw)
-    if (isRejection(creator)) {
+    const rejection = request.call.ticket.reauthenticate()
+    if (rejection !== null) {
       await revokeTokens(node, id)
-      throw new AnnealError(creator.code, creator.message)
+      throw new AnnealError(rejection.code, rejection.message)
     }
     reply.code(201).header('cache-control', 'no-store')
     return { token, ...describe(record), unreached }
   })
 
-  app.delete('/admin/tokens/:name', { schema: revokeTokenSchema, onRequest }, async (request) => {
+  app.delete('/admin/tokens/:name', { schema: revokeTokenSchema }, async (request) => {
     const { name } = request.params
     if (name === rootName) {
       const problem = 'the root token cannot be revoked: replace it in http.auth.rootTokenFile'

@@ -1,4 +1,5 @@
 import type { Role } from '../../cluster/access/grant.ts'
+import type { Operation } from '../../requests/gateway/operations.ts'
 
 /** What a route asks of a token. */
 export interface RouteAccess {
@@ -9,6 +10,7 @@ export interface RouteAccess {
    * names no bucket, or itself hides the buckets that the token does not match.
    */
   readonly buckets: 'path' | 'all' | 'any'
+  readonly operation: Operation
 }
 
 /**
@@ -53,11 +55,27 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
 /** Routes below `admin` that tell about any bucket. A plan names buckets, and the root of a tree shows each write. */
 const namingAnyBucket = new Set(['GET /admin/topology/plan', 'GET /admin/trees'])
 
+/** The routes of Fastify that the gateway does not treat as `other`. */
+const operationByRoute: Readonly<Record<string, Operation>> = {
+  'GET /kv/{bucket}': 'list',
+  'GET /kv/batch': 'list',
+  'POST /kv/batch': 'batch',
+  'GET /admin/trees': 'adminScan',
+  'POST /admin/tokens': 'changeTokens',
+  'DELETE /admin/tokens/{name}': 'changeTokens'
+}
+
 /** `path` is in Fastify's or OpenAPI's notation. */
 export function accessOfRoute(method: string, path: string): RouteAccess {
   const route = `${method === 'HEAD' ? 'GET' : method} ${path.replace(/:(\w+)/g, '{$1}')}`
   // The files of the dashboard hold no data, and it needs them to ask for a token.
   const role = route.startsWith('GET /dashboard/') ? 'none' : (lesserRoles[route] ?? 'admin')
-  if (route.includes('{bucket}') || route === 'GET /kv/batch') return { role, buckets: 'path' }
-  return { role, buckets: role === 'admin' || namingAnyBucket.has(route) ? 'all' : 'any' }
+  const operation = operationByRoute[route] ?? 'other'
+  if (route.includes('{bucket}') || route === 'GET /kv/batch')
+    return { role, operation, buckets: 'path' }
+  return {
+    role,
+    operation,
+    buckets: role === 'admin' || namingAnyBucket.has(route) ? 'all' : 'any'
+  }
 }

@@ -1,12 +1,10 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { AnnealError } from '../../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../../core/ports.ts'
-import { redact } from '../../../core/redaction.ts'
 
-interface Call {
-  readonly id: string
-  readonly request: IncomingMessage
-  readonly response: ServerResponse
+export interface AuditedCaller {
+  readonly address: string
+  /** The fields that identify the request in a line, short and without secrets. */
+  describe(): object
 }
 
 /** So many lines at once, and then so many a second. */
@@ -20,13 +18,10 @@ const perAddress: Rate = { burst: 100, perSecond: 1 }
 const allAddresses: Rate = { burst: 300, perSecond: 5 }
 const summaryMs = 10_000
 const summarySourcesMax = 16
-/** The budgets count lines, so a client must not choose their length. */
-const pathCharsMax = 256
-/** A name that is long enough to be a mistyped root token. */
-const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /**
- * Logs administrative actions and refusals. Actions are never left out. Refusals have a budget for each token, and for
+ * Logs administrative actions and refusals. An action that may have had an effect is never left out. Other
+ * lines have a budget for each token, and for
  * each address without a token, so that a flood neither fills the log nor hides the refusals of other clients.
  */
 export class AuditLog {
@@ -44,38 +39,43 @@ export class AuditLog {
     this.#timers = timers
   }
 
-  /** Logs the call when it ends, with the `details` that it has by then. */
-  action(call: Call, tokenName: string | null, details: object): void {
-    const { response } = call
-    // A closed socket no longer knows its address.
-    const fields = { audit: 'action', ...describe(call, tokenName) }
-    const write = () => {
-      const status = response.headersSent ? response.statusCode : null
-      this.#log.info({ ...fields, status, ...details }, 'administrative action')
-    }
-    if (response.closed) write()
-    else response.once('close', write)
+  /** `status` is null if the client disconnected before the answer. */
+  action(
+    caller: AuditedCaller,
+    tokenName: string | null,
+    status: number | null,
+    details: object
+  ): void {
+    const isRejected = status !== null && status >= 400 && status < 500
+    if (isRejected && !this.#mayLog(caller, tokenName)) return
+    const fields = { audit: 'action', ...describe(caller, tokenName), status, ...details }
+    this.#log.info(fields, 'administrative action')
   }
 
   refusal(
-    call: Call,
+    caller: AuditedCaller,
     tokenName: string | null,
     { code, message }: Pick<AnnealError, 'code' | 'message'>
   ): void {
-    const source = tokenName === null ? `address ${addressOf(call)}` : `token ${tokenName}`
+    if (!this.#mayLog(caller, tokenName)) return
+    const fields = { audit: 'refusal', ...describe(caller, tokenName), code, reason: message }
+    this.#log.warn(fields, 'access refused')
+  }
+
+  /** Takes a line from the client's budget, or counts it for the summary. */
+  #mayLog({ address }: AuditedCaller, tokenName: string | null): boolean {
+    const source = tokenName === null ? `address ${address}` : `token ${tokenName}`
     const budgets: Record<string, Rate> =
       tokenName === null ? { [source]: perAddress, all: allAddresses } : { [source]: perToken }
-    if (this.#spend(Object.entries(budgets))) {
-      const fields = { audit: 'refusal', ...describe(call, tokenName), code, reason: message }
-      this.#log.warn(fields, 'access refused')
-    } else {
+    const mayLog = this.#spend(Object.entries(budgets))
+    if (!mayLog) {
       const hasRoom = this.#leftOut.has(source) || this.#leftOut.size < summarySourcesMax
       const counted = hasRoom ? source : 'others'
       this.#leftOut.set(counted, (this.#leftOut.get(counted) ?? 0) + 1)
     }
-    if (this.#isSummaryDue) return
+    if (!this.#isSummaryDue) this.#timers.set(() => this.summarize(), summaryMs)
     this.#isSummaryDue = true
-    this.#timers.set(() => this.summarize(), summaryMs)
+    return mayLog
   }
 
   /** Logs how many refusals were left out, and forgets the budgets that are full. */
@@ -104,15 +104,6 @@ export class AuditLog {
   }
 }
 
-function addressOf({ request }: Call): string {
-  return request.socket.remoteAddress ?? 'unknown'
-}
-
-/** Omits the query, in which a client may have put a secret. */
-function describe(call: Call, tokenName: string | null) {
-  const { method, url = '' } = call.request
-  const [given = ''] = url.split('?', 1)
-  const redacted = redact(given.slice(0, pathCharsMax * 16).replace(longTokenName, '[redacted]'))
-  const path = redacted.length > pathCharsMax ? `${redacted.slice(0, pathCharsMax)}...` : redacted
-  return { tokenName, address: addressOf(call), requestId: call.id, method, path }
+function describe(caller: AuditedCaller, tokenName: string | null) {
+  return { tokenName, address: caller.address, ...caller.describe() }
 }

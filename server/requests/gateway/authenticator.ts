@@ -1,11 +1,23 @@
 import { timingSafeEqual } from 'node:crypto'
-import type { IncomingMessage } from 'node:http'
+import type { Clock, Log } from '../../../core/ports.ts'
 import { allBuckets, type Grant } from '../../cluster/access/grant.ts'
 import { stateOf } from '../../cluster/access/token-record.ts'
-import { isPresent } from '../../cluster/cluster-state.ts'
-import type { Node } from '../../node/node.ts'
+import { type ClusterState, isPresent } from '../../cluster/cluster-state.ts'
+import type { Config } from '../../config/schema.ts'
+import type { Peers } from '../../peers/peers.ts'
+import type { Credential } from './credential.ts'
+import type { GatewayMetrics } from './request-metrics.ts'
 import { RootTokens } from './root-tokens.ts'
-import { sentToken } from './credential.ts'
+
+export interface AuthenticatorParts {
+  readonly config: Config
+  readonly clock: Clock
+  readonly log: Log
+  readonly metrics: GatewayMetrics
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly mayBeOutdated: boolean
+}
 
 /** Why a request has no grant. */
 export interface Rejection {
@@ -48,13 +60,13 @@ export function isRejection(identity: Grant | Rejection): identity is Rejection 
 
 /** Finds out what the sender of a request may do. It keeps no verdict, so a revocation applies to the next request. */
 export class Authenticator {
-  readonly #node: Node
+  readonly #node: AuthenticatorParts
   /** Null on a node without authentication. */
   readonly #root: RootTokens | null
   #isCurrent = false
 
   /** Errors: AnnealError if the root token cannot be read. */
-  constructor(node: Node) {
+  constructor(node: AuthenticatorParts) {
     const { rootTokenFile } = node.config.http.auth
     this.#node = node
     this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node.clock, node.log)
@@ -66,9 +78,8 @@ export class Authenticator {
     })
   }
 
-  identify(request: IncomingMessage): Grant | Rejection {
+  identify(sent: Credential | null): Grant | Rejection {
     if (this.#root === null) return openGrant
-    const sent = sentToken(request)
     if (sent === null) return missing
     if (this.#root.has(sent.hash)) return rootGrant
     const token = this.#node.cluster.tokens.get(sent.id)

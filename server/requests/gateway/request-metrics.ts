@@ -1,50 +1,57 @@
-import type { IncomingMessage } from 'node:http'
-import { Histogram } from 'prom-client'
-import type { Node } from '../../node/node.ts'
-import type { Admission } from '../../http/admission.ts'
+import { Histogram, type Registry } from 'prom-client'
+import type { Clock } from '../../../core/ports.ts'
+import { type Operation, operations } from './operations.ts'
 
-const dataPrefix = '/kv/'
+/** The metrics of a node, as far as the gateway uses them. */
+export interface GatewayMetrics {
+  readonly registry: Registry
+  expose(table: Readonly<Record<string, [help: string, read: () => number]>>): void
+  countResponse(operation: string, status: number): void
+}
+
+export interface RequestMetricsParts {
+  readonly clock: Clock
+  readonly metrics: GatewayMetrics
+  readonly foreground: { observe(durationMs: number): void }
+  readonly overview: {
+    readonly load: { observe(isRead: boolean, durationMs: number, status: number): void }
+  }
+}
+
 const unrecordedMax = 64
-const operations = new Map(
-  ['GET', 'HEAD', 'PUT', 'DELETE', 'POST'].map((method) => [method, method.toLowerCase()])
-)
 
 /** Counts responses and measures the latency of data requests, up to the start of the response. */
 export class RequestMetrics {
   readonly #durations: Histogram<'operation'>
   /** Durations that the histogram has not seen yet. Recording many in a row is cheaper than one per request. */
   readonly #unrecorded: { operation: string; durationMs: number }[] = []
-  readonly #node: Node
+  readonly #node: RequestMetricsParts
 
-  constructor(node: Node, admission: Admission) {
+  constructor(node: RequestMetricsParts) {
     this.#node = node
-    const { metrics } = node
     this.#durations = new Histogram({
       name: 'anneal_http_request_duration_seconds',
       help: 'Latency of data requests',
       labelNames: ['operation'],
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
-      registers: [metrics.registry],
+      registers: [node.metrics.registry],
       collect: () => this.#flush()
-    })
-    metrics.expose({
-      anneal_http_requests_in_flight: ['Running data requests', () => admission.requestsInFlight],
-      anneal_http_bytes_in_flight: ['Bytes of bodies in memory', () => admission.bytesInFlight]
     })
   }
 
-  record({ method = '', url = '' }: IncomingMessage, arrivedMs: number, status: number): void {
-    const { metrics, foreground, overview } = this.#node
-    const operation = url.startsWith(dataPrefix) ? operations.get(method) : undefined
-    metrics.countResponse(operation ?? 'other', status)
-    // A flood of refusals must not distort the latency by which repair is paced.
-    if (operation === undefined || status === 401 || status === 403) return
-    const durationMs = performance.now() - arrivedMs
+  /** `startedMs` is when the request had arrived completely and was admitted; null if it never was. */
+  record(operation: Operation, status: number, arrivedMs: number, startedMs: number | null): void {
+    const { metrics, foreground, overview, clock } = this.#node
+    const { isData, isRead, turns } = operations[operation]
+    metrics.countResponse(isData ? operation : 'other', status)
+    // A flood of refusals must not distort the latency.
+    if (!isData || status === 401 || status === 403) return
+    const nowMs = clock.monotonic()
+    const durationMs = nowMs - arrivedMs
     if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
-    overview.load.observe(operation === 'get' || operation === 'head', durationMs, status)
-    // The latency of a listing or a batch depends on its size, so it must not slow repair down.
-    const isOneKey = url.includes('/', dataPrefix.length)
-    if (isOneKey && status < 500) foreground.observe(durationMs)
+    overview.load.observe(isRead, durationMs, status)
+    // The time of an upload is left out. Otherwise a client could pause repair by sending slowly.
+    if (turns === null && startedMs !== null && status < 500) foreground.observe(nowMs - startedMs)
   }
 
   #flush(): void {

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type HttpServer, startHttpServer } from '../../../server/http/http-server.ts'
+import { Gateway } from '../../../server/requests/gateway/gateway.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import { freePorts } from '../../support/free-ports.ts'
@@ -167,7 +168,7 @@ async function serverInProcess(): Promise<HttpServer> {
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(0)
   const config = { ...node.config, node: { ...node.config.node, http: '127.0.0.1:0' } }
-  return startHttpServer(Object.assign(node, { config }))
+  return startHttpServer(Object.assign(node, { config }), new Gateway(node, 10_000))
 }
 
 function opened({ address }: HttpServer, count: number): Promise<RawConnection[]> {

@@ -308,7 +308,8 @@ test('a write succeeds even if its response body exceeds the memory limit', asyn
   for (let i = 0; i < 3; i++) await send(n1, 'PUT', path, { body: value })
   const half = await RawConnection.open(n1)
   const length = maxValueBytes - 1
-  half.send(`PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\nx`)
+  half.send(`PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\n`)
+  half.send('x'.repeat(length - 1))
   await cluster.node(1).until('holding its bytes', async () => (await heldBytes(n1)) > 0)
   const answer = await send(n1, 'PUT', `${path}?return=body`, { body: 'small' })
   half.destroy()

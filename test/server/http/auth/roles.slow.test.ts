@@ -93,7 +93,6 @@ test('every operation but the probes refuses a missing or wrong token', async ()
       assert.equal(await statusOf(operation, token, 'b'), expected, operation.call)
     }
   }
-  // The fast path leaves a chunked body to the routes.
   for (const chunked of [false, true]) {
     for (const path of ['/kv/b/k', '/buckets/b']) {
       assert.equal((await send(node.url, 'PUT', path, { body: '{}', chunked })).status, 401)

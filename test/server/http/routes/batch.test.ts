@@ -2,32 +2,27 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type TestContext, test } from 'node:test'
-import Fastify from 'fastify'
-import { Admission } from '../../../../server/http/admission.ts'
-import { validateRequests } from '../../../../server/http/request-validator.ts'
-import type { HttpContext } from '../../../../server/http/response.ts'
-import { registerBatchRoute } from '../../../../server/http/routes/batch.ts'
+import { startHttpServer } from '../../../../server/http/http-server.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
+import { Gateway } from '../../../../server/requests/gateway/gateway.ts'
 import { version } from '../../../repair/anti-entropy/memory-replica.ts'
+import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 
 const ops = Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))
 /** All reads of one tick may start before the first one returns. */
 const atOnce = 32
 
-/** A server with only the batch route. `get` implements reads. */
+/** A server in this process. `get` implements reads. */
 async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promise<KeyView>) {
-  const limits = { maxInFlightRequests: 10, maxInFlightBytes, maxValueBytes: 1024 * 1024 }
-  const admission = new Admission(limits)
-  const app = Fastify({ forceCloseConnections: true })
-  validateRequests(app, () => 3)
-  const node = { servesData: true, data: { get }, config: { replication: { n: 3, regions: null } } }
-  app.addHook('onRequest', async (request) => {
-    request.grant = { name: null, role: 'admin', buckets: ['*'], expiresAtMs: 0 }
-  })
-  registerBatchRoute(app, { node, admission } as unknown as HttpContext)
-  const url = await app.listen({ port: 0, host: '127.0.0.1' })
-  t.after(() => app.close())
-  return { app, admission, url }
+  const cluster = new SimCluster({ seed: 1, nodes: 1 })
+  assert.ok(await cluster.start())
+  const node = cluster.nodeAt(0)
+  const limits = { ...node.config.limits, maxInFlightBytes }
+  const config = { ...node.config, limits, node: { ...node.config.node, http: '127.0.0.1:0' } }
+  const gateway = new Gateway(Object.assign(node, { config, data: { get } }), 10)
+  const server = await startHttpServer(node, gateway)
+  t.after(() => server.close(0))
+  return { gateway, url: `http://${server.address}` }
 }
 
 const nothing: KeyView = {
@@ -42,21 +37,18 @@ const nothing: KeyView = {
 
 test('a batch stops reading when its client disconnects', async (t) => {
   let reads = 0
-  const { promise: hasLeft, resolve: leave } = Promise.withResolvers<void>()
-  const { app, admission, url } = await serve(t, 1024 * 1024, async () => {
+  const { gateway, url } = await serve(t, 1024 * 1024, async () => {
     reads++
     client.destroy()
-    await hasLeft
+    while (gateway.connections.used > 0) await new Promise((resolve) => setImmediate(resolve))
     return nothing
   })
-  app.server.once('connection', (socket) => socket.once('close', leave))
   const client = connect(Number(new URL(url).port), '127.0.0.1')
   const body = JSON.stringify({ ops })
   const head = `Host: a\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`
   client.write(`POST /kv/batch HTTP/1.1\r\n${head}\r\n\r\n${body}`)
   await once(client, 'close')
-  await hasLeft
-  while (admission.requestsInFlight > 0) await new Promise((resolve) => setImmediate(resolve))
+  while (gateway.dataRequests.used > 0) await new Promise((resolve) => setImmediate(resolve))
   assert.ok(reads <= atOnce, `${reads} of ${ops.length} keys were read`)
 })
 

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { AuditLog } from '../../../../server/requests/gateway/audit-log.ts'
-import type { Call } from '../../../../server/http/response.ts'
 
 const error = new AnnealError('unauthenticated', 'no token')
 
@@ -15,10 +14,8 @@ function auditLog() {
     { now: () => time.ms, monotonic: () => time.ms },
     { set: () => ({}), clear: () => {}, atEndOfTick: () => {} }
   )
-  const refuse = (remoteAddress: string, name: string | null = null, url = '/') => {
-    const call = { id: 'r', request: { url, socket: { remoteAddress } } } as Call
-    audit.refusal(call, name, error)
-  }
+  const refuse = (address: string, name: string | null = null) =>
+    audit.refusal({ address, describe: () => ({}) }, name, error)
   return { audit, lines, time, refuse }
 }
 
@@ -43,8 +40,10 @@ test('a flood from many addresses is bounded too', () => {
   assert.ok(JSON.stringify(lines.at(-1)).length < 2000)
 })
 
-test('a long path does not make a long line', () => {
-  const { lines, refuse } = auditLog()
-  refuse('10.0.0.1', null, `/kv/cart/${'x'.repeat(20_000)}`)
-  assert.match(String(lines[0]?.['path']), /^\/kv\/cart\/x{247}\.\.\.$/)
+test('rejected actions have a budget, and applied ones have none', () => {
+  const { audit, lines } = auditLog()
+  const caller = { address: '10.0.0.1', describe: () => ({}) }
+  for (const status of [400, 200])
+    for (let i = 0; i < 1000; i++) audit.action(caller, 'ops', status, {})
+  assert.equal(lines.length, 300 + 1000)
 })

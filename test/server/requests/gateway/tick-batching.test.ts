@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
-import { joinBatch } from '../../../../server/requests/gateway/tick-batching.ts'
 import { systemTimers } from '../../../../server/process/system-ports.ts'
+import { joinBatch, loadOf } from '../../../../server/requests/gateway/tick-batching.ts'
 
 /** The order of events for requests that arrive in one tick and each send a message at its end. */
-async function orderOf(requests: number, bytes?: number): Promise<string[]> {
+async function orderOf(requests: number, bytes = 0): Promise<string[]> {
   const order: string[] = []
   const send = () => order.push('sent')
   const carryOut = async () => {
-    await joinBatch(bytes)
+    await joinBatch({ group: 'shop', address: 'a' }, loadOf(bytes))
     order.push('begun')
     systemTimers.atEndOfTick(send)
   }
@@ -44,4 +44,12 @@ test('one batch sends before the next one runs', async () => {
 test('a large value is written in a tick of its own', async () => {
   const expected = ['tick 1', 'tick 2', 'tick 3'].flatMap((tick) => ['begun', 'sent', tick])
   assert.deepEqual(await orderOf(3, 1024 * 1024), expected)
+})
+
+test('the backlog of one access token does not delay another', async () => {
+  const order: string[] = []
+  const join = (group: string) =>
+    joinBatch({ group, address: 'a' }, 1).then(() => order.push(group))
+  await Promise.all(['flood', 'flood', 'flood', 'shop'].map(join))
+  assert.deepEqual(order, ['flood', 'shop', 'flood', 'flood'])
 })

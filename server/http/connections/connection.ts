@@ -1,0 +1,90 @@
+import type { Server } from 'node:http'
+import type { Socket } from 'node:net'
+import { assert } from '../../../core/assert.ts'
+import { tcpSocketOf } from '../../process/socket-watch.ts'
+import { type Credential, credentialOf } from '../../requests/gateway/credential.ts'
+import {
+  type FairShare,
+  type Hold,
+  type Party,
+  strangers
+} from '../../requests/gateway/fair-share.ts'
+
+const bearer = /^bearer +([!-~]+)$/i
+const connections = new WeakMap<Socket, Connection>()
+
+/** Counts the connections of a server. At the limit, a new one displaces an idle one of the largest party. */
+export function limitConnections(server: Server, share: FairShare): void {
+  const listeners = server.listeners('connection')
+  server.removeAllListeners('connection').on('connection', (socket) => {
+    const hold = share.hold({ group: strangers, address: socket.remoteAddress ?? 'unknown' })
+    if (!hold.tryGrow(1)) return void socket.destroy()
+    connections.set(socket, new Connection(socket, share, hold))
+    for (const listener of listeners) listener.call(server, socket)
+  })
+}
+
+export function connectionOf(socket: Socket): Connection {
+  const known = connections.get(socket)
+  if (known !== undefined) return known
+  const below = connections.get(tcpSocketOf(socket))
+  assert(below !== undefined, 'every accepted connection is counted')
+  connections.set(socket, below)
+  return below
+}
+
+/** A client's connection. It belongs to the strangers until its first request, then to the party of its latest one. */
+export class Connection {
+  readonly #share: FairShare
+  readonly #disconnect: () => void
+  #hold: Hold
+  /** A connection nearly always repeats its token, and hashing it again would add a twentieth to the cost of a get. */
+  #last: { readonly header: string; readonly credential: Credential } | null = null
+
+  constructor(socket: Socket, share: FairShare, hold: Hold) {
+    this.#share = share
+    this.#hold = hold
+    this.#disconnect = () => socket.destroy()
+    socket.once('close', () => this.#hold.release())
+    this.waitForClient()
+  }
+
+  get party(): Party {
+    return this.#hold.party
+  }
+
+  /** Returns the bearer token of an `Authorization` header, or null if it has none. */
+  credentialOf(header = ''): Credential | null {
+    if (this.#last !== null && equalTexts(header, this.#last.header)) return this.#last.credential
+    const token = header === '' ? undefined : bearer.exec(header)?.[1]
+    if (token === undefined) return null
+    this.#last = { header, credential: credentialOf(token) }
+    return this.#last.credential
+  }
+
+  assignTo(party: Party): void {
+    const { amount } = this.#hold
+    if (party.group === this.party.group) return
+    this.#hold.release()
+    this.#hold = this.#share.hold(party)
+    this.#hold.resize(amount)
+    this.waitForClient()
+  }
+
+  /** Protects the connection from being displaced while the node works on its request. */
+  waitForNode(): void {
+    this.#hold.stopWaiting()
+  }
+
+  waitForClient(): void {
+    this.#hold.waitForClient(this.#disconnect)
+  }
+}
+
+/** Takes a time that does not reveal where the texts differ. Behind a proxy, several clients share a connection. */
+function equalTexts(a: string, b: string): boolean {
+  if (a.length !== b.length) return false
+  let difference = 0
+  for (let i = 0; i < a.length; i++) difference |= a.charCodeAt(i) ^ b.charCodeAt(i)
+  return difference === 0
+}

@@ -1,0 +1,133 @@
+import type { ServerResponse } from 'node:http'
+import { parse } from 'node:querystring'
+import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { replicaCount } from '../../../ring/replication.ts'
+import { noBucket } from '../../requests/gateway/ticket.ts'
+import { Call } from '../call.ts'
+import { badPath, refuse } from '../problem.ts'
+import { admit } from '../request-checks.ts'
+import { validatorOf } from '../request-validator.ts'
+import { type App, type HttpContext, type HttpResponse, send } from '../response.ts'
+import { deleteSchema, getSchema, putSchema } from '../schemas/data.ts'
+import { readResponse, writeResponse } from './key-response.ts'
+import { preconditionOf } from './preconditions.ts'
+import { putRequestOf } from './put-request.ts'
+import { type DataQuery, optionsOf } from './request-options.ts'
+
+/** The bucket, the key and the query. A request through a proxy may start with a scheme and a host. */
+const keyUrl =
+  /^(?:https?:\/\/[^/?#]*)?\/(?:k|%6[bB])(?:v|%76)\/([^/?#]*)\/([^/?#]*)(?:[?#](.*))?$/s
+const noQuery: DataQuery = {}
+
+/**
+ * Returns the handler of `/kv/{bucket}/{key}`, which returns false for any other request. It does not use Fastify, whose
+ * router, hooks and wrappers would add a fifth to the cost of a get.
+ */
+export function keyHandler(http: HttpContext): (response: ServerResponse) => boolean {
+  const replicas = () => replicaCount(http.node.cluster.ring.replication)
+  const reading = {
+    role: 'read',
+    validate: validatorOf(getSchema.querystring, true, replicas)
+  } as const
+  const writing = (schema: object) =>
+    ({ role: 'write', validate: validatorOf(schema, true, replicas) }) as const
+  const methods = new Map<string, Method>([
+    ['GET', { operation: 'get', ...reading }],
+    ['HEAD', { operation: 'head', ...reading }],
+    ['PUT', { operation: 'put', ...writing(putSchema.querystring) }],
+    ['DELETE', { operation: 'delete', ...writing(deleteSchema.querystring) }]
+  ])
+
+  return (response) => {
+    const { method = '', url = '' } = response.req
+    const how = methods.get(method)
+    const match = how === undefined ? null : keyUrl.exec(url)
+    if (how === undefined || match === null) return false
+    void serve(
+      http,
+      new Call(http.gateway, http.requestId(response.req), response, how.operation),
+      how,
+      match
+    )
+    return true
+  }
+}
+
+interface Method {
+  readonly operation: 'get' | 'head' | 'put' | 'delete'
+  readonly role: 'read' | 'write'
+  readonly validate: ReturnType<typeof validatorOf>
+}
+
+async function serve(
+  http: HttpContext,
+  call: Call,
+  how: Method,
+  match: RegExpExecArray
+): Promise<void> {
+  const { data, config } = http.node
+  const { request, ticket } = call
+  try {
+    const bucket = decode(match[1])
+    const key = decode(match[2])
+    const refusal = admit(http, call, how.role, bucket ?? noBucket)
+    if (refusal !== null) return refuse(http, call, refusal)
+    if (bucket === null || key === null) throw badPath()
+    const query = queryOf(match[3], how)
+    const body = how.role === 'write' ? await call.readBody(config.limits.maxValueBytes) : noBytes
+    await call.start(body.length)
+    let response: HttpResponse
+    if (how.role === 'read') {
+      const view = await data.get(bucket, key, optionsOf(request, query))
+      response = readResponse(http, call, view, query.sibling)
+    } else if (how.operation === 'put') {
+      response = writeResponse(
+        http,
+        call,
+        await data.put(bucket, key, putRequestOf(call, query, body))
+      )
+    } else {
+      const receipt = await data.delete(bucket, key, {
+        ...optionsOf(request, query),
+        ...preconditionOf(request.headers),
+        stillWanted: () => ticket.checkStillWanted()
+      })
+      response = writeResponse(http, call, receipt)
+    }
+    send(http, call, response)
+  } catch (thrown) {
+    refuse(http, call, thrown)
+  }
+}
+
+/** Null if the segment is not percent-encoded UTF-8. */
+function decode(segment = ''): string | null {
+  try {
+    return segment.includes('%') ? decodeURIComponent(segment) : segment
+  } catch {
+    return null
+  }
+}
+
+function queryOf(text: string | undefined, { validate }: Method): DataQuery {
+  if (text === undefined) return noQuery
+  const query = parse(text)
+  const verdict = validate(query)
+  if (verdict !== true) throw verdict.error
+  return query
+}
+
+/** Tells Fastify about the routes of the handler, for the OpenAPI document and for the `Allow` header of a 405. */
+export function describeKeyRoutes(app: App): void {
+  const path = '/kv/:bucket/:key'
+  const unreachable = (): never => {
+    throw new AnnealError(
+      'no_such_route',
+      'the path of a key must have the form /kv/{bucket}/{key}'
+    )
+  }
+  app.get(path, { schema: getSchema, config: { swagger: { exposeHeadRoute: true } } }, unreachable)
+  app.put(path, { schema: putSchema }, unreachable)
+  app.delete(path, { schema: deleteSchema }, unreachable)
+}

@@ -1,0 +1,26 @@
+/** How the gateway treats a kind of request. */
+interface Treatment {
+  /** It counts towards `limits.maxInFlightRequests`, and its latency is measured. */
+  readonly isData: boolean
+  readonly isRead: boolean
+  readonly needsReadyNode: boolean
+  /** An expensive request waits for a turn. Its latency depends on its size, so it does not pace repair. */
+  readonly turns: 'scans' | 'batches' | null
+}
+
+const table = {
+  get: { isData: true, isRead: true, needsReadyNode: true, turns: null },
+  head: { isData: true, isRead: true, needsReadyNode: true, turns: null },
+  put: { isData: true, isRead: false, needsReadyNode: true, turns: null },
+  delete: { isData: true, isRead: false, needsReadyNode: true, turns: null },
+  list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
+  batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },
+  adminScan: { isData: false, isRead: true, needsReadyNode: false, turns: 'scans' },
+  // A member with a new disk knows no other members yet, and would be a majority by itself.
+  changeTokens: { isData: false, isRead: false, needsReadyNode: true, turns: null },
+  other: { isData: false, isRead: false, needsReadyNode: false, turns: null }
+} as const
+
+export type Operation = keyof typeof table
+
+export const operations: Readonly<Record<Operation, Treatment>> = table

@@ -1,0 +1,159 @@
+import { setImmediate, setTimeout } from 'node:timers/promises'
+import { assert } from '../../../core/assert.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { checkAllBuckets, checkGrant, type Grant, type Role } from '../../cluster/access/grant.ts'
+import type { AuditedCaller } from './audit-log.ts'
+import { isRejection, type Rejection } from './authenticator.ts'
+import type { Credential } from './credential.ts'
+import { type Hold, openGroup, type Party, strangers } from './fair-share.ts'
+import type { Gateway } from './gateway.ts'
+import { type Operation, operations } from './operations.ts'
+import { joinBatch, loadOf } from './tick-batching.ts'
+
+/** What the gateway needs to know about the sender of a request. Each protocol implements it. */
+export interface Caller extends AuditedCaller {
+  readonly credential: Credential | null
+  readonly isConnected: boolean
+}
+
+/** The scope of a request that names no bucket, or itself hides the buckets that its access token does not match. */
+export const noBucket = Symbol('no bucket')
+/** The scope of a request that an access token with bucket patterns may not make. */
+export const everyBucket = Symbol('every bucket')
+
+export type Scope = string | typeof noBucket | typeof everyBucket
+
+/** Enough time to read everything that arrived during a process pause. */
+const catchUpMs = 100
+
+/**
+ * The way of one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
+ * `start` once it has arrived completely, and `finish` exactly when it answers, also with an error.
+ */
+export class Ticket {
+  readonly party: Party
+  readonly #gateway: Gateway
+  readonly #caller: Caller
+  readonly #operation: Operation
+  readonly #arrivedMs: number
+  #identity: Grant | Rejection
+  #startedMs: number | null = null
+  #running: Hold | null = null
+  #turn: Hold | null = null
+  #isFinished = false
+
+  constructor(gateway: Gateway, caller: Caller, operation: Operation) {
+    const identity = gateway.authenticator.identify(caller.credential)
+    const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
+    this.party = { group, address: caller.address }
+    this.#gateway = gateway
+    this.#caller = caller
+    this.#operation = operation
+    this.#identity = identity
+    this.#arrivedMs = gateway.node.clock.monotonic()
+  }
+
+  /** What the client may do. Read it only after `refusal` has returned null. */
+  get grant(): Grant {
+    assert(!isRejection(this.#identity), 'the request is authorised')
+    return this.#identity
+  }
+
+  /** Null without a genuine access token. */
+  get tokenName(): string | null {
+    return this.#identity.name
+  }
+
+  /** Why the client may not do this; null if it may. It does not throw, so that a flood of wrong tokens is cheap. */
+  refusal(role: Role, scope: Scope): Rejection | AnnealError | null {
+    const identity = this.#identity
+    if (isRejection(identity)) return identity
+    try {
+      checkGrant(identity, role, typeof scope === 'string' ? scope : undefined)
+      if (scope === everyBucket) checkAllBuckets(identity)
+      return null
+    } catch (thrown) {
+      return AnnealError.from(thrown)
+    }
+  }
+
+  /** Looks the access token up again, because it may have been revoked or have expired. Returns why it is invalid. */
+  reauthenticate(): Rejection | null {
+    this.#identity = this.#gateway.authenticator.identify(this.#caller.credential)
+    return isRejection(this.#identity) ? this.#identity : null
+  }
+
+  /** Errors: `not_ready`. */
+  checkReady(): void {
+    const { node } = this.#gateway
+    const why =
+      !operations[this.#operation].needsReadyNode || node.servesData ? '' : node.unreadiness
+    if (why === '') return
+    const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
+    throw new AnnealError('not_ready', detail)
+  }
+
+  /**
+   * Admits the request, and resolves when it may run. A request over a limit fails at once instead of waiting in memory
+   * for its timeout. A second call does nothing.
+   *
+   * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid.
+   */
+  async start(bodyBytes: number): Promise<void> {
+    if (this.#running !== null) return
+    const gateway = this.#gateway
+    const { isData, turns } = operations[this.#operation]
+    const requests = isData ? gateway.dataRequests : gateway.adminRequests
+    this.#running = requests.hold(this.party)
+    if (!this.#running.tryGrow(1)) throw overloaded(`${requests.used} requests are in progress`)
+    this.#startedMs = gateway.node.clock.monotonic()
+    if (turns !== null) {
+      this.#turn = gateway[turns].share.hold(this.party)
+      const hasTurn = await gateway[turns].take(
+        this.#turn,
+        gateway.node.config.http.requestTimeoutMs
+      )
+      if (!hasTurn || !this.#caller.isConnected)
+        throw overloaded(`too many ${turns} are in progress`)
+    }
+    await joinBatch(this.party, loadOf(bodyBytes))
+    // Otherwise a thief could hold a body back, even an empty one, and have the request applied after the revocation.
+    const rejection = this.reauthenticate()
+    if (rejection !== null) throw new AnnealError(rejection.code, rejection.message)
+  }
+
+  /**
+   * Refuses a write whose client gave up during a process pause. Otherwise: the client times out and writes a newer value
+   * through another node, this node resumes, and the abandoned write supersedes the newer one. The remaining writes of
+   * a batch are refused after any disconnect.
+   *
+   * Resolves with the monotonic time at which the client was known to be waiting. Errors: `not_ready`.
+   */
+  async checkStillWanted(): Promise<number> {
+    const { clock, peers, id } = this.#gateway.node
+    let wantedMs = clock.monotonic()
+    if (peers.wasPaused) {
+      await setTimeout(catchUpMs)
+      wantedMs = clock.monotonic()
+      // The event loop polls the sockets between a timer and an immediate.
+      await setImmediate()
+    } else if (this.#operation !== 'batch') return wantedMs
+    if (this.#caller.isConnected) return wantedMs
+    throw new AnnealError('not_ready', `node ${id} did not apply this: the client disconnected`)
+  }
+
+  /** Ends the request, and records its outcome as an HTTP status. A second call does nothing. */
+  finish(status: number): void {
+    if (this.#isFinished) return
+    this.#isFinished = true
+    const { turns } = operations[this.#operation]
+    this.#running?.release()
+    if (turns !== null && this.#turn !== null) this.#gateway[turns].giveBack(this.#turn)
+    this.#gateway.metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs)
+  }
+}
+
+export function overloaded(why: string): AnnealError {
+  const detail = `this node is overloaded: ${why}; try again in a second, or use another node`
+  return new AnnealError('overloaded', detail, { stored: false })
+}

@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Registry } from 'prom-client'
+import { systemTimers } from '../../../../server/process/system-ports.ts'
+import { FairShare } from '../../../../server/requests/gateway/fair-share.ts'
+import {
+  RequestMetrics,
+  type RequestMetricsParts
+} from '../../../../server/requests/gateway/request-metrics.ts'
+import { Turns } from '../../../../server/requests/gateway/turns.ts'
+
+function shareOf(limit: number) {
+  const time = { ms: 0 }
+  const clock = { now: () => time.ms, monotonic: () => time.ms }
+  const share = new FairShare({ limit, reserve: limit, patienceMs: 100, ownPatienceMs: 100 }, clock)
+  /** Takes single units until one is refused. */
+  const fill = (group: string, address: string, onEvicted?: () => void) => {
+    const holds = []
+    for (;;) {
+      const hold = share.hold({ group, address })
+      if (!hold.tryGrow(1)) return holds
+      if (onEvicted) hold.waitForClient(onEvicted)
+      holds.push(hold)
+    }
+  }
+  return { share, time, fill, clock }
+}
+
+test('a lone client gets the whole limit, and others still get their share', () => {
+  const { share, fill } = shareOf(100)
+  const holds = [fill('flood', 'a'), fill('flood', 'b'), fill('shop', 'a')]
+  assert.deepEqual(
+    holds.map(({ length }) => length),
+    [100, 50, 50]
+  )
+  for (const hold of holds.flat()) hold.release()
+  assert.equal(share.used, 0)
+})
+
+test('the many addresses of one access token leave room for another token', () => {
+  const { share, fill } = shareOf(100)
+  for (let address = 0; address < 500; address++) fill('flood', String(address))
+  assert.equal(fill('shop', '0').length, 50)
+  assert.equal(share.used, 200)
+})
+
+test('stalled holds give way to a smaller party, but not to a larger one', () => {
+  const { share, time, fill } = shareOf(100)
+  const evicted = { flood: 0, shop: 0 }
+  fill('flood', 'a', () => evicted.flood++)
+  time.ms = 100
+  fill('shop', 'a', () => evicted.shop++)
+  assert.deepEqual([evicted, share.used], [{ flood: 50, shop: 0 }, 100])
+  time.ms = 200
+  fill('flood', 'a')
+  assert.equal(evicted.shop, 0)
+})
+
+test('a trickle is no progress', () => {
+  const { share, time, fill } = shareOf(2)
+  const [fast, slow] = fill('open', 'a', () => {})
+  time.ms = 100
+  fast?.noteProgress(64 * 1024)
+  slow?.noteProgress(100)
+  assert.ok(share.hold({ group: 'open', address: 'a' }).tryGrow(1))
+  assert.deepEqual([fast?.amount, slow?.amount], [1, 0])
+})
+
+test('expensive requests wait for a turn, and another token passes the queue', async () => {
+  const { share } = shareOf(2)
+  const turns = new Turns(share, systemTimers)
+  const holds = ['flood', 'flood', 'flood', 'shop'].map((group) =>
+    share.hold({ group, address: 'a' })
+  )
+  const taken = holds.map((hold) => turns.take(hold, 60_000))
+  assert.deepEqual(
+    holds.map(({ amount }) => amount),
+    [1, 1, 0, 1]
+  )
+  for (const hold of holds.toSpliced(2, 1)) turns.giveBack(hold)
+  assert.deepEqual(await Promise.all(taken), [true, true, true, true])
+})
+
+test('listings, batches and the time of an upload do not pace repair', () => {
+  const { clock, time } = shareOf(1)
+  const observed: number[] = []
+  const parts: RequestMetricsParts = {
+    clock,
+    metrics: { registry: new Registry(), expose: () => {}, countResponse: () => {} },
+    foreground: { observe: (ms) => observed.push(ms) },
+    overview: { load: { observe: () => {} } }
+  }
+  const metrics = new RequestMetrics(parts)
+  time.ms = 1000
+  for (const operation of ['list', 'batch', 'other', 'put'] as const)
+    metrics.record(operation, 200, 0, 995)
+  assert.deepEqual(observed, [5])
+})
