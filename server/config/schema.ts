@@ -219,9 +219,21 @@ export const configSchema = {
       64,
       'Siblings per key. Further writes get 409.'
     ),
-    maxInFlightRequests: setting(integer(1, 1_000_000), 1024, 'Concurrent requests. More get 503.'),
-    maxInFlightBytes: setting(bytes(kibi, tebi), 32 * mebi, 'Bodies held in memory. More get 503.'),
-    maxConnections: setting(integer(1, 1_000_000), 20_000, 'Open HTTP connections.'),
+    maxInFlightRequests: setting(
+      integer(1, 1_000_000),
+      1024,
+      'Concurrent data requests. More get 503, unless their client is within its fair share.'
+    ),
+    maxInFlightBytes: setting(
+      bytes(kibi, tebi),
+      32 * mebi,
+      'Bodies held in memory. More get 503, unless their client is within its fair share.'
+    ),
+    maxConnections: setting(
+      integer(1, 1_000_000),
+      20_000,
+      'Open HTTP connections. A further one displaces an idle one.'
+    ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),
       'Values are refused below this much free space. Deletes are accepted down to a quarter of it or 64 MiB, whichever is less. Default: 256 MiB, or half of a file system under 512 MiB.'
