@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
+import { withoutTwins } from '../../storage/versions/attempts.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
@@ -227,7 +228,7 @@ export class Restore {
       const keys = rows.flatMap(({ bucket, key, versions }) => {
         if ((only ?? bucket) !== bucket || !key.startsWith(prefix)) return []
         // The merge drops siblings from before the bucket became `lww`, as a read does.
-        const values = merge(versions, [], modes.get(bucket) ?? 'siblings').filter(
+        const values = withoutTwins(merge(versions, [], modes.get(bucket) ?? 'siblings')).filter(
           ({ tombstone }) => !tombstone
         )
         const live = values.filter((version) => isLive(version, this.#startedMs))

@@ -1,4 +1,4 @@
-import { isLive } from '../../storage/versions/version.ts'
+import { liveVersions } from '../../storage/versions/attempts.ts'
 import { describeGap } from '../format/catalog.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'
@@ -51,7 +51,7 @@ async function check(options: ReadOptions, manifest: Manifest, intactPacks: Set<
   const { problems } = await new BackupReader(options, manifest).read((keys, bytes) => {
     for (const { versions } of manifest.id === job.backup ? keys : []) {
       job.counts.rows++
-      if (versions.some((version) => isLive(version, manifest.startedMs))) job.counts.keys++
+      if (liveVersions(versions, manifest.startedMs).length > 0) job.counts.keys++
     }
     return pace(options, bytes)
   }, intactPacks)

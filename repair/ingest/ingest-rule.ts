@@ -1,3 +1,4 @@
+import { isTwin } from '../../storage/versions/attempts.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
@@ -77,7 +78,7 @@ export function decideIngest(
     const { dot } = version
     const isDead = rules.inDoubt === true && !isLive(version, rules.nowMs)
     const isNew = isDead || !isAtOrBelow(watermark, dot) || isKnown(held, version, rules.mode)
-    const dead = isNew ? null : classifyDead(held, version, rules)
+    const dead = isNew ? null : classifyDead(held, arriving, version, rules)
     const conclusion = isNew || dead === 'kept' ? 'take' : conclusions.get(formatDot(dot))
     if (conclusion === 'take') versions.push(version)
     else if (dead === 'gone') continue
@@ -103,13 +104,18 @@ export function isKnown(held: Versions, version: Version, mode: ConflictMode): b
  * Classifies a version that is dead, proven and supersedes nothing here, so that it needs no peer
  * check: `gone` after the grace period, `kept` for a younger tombstone. A recently expired value is
  * neither: it may have been deleted, and its holder would offer it until it is quarantined.
+ * A twin is `gone`, and a version that hides a twin in the resulting row is `kept`.
  */
 function classifyDead(
   held: Versions,
+  arriving: Versions,
   version: Version,
   { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
+  if (isTwin(version, arriving)) return 'gone'
   if (isLive(version, nowMs) || !coversVersion(watermark, version)) return null
+  const staying = [...held, ...arriving.filter(({ dot }) => !isAtOrBelow(watermark, dot))]
+  if (staying.some((other) => isTwin(other, [version]))) return 'kept'
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null

@@ -127,8 +127,16 @@ export class Collection {
         const verdicts = held.map((version) => this.#judge(version, nowMs))
         for (const version of held) sweep.dueMs = Math.min(sweep.dueMs, this.#dueMs(version, nowMs))
         if (!verdicts.includes('collect')) return { next: null, result: verdicts }
-        const mayGo = (version: Version) => verdicts[held.indexOf(version)] === 'collect'
+        const mayGo = (version: Version) => this.#judge(version, nowMs) === 'collect'
         const versions = withoutCollectable(held, modeOf(key), mayGo)
+        if (versions === held) {
+          // A twin in the row has not reached all replicas yet.
+          for (const version of held) watermarks.reports.noteOrphans(version)
+          return {
+            next: null,
+            result: verdicts.map((one) => (one === 'collect' ? 'notProven' : one))
+          }
+        }
         // The next write needs a new actor, or its interval would cover the collected dots.
         return { next: { versions, localActor: null }, result: verdicts }
       },

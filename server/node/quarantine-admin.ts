@@ -2,8 +2,9 @@ import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
+import { liveVersions } from '../../storage/versions/attempts.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import { hashContent, isLive, type Version } from '../../storage/versions/version.ts'
+import { hashContent, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { etagOf } from '../requests/data-service.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -78,7 +79,7 @@ export class QuarantineAdmin {
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
     const expiryMs = expiryMsOf(key)
-    const live = versions.filter((one) => isLive(one, expiryMs))
+    const live = liveVersions(versions, expiryMs)
     if (live.some((one) => isEquivalent(one, version))) return true
     if (modeOf(key) !== 'lww' || live.length === 0) return false
     throw new AnnealError(
@@ -108,10 +109,13 @@ export class QuarantineAdmin {
 
 /** Whether the live version has the same content and expires no sooner. */
 function isEquivalent(live: Version, other: Version): boolean {
-  const { dot, timeMs, expiresAtMs, contentHash } = live
+  const { dot, timeMs, expiresAtMs, attempt, contentHash } = live
   const lastsAsLong =
     expiresAtMs === 0 || (other.expiresAtMs !== 0 && expiresAtMs >= other.expiresAtMs)
-  return lastsAsLong && equalBytes(hashContent(dot, { ...other, timeMs, expiresAtMs }), contentHash)
+  return (
+    lastsAsLong &&
+    equalBytes(hashContent(dot, { ...other, timeMs, expiresAtMs, attempt }), contentHash)
+  )
 }
 
 function writeOf({ version }: Quarantined, nowMs: number): Write {

@@ -4,11 +4,12 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
-import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import { type Change, DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
-  type AppliedWrite,
+  adoptWrite,
   applyWrite,
+  type CoordinatedWrite,
   type Write,
   type WriteRules
 } from '../../storage/versions/apply-write.ts'
@@ -17,6 +18,7 @@ import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { ConflictMode, Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
+import { RecentCopies } from './recent-copies.ts'
 
 export interface LocalStore {
   readonly store: Store
@@ -29,7 +31,9 @@ interface LocalReplicaOptions extends LocalStore {
 
 /** A client's write that its coordinator has applied and queued for the disk. */
 export interface StagedWrite {
-  readonly result: AppliedWrite
+  readonly result: CoordinatedWrite
+  /** The version comes from an earlier attempt of the write. Its dot is in the reports of that attempt's coordinator. */
+  readonly isAdopted: boolean
   /** The merged object for the other replicas. The new version alone would cover unseen siblings. */
   readonly object: Buffer
   readonly durable: Promise<void>
@@ -38,13 +42,14 @@ export interface StagedWrite {
 /** Applies client writes and incoming objects to this node's rows. */
 export class LocalReplica {
   readonly #options: LocalReplicaOptions
+  readonly #copies = new RecentCopies()
 
   constructor(options: LocalReplicaOptions) {
     this.#options = options
   }
 
   /**
-   * Creates a version and merges it into the row. The changes from `hintsFor` join the same batch.
+   * Creates a version and merges it into the row, unless an earlier attempt has. The changes from `hintsFor` join the same batch.
    *
    * Errors: `stale`, `too_many_siblings`, and those of `Store.mutate`.
    */
@@ -55,11 +60,18 @@ export class LocalReplica {
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
     const { store } = this.#options
-    const apply = (row: Pick<Row, 'versions' | 'localActor'> | null) => {
+    const { attempt } = write
+    let isAdopted = false
+    const apply = (row: Pick<Row, 'versions' | 'localActor'> | null): Change<CoordinatedWrite> => {
       // Large values are loaded first, so that a damaged one throws before a dot is generated.
       const held = row && {
         versions: store.withValues(key, row.versions),
         localActor: row.localActor
+      }
+      if (held !== null && attempt !== undefined && write.context.has(attempt.actor)) {
+        const adopted = adoptWrite(held.versions, write, this.#copies.find(attempt), rules)
+        isAdopted = adopted !== null
+        if (adopted !== null) return { next: null, result: adopted }
       }
       const result = applyWrite(key, held, write, store.dotGenerator, rules)
       return { next: { versions: result.versions, localActor: result.localActor }, result }
@@ -68,7 +80,7 @@ export class LocalReplica {
       store.mutate(key, apply, hintsFor && (({ result }) => hintsFor(result.versions)))
     )
     assert(row !== null, 'a write leaves a row')
-    return { result, object: store.wholeObject(key, row), durable }
+    return { result, isAdopted, object: store.wholeObject(key, row), durable }
   }
 
   /**
@@ -79,6 +91,7 @@ export class LocalReplica {
    */
   receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
     beforeIngest(this.#options, versions)
+    this.#copies.note(versions)
     return this.#options.ingest.receive(key, versions, sender, encoded)
   }
 

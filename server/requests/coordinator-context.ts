@@ -17,6 +17,7 @@ import type { Peers } from '../peers/peers.ts'
 import type { Relays } from '../peers/regions/relays.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
+import type { SlowPeers } from './slow-peers.ts'
 
 /** The parts of a node that requests depend on. */
 export interface RequestParts {
@@ -60,6 +61,7 @@ export interface RequestParts {
 export interface CoordinatorContext extends RequestParts {
   readonly selfId: string
   readonly region: string
+  readonly slowPeers: SlowPeers
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string

@@ -3,6 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
+import { liveVersions } from '../../storage/versions/attempts.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
@@ -151,7 +152,7 @@ export class DataService {
     const startedMs = clock.monotonic()
     const { versions } = await this.#readBeforeWrite(bucket, key, request)
     const nowMs = clock.now()
-    const held = versions.filter((version) => isLive(version, nowMs))
+    const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
     const [first, ...siblings] = siblingsToWrite(given, held, request).map((sibling) => ({
       ...sibling,
@@ -296,7 +297,7 @@ export class DataService {
   ): KeyView {
     const { keys, clock, contextEntries } = this.#context
     const nowMs = clock.now()
-    const siblings = versions.filter((version) => isLive(version, nowMs)).map(asShownAt(nowMs))
+    const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntries())

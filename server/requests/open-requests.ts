@@ -10,6 +10,7 @@ import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
+import { SlowPeers } from './slow-peers.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
 
 export type Requests = ReturnType<typeof openRequests>
@@ -21,6 +22,7 @@ export function openRequests(parts: RequestParts) {
   const context: CoordinatorContext = {
     ...parts,
     selfId,
+    slowPeers: new SlowPeers(parts.clock),
     region: config.node.region ?? '',
     partitionOf: (key) => partitionOf(key.token, config.cluster.partitions),
     replicasOf: (key) => cluster.ring.replicas(context.partitionOf(key)),

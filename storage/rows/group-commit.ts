@@ -50,10 +50,14 @@ export class GroupCommit {
     return this.#failure
   }
 
+  get hasRoom(): boolean {
+    return this.#pendingBytes < this.#options.pendingBytesMax
+  }
+
   /** Errors: `overloaded` if too many bytes are pending; the failure of an earlier batch. */
   checkRoom(): void {
     if (this.#failure !== null) throw this.#failure
-    if (this.#pendingBytes >= this.#options.pendingBytesMax) {
+    if (!this.hasRoom) {
       throw new AnnealError('overloaded', 'the disk cannot keep up with the writes; try again')
     }
   }

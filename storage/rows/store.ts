@@ -251,6 +251,11 @@ export class Store {
     else this.#database.forgetCached?.()
   }
 
+  /** False while the disk cannot keep up with the writes. */
+  get hasRoom(): boolean {
+    return this.#commit.hasRoom
+  }
+
   /** Errors: `overloaded` if too many bytes wait to be written. */
   checkRoom(): void {
     this.#commit.checkRoom()

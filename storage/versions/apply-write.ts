@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../rows/keys.ts'
+import { type Attempt, hasSeenWrite, isTwin, withoutOldAttempts, withoutTwins } from './attempts.ts'
 import { type CausalContext, contextOfShown } from './causal-context.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { merge } from './merge.ts'
@@ -59,7 +60,12 @@ export interface Write {
   readonly contextTimeMs: number
   /** A delete without a context supersedes all versions that the coordinator holds. */
   readonly coversAllHeld: boolean
+  /** Set for a forwarded write. Then `context` covers the earlier attempts that may have left a copy. */
+  readonly attempt?: Attempt | undefined
 }
+
+/** The part of a new version that its client is told about. */
+export type Copy = Pick<Version, 'dot' | 'timeMs' | 'expiresAtMs' | 'contentHash'>
 
 export interface AppliedWrite {
   readonly versions: Versions
@@ -71,6 +77,11 @@ export interface AppliedWrite {
   /** See `CausalContext`. */
   readonly headsOnly: boolean
   readonly contextTimeMs: number
+}
+
+/** The outcome of a write, whether this node has created its version or adopted that of an earlier attempt. */
+export interface CoordinatedWrite extends Omit<AppliedWrite, 'version' | 'localActor'> {
+  readonly version: Copy
 }
 
 /** The coordinator's row before the write. */
@@ -94,7 +105,7 @@ const nothing: Held = { versions: [], localActor: null }
 
 /**
  * Creates a version and merges it into the row. The caller replicates the merged object, because a replica that sees
- * the new counter must also have the lower ones. Every write supersedes tombstones and expired versions, which no
+ * the new counter must also have the lower ones. Every write supersedes tombstones, twins and expired versions, which no
  * client could see and resolve.
  *
  * Errors: `too_many_siblings`; `stale` if the row does not know the heads of the context.
@@ -114,6 +125,29 @@ export function applyWrite(
     applied = { ...applied, versions, localActor }
   }
   return applied
+}
+
+/**
+ * Adopts the version that an earlier attempt of the write has created, if the row holds or supersedes it. `remembered`
+ * is such a version from this replica's memory. Returns null if the write needs a version of its own.
+ */
+export function adoptWrite(
+  versions: Versions,
+  write: Write,
+  remembered: Copy | null,
+  { mode, contextEntriesMax }: WriteRules
+): CoordinatedWrite | null {
+  const held = withoutTwins(versions).find(({ attempt }) => attempt?.actor === write.attempt?.actor)
+  const version = held ?? remembered
+  if (version === null) return null
+  const hasLost = mode === 'lww' && latestTimeOf(versions) > version.timeMs
+  if (!hasLost && !covers(contextOf(versions), version.dot)) return null
+  const { counter } = version.dot
+  const actor = makeActor(incarnationOf(version.dot.actor), counter)
+  const headsOnly = write.headsOnly === true || write.context.size >= contextEntriesMax
+  const context = copyOf(headsOnly ? new Map() : write.context)
+  addDot(context, { actor, counter })
+  return { versions, version, context, headsOnly, contextTimeMs: version.timeMs }
 }
 
 function addVersion(
@@ -139,12 +173,11 @@ function addVersion(
   )
   const { dot } = generated
   addVector(known, write.context)
-  const causalContext = without(
-    condensed(known),
-    unseen.map((version) => version.dot)
-  )
+  const unseenDots = unseen.map((version) => version.dot)
+  const causalContext = withoutOldAttempts(without(condensed(known), unseenDots), rules.nowMs)
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
-  const payload = payloadOf(write, timeMs, rules.nowMs)
+  const content = payloadOf(write, timeMs, rules.nowMs)
+  const payload = write.attempt === undefined ? content : { ...content, attempt: write.attempt }
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
     throw new AnnealError('bad_request', 'the time or expiry of the write is out of range')
   }
@@ -198,7 +231,9 @@ function unseenBy(
   { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: WriteRules
 ): Versions {
   if (coversAllHeld || mode === 'lww') return []
-  const unseen = versions.filter(({ dot }) => !covers(context, dot))
+  const unseen = versions.filter(
+    (one) => !hasSeenWrite(context, one, versions) && !isTwin(one, versions)
+  )
   if (unseen.every((version) => isLive(version, nowMs))) return unseen
   const bytes = valueBytesOf(versions) + (value?.length ?? 0)
   const hasRoom = versions.length < siblingsMax && bytes <= objectBytesMax
@@ -221,7 +256,8 @@ function contextOfWriter(
 ): CausalContext {
   if (merged.length === 1) return contextOfShown(merged, entriesMax)
   const own = { actor: makeActor(incarnationOf(dot.actor), dot.counter), counter: dot.counter }
-  const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
+  const hasSeen = (version: Version) =>
+    merged.includes(version) || hasSeenWrite(context, version, held)
   const isWhole = headsOnly !== true && held.every(hasSeen)
   if (isWhole || entriesMax === Number.POSITIVE_INFINITY) {
     const seen = copyOf(isWhole ? context : causalContext)

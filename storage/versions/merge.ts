@@ -1,6 +1,7 @@
 import { firstIndex } from '../../core/binary-search.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { isTwin } from './attempts.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,
@@ -110,7 +111,10 @@ function sameVersion(a: Version, b: Version): Version {
   return a.value === null && b.value !== null ? b : a
 }
 
-/** Removes collectable versions. With `lww` the losers go too, or they would reappear. */
+/**
+ * Removes collectable versions. With `lww` the losers go too, or they would reappear. So does a twin that only they
+ * hide. They wait for that twin to reach all replicas, as a tombstone does for the versions that it supersedes.
+ */
 export function withoutCollectable(
   versions: Versions,
   mode: ConflictMode,
@@ -118,5 +122,8 @@ export function withoutCollectable(
 ): Versions {
   if (!versions.some(mayGo)) return versions
   const held = merge(versions, [], mode)
-  return versions.filter((version) => held.includes(version) && !mayGo(version))
+  const staying = versions.filter((version) => held.includes(version) && !mayGo(version))
+  const exposed = staying.filter((version) => isTwin(version, held) && !isTwin(version, staying))
+  if (!exposed.every((twin) => mayGo({ ...twin, tombstone: true, expiresAtMs: 0 }))) return versions
+  return staying.filter((version) => !exposed.includes(version))
 }

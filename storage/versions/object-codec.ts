@@ -9,13 +9,21 @@ import {
 } from '../../core/limits.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import { hashContent, lacksValue, type Meta, type Version, type Versions } from './version.ts'
-import { compareDots, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
+import {
+  compareDots,
+  type Dot,
+  decodeDot,
+  decodeVector,
+  encodeDot,
+  encodeVector,
+  isAttemptActor
+} from './version-vector.ts'
 
 /**
  * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
  *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
- *                                                     | [content type] | [meta] | content hash | [size | value, unless omitted]
+ *                                                     | [content type] | [meta] | [attempt] | content hash | [size | value, unless omitted]
  */
 export type ObjectForm = 'row' | 'whole'
 
@@ -26,8 +34,9 @@ const expiryFlag = 4
 const contentTypeFlag = 8
 const metaFlag = 16
 const logicalFlag = 32
+const attemptFlag = 64
 const contentFlags = omittedFlag | expiryFlag | contentTypeFlag | metaFlag
-const knownFlags = 63
+const knownFlags = 127
 
 export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
@@ -42,7 +51,7 @@ export function isPlainObject(bytes: Uint8Array): boolean {
 export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
   let capacity = 32
   for (const version of versions) {
-    capacity += 96 + version.causalContext.size * 20 + version.contentType.length
+    capacity += 120 + version.causalContext.size * 20 + version.contentType.length
     if (version.value !== null) capacity += version.value.length
   }
   const writer = new ByteWriter(capacity)
@@ -56,6 +65,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   const logical = logicalPartOf(version.timeMs)
   writer.uint8(
     (logical > 0 ? logicalFlag : 0) |
+      (version.attempt ? attemptFlag : 0) |
       (version.tombstone ? tombstoneFlag : 0) |
       (omitted ? omittedFlag : 0) |
       (version.expiresAtMs > 0 ? expiryFlag : 0) |
@@ -69,6 +79,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (version.expiresAtMs > 0) writer.varint(version.expiresAtMs)
   if (version.contentType !== '') writer.string(version.contentType)
   if (version.meta.length > 0) encodeMeta(writer, version.meta)
+  if (version.attempt) encodeDot(writer, version.attempt)
   writer.bytes(version.contentHash)
   if (version.tombstone) return
   writer.varint(version.size)
@@ -150,12 +161,13 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
   const meta = flags & metaFlag ? decodeMeta(reader) : noMeta
+  const attempt = flags & attemptFlag ? decodeAttempt(reader) : undefined
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
   const size = tombstone ? 0 : reader.varint()
   if (omitted && !isLargeValue({ size })) throw new DecodeError('a small value is omitted')
   const value = tombstone || omitted ? null : reader.bytes(size)
-  return {
+  const version = {
     dot,
     causalContext,
     tombstone,
@@ -167,6 +179,14 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
     value,
     contentHash
   }
+  return attempt === undefined ? version : { ...version, attempt }
+}
+
+/** Errors: DecodeError. */
+export function decodeAttempt(reader: ByteReader): Dot {
+  const attempt = decodeDot(reader)
+  if (!isAttemptActor(attempt.actor)) throw new DecodeError('an attempt with the actor of a node')
+  return attempt
 }
 
 const noMeta: Meta = []

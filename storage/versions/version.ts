@@ -31,6 +31,8 @@ export interface Payload {
   readonly size: number
   /** Null for a tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
+  /** Set if the write was forwarded to its coordinator. See `attempts.ts`. */
+  readonly attempt?: Dot | undefined
 }
 
 /** One write. A dot always has the same payload, on every node. */
@@ -49,7 +51,8 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
-  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0))
+  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0) | (payload.attempt ? 4 : 0))
+  if (payload.attempt) encodeDot(writer, payload.attempt)
   writer.varint(Math.floor(payload.timeMs))
   if (logical > 0) writer.varint(logical)
   writer.varint(payload.expiresAtMs)

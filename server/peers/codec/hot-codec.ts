@@ -183,7 +183,7 @@ function decodeReplicate(fields: FieldReader): ReplicateRequest {
 }
 
 function encodeCoordinate(body: CoordinateRequest): Buffer {
-  const writer = new ByteWriter(128 + body.key.length + body.value.length)
+  const writer = new ByteWriter(160 + body.key.length + body.value.length)
   writeBytes(writer, 1, body.bucket)
   writeBytes(writer, 2, body.key)
   writeBool(writer, 3, body.tombstone)
@@ -201,6 +201,8 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeString(writer, 16, body.localRegion)
   writeUint(writer, 17, body.notAfterMs)
   writeBool(writer, 18, body.headsOnly)
+  writeBytes(writer, 19, body.attempt)
+  writeUint(writer, 20, body.startWithinMs)
   writeUint(writer, 90, body.expiresAtMs)
   for (const sibling of body.siblings) writeMessage(writer, 91, encodeSibling(sibling))
   return writer.finish()
@@ -245,6 +247,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     asFallback: false,
     localRegion: '',
     notAfterMs: 0,
+    attempt: noBytes,
+    startWithinMs: 0,
     headsOnly: false,
     expiresAtMs: 0,
     siblings
@@ -268,6 +272,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 16) body.localRegion = fields.string()
     else if (field === 17) body.notAfterMs = fields.uint()
     else if (field === 18) body.headsOnly = fields.bool()
+    else if (field === 19) body.attempt = fields.bytes()
+    else if (field === 20) body.startWithinMs = fields.uint()
     else if (field === 90) body.expiresAtMs = fields.uint()
     else if (field === 91)
       withRoom(siblings, siblingsCeiling, 'siblings').push(decodeSibling(fields.message()))

@@ -1,6 +1,6 @@
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
-import { isLive } from '../../../storage/versions/version.ts'
+import { liveVersions } from '../../../storage/versions/attempts.ts'
 import type { BucketsCounted } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
@@ -57,8 +57,8 @@ export async function countBuckets(
     let read = 0
     while (from !== null && read < rowsMax) {
       const slice = await store.scan({ from, to: range.to }, Math.min(sliceRowsMax, rowsMax - read))
-      const live = slice.rows.filter(({ row }) =>
-        row?.versions.some((each) => isLive(each, clock.now()))
+      const live = slice.rows.filter(
+        ({ row }) => liveVersions(row?.versions ?? [], clock.now()).length > 0
       )
       found.push(...live.map(({ key }) => Buffer.from(key.bucket).toString()))
       read += Math.max(1, slice.rows.length)

@@ -1,7 +1,7 @@
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
-import { isLive } from '../../../storage/versions/version.ts'
+import { liveVersions } from '../../../storage/versions/attempts.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
 import { keyOf } from '../../replica/object-key.ts'
@@ -9,7 +9,7 @@ import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context
 import { failureOf, type ReadFailure } from '../peer-outcome.ts'
 import { isMetBy, type Quorum, type QuorumGroup, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
-import { hintHoldersOf, maySkipHolder } from '../read/hint-holders.ts'
+import { awaitHolder, hintHoldersOf, maySkipHolder } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type Cursor, checkCursor, type Listing } from './cursor.ts'
 import { scanLocal } from './local-scan.ts'
@@ -40,6 +40,8 @@ type Answer = Slice | ReadFailure
 
 /** Each partition costs a round trip, so a sparse bucket is scanned up to this many at a time. */
 const parallelPartitionsMax = 16
+/** How long a scan waits for a replica before it asks one more. */
+const patienceMs = 500
 
 /**
  * Lists the keys of a bucket by scanning each partition on a read quorum. Rows are ordered by token
@@ -130,8 +132,8 @@ export class KeyScan {
     const range = { bucket: scan.bucket, prefix: scan.prefix, partition, from, limit }
     const request = { kind: 'listKeys', ...range, nowMs: clock.now(), hintsFor: '' } as const
     // Hints come first, so a hint that is delivered in between is found on its replica.
-    const hints = await this.#askHintHolders(scan, quorum, request)
-    const rows = await this.#askQuorum(scan, quorum, request)
+    const { hints, allRows } = await this.#askHintHolders(scan, quorum, request)
+    const rows = allRows ?? (await this.#askQuorum(scan, quorum, request))
     if (cluster.ring !== ring) throw new AnnealError('not_ready', 'the members have changed; retry')
     const { byRow, next } = alignSlices([...hints, ...rows])
     const keys: ListedKey[] = []
@@ -156,21 +158,41 @@ export class KeyScan {
     if (!equalBytes(key.row, listed.row)) return false
     const timeoutMs = this.#leftMs(deadlineMs)
     const { versions } = await this.#reads.read(key, { r, timeoutMs, sloppy, atLeast: null })
-    return versions.some((version) => isLive(version, this.#context.clock.now()))
+    return liveVersions(versions, this.#context.clock.now()).length > 0
   }
 
-  async #askHintHolders(scan: Scan, quorum: Quorum, request: ListKeysRequest): Promise<Slice[]> {
+  /** `allRows` is set if a holder was silent, and all other replicas have listed their rows instead. */
+  async #askHintHolders(scan: Scan, quorum: Quorum, request: ListKeysRequest) {
+    const context = this.#context
+    const { deadlineMs } = scan
+    const hints: Slice[] = []
+    let allRows = null as Slice[] | null
     const ask = async (holder: string, hintsFor: string) => {
-      const answer = await this.#ask(holder, { ...request, hintsFor }, scan.deadlineMs)
-      if (isSlice(answer) || maySkipHolder(answer)) return answer
-      const code = answer === 'timeout' ? 'timeout' : 'quorum_unavailable'
-      const message = `node ${holder} holds hints for replica ${hintsFor} and did not list them; retry`
+      const answer = await this.#ask(holder, { ...request, hintsFor }, deadlineMs)
+      if (isSlice(answer)) hints.push(answer)
+      return isSlice(answer) || maySkipHolder(answer)
+    }
+    const asked = [...(hintHoldersOf(context, request.partition) ?? [])]
+      .filter(([replica]) => context.isUp(replica))
+      .flatMap(([replica, ids]) => ids.map((id) => ({ id, hasAnswered: ask(id, replica) })))
+    const askAllBut = async (holder: string) => {
+      const others = asked.filter(({ id }) => id !== holder).map(({ hasAnswered }) => hasAnswered)
+      if (!(await Promise.all(others)).every(Boolean)) return false
+      const ids = context.cluster.ring.replicas(request.partition).filter((id) => id !== holder)
+      const rows = await Promise.all(ids.map((id) => this.#ask(id, request, deadlineMs)))
+      if (!rows.every(isSlice) || !isMetBy(quorum, (id) => id !== holder)) return false
+      allRows = rows
+      return true
+    }
+    const wait = async ({ id, hasAnswered }: (typeof asked)[number]) => {
+      const leftMs = this.#leftMs(deadlineMs)
+      if (await awaitHolder(context, id, leftMs, hasAnswered, () => askAllBut(id))) return
+      const code = this.#leftMs(deadlineMs) === 0 ? 'timeout' : 'quorum_unavailable'
+      const message = `node ${id} holds hints for this bucket's replicas and did not list them; retry`
       throw new AnnealError(code, message, { ...shortfall(quorum, () => false) })
     }
-    const answers = [...(hintHoldersOf(this.#context, request.partition) ?? [])]
-      .filter(([replica]) => this.#context.isUp(replica))
-      .flatMap(([replica, holders]) => holders.map((holder) => ask(holder, replica)))
-    return (await Promise.all(answers)).filter(isSlice)
+    await Promise.all(asked.map(wait))
+    return { hints, allRows }
   }
 
   async #askQuorum(scan: Scan, quorum: Quorum, request: ListKeysRequest): Promise<Slice[]> {
@@ -189,21 +211,37 @@ export class KeyScan {
     throw quorumUnavailable(context, 'read', replicas, numbers)
   }
 
-  /** Asks this node first. While spare replicas remain, each attempt gets half the time left. */
-  async #askGroup(scan: Scan, { replicas, needed }: QuorumGroup, request: ListKeysRequest) {
-    const { selfId, isUp } = this.#context
-    const spares = replicas.filter(isUp).sort((a, b) => Number(b === selfId) - Number(a === selfId))
+  /** Asks this node first and slow replicas last. Asks one more replica for each that fails or is late. */
+  #askGroup(scan: Scan, { replicas, needed }: QuorumGroup, request: ListKeysRequest) {
+    const { selfId, isUp, slowPeers, timers, peers } = this.#context
+    const costOf = (id: string) => (slowPeers.has(id) ? 2 : Number(id !== selfId))
+    const spares = replicas.filter(isUp).sort((a, b) => costOf(a) - costOf(b))
     const answers = new Map<string, Answer>()
-    let missing = needed
-    while (missing > 0 && spares.length >= missing) {
-      const batch = spares.splice(0, missing)
-      const reservedMs = spares.length > 0 ? this.#leftMs(scan.deadlineMs) / 2 : 0
-      const ask = async (id: string) =>
-        answers.set(id, await this.#ask(id, request, scan.deadlineMs - reservedMs))
-      await Promise.all(batch.map(ask))
-      missing = batch.filter((id) => !isSlice(answers.get(id))).length
+    const { promise, resolve, reject } = Promise.withResolvers<Map<string, Answer>>()
+    let open = 0
+    let listed = 0
+    const askNext = () => {
+      const id = listed < needed ? spares.shift() : undefined
+      if (id === undefined) return
+      const onLate = () => {
+        slowPeers.add(id)
+        askNext()
+      }
+      const usualMs = patienceMs + (id === selfId ? 0 : peers.roundTripTo(id).boundMs)
+      const timer = timers.set(onLate, Math.min(usualMs, this.#leftMs(scan.deadlineMs) / 4))
+      open++
+      this.#ask(id, request, scan.deadlineMs)
+        .finally(() => timers.clear(timer))
+        .then((answer) => {
+          answers.set(id, answer)
+          if (isSlice(answer)) listed++
+          else askNext()
+          if (--open === 0 || listed === needed) resolve(answers)
+        }, reject)
     }
-    return answers
+    for (let i = 0; i < needed; i++) askNext()
+    if (open === 0) resolve(answers)
+    return promise
   }
 
   /** Retries once after a ring epoch mismatch. */

@@ -2,8 +2,8 @@ import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
+import { liveVersions } from '../../../storage/versions/attempts.ts'
 import { merge } from '../../../storage/versions/merge.ts'
-import { isLive } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
 import { behindError } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -38,7 +38,7 @@ export async function scanLocal(
       if (keys.length >= limit) return { kind: 'keysListed', keys, next: key.row }
       // The merge drops siblings from before the bucket became `lww`, as a read does.
       const visible = merge(row?.versions ?? [], [], modeOf(key))
-      const live = visible.some((version) => isLive(version, nowMs))
+      const live = liveVersions(visible, nowMs).length > 0
       keys.push({ key: key.key, objectHash: row?.objectHash ?? noBytes, live, row: key.row })
     }
     next = slice.next

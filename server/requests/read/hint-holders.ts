@@ -34,3 +34,34 @@ export function hintHoldersOf(
 export function maySkipHolder(failure: ReadFailure | 'damaged'): boolean {
   return failure === 'unreachable' || failure === 'not_ready'
 }
+
+const holderPatienceMs = 200
+const slowHolderPatienceMs = 10
+
+/**
+ * Waits for a hint holder's answer. If that is late or a failure, `askOthers` asks all replicas and all other holders
+ * instead: a write with a second copy is on one of them. Resolves with whether the request may go on.
+ */
+export function awaitHolder(
+  { timers, slowPeers, peers }: CoordinatorContext,
+  holder: string,
+  leftMs: number,
+  hasAnswered: Promise<boolean>,
+  askOthers: () => Promise<boolean>
+): Promise<boolean> {
+  const { promise, resolve, reject } = Promise.withResolvers<boolean>()
+  let others: Promise<boolean> | null = null
+  const onLate = () => {
+    if (!slowPeers.has(holder)) slowPeers.add(holder)
+    others = askOthers()
+    others.then((haveAnswered) => haveAnswered && resolve(true), reject)
+  }
+  const usualMs = holderPatienceMs + peers.roundTripTo(holder).boundMs
+  const patienceMs = slowPeers.has(holder) ? slowHolderPatienceMs : usualMs
+  const timer = timers.set(onLate, Math.min(patienceMs, leftMs / 4))
+  hasAnswered
+    .finally(() => timers.clear(timer))
+    .then((isGood) => isGood || (others ?? askOthers()))
+    .then(resolve, reject)
+  return promise
+}

@@ -25,7 +25,7 @@ import type { ClientContext } from '../context-token.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
-import { maySkipHolder } from './hint-holders.ts'
+import { awaitHolder, maySkipHolder } from './hint-holders.ts'
 import { ReadPlan } from './read-plan.ts'
 import { type ReadAnswer, ReadTally, type VersionsAnswer } from './read-tally.ts'
 import type { ReplicaReader } from './replica-reader.ts'
@@ -87,7 +87,9 @@ export class ReadOperation {
   #own: VersionsAnswer | null = null
   /** At most one read per hint holder. It resolves with the holder's failure, or with null. */
   #hintReads: Map<string, Promise<ReadAnswer | null>> | null = null
-  /** Set at most once, so a read speculates once. Cancelled in the final states. */
+  /** As `#hintReads`, but null also once other nodes have answered in place of a silent holder. */
+  #holderWaits: Map<string, Promise<ReadAnswer | null>> | null = null
+  /** Asks one more replica when it fires. Cancelled in the final states. */
   #speculation: TimerHandle | null = null
   /** Bounds waits other than peer reads, which time out by themselves. Cancelled like the above. */
   #timer: TimerHandle | null = null
@@ -133,10 +135,12 @@ export class ReadOperation {
   }
 
   #speculate(): void {
+    this.#speculation = null
     if (this.#state !== 'collecting') return
     // A fallback lacks the writes from before the outage, so it must not overtake a slow replica.
     const more = this.#tally.speculate((replica) => !this.#plan.hasFallback(replica))
-    if (more.length > 0) this.#context.metrics.speculations.inc()
+    if (more.length === 0) return
+    this.#context.metrics.speculations.inc()
     this.#ask(more)
   }
 
@@ -149,11 +153,42 @@ export class ReadOperation {
     // A fallback's answer already contains all its hints for the key.
     const holders = this.#plan.hintHolders?.get(replica)?.filter((id) => id !== node)
     if (holders === undefined) return this.#readReplica(replica)
-    this.#after(Promise.all(holders.map((id) => this.#readHints(id, replica))), (failures) => {
+    this.#after(Promise.all(holders.map((id) => this.#awaitHolder(id, replica))), (failures) => {
       const failure = failures.find((answer) => answer !== null)
       if (failure === undefined) this.#readReplica(replica)
       else this.#count(replica, { kind: failure.kind === 'timeout' ? 'timeout' : 'failed' })
     })
+  }
+
+  #awaitHolder(holder: string, replica: string): Promise<ReadAnswer | null> {
+    this.#holderWaits ??= new Map()
+    const started = this.#holderWaits.get(holder)
+    if (started !== undefined) return started
+    const failure = this.#readHints(holder, replica)
+    const hasAnswered = failure.then((answer) => answer === null)
+    const askOthers = () => this.#readAllBut(holder)
+    const waiting = awaitHolder(this.#context, holder, this.#leftMs(), hasAnswered, askOthers).then(
+      (mayGoOn) => (mayGoOn ? null : failure)
+    )
+    this.#holderWaits.set(holder, waiting)
+    return waiting
+  }
+
+  /** Adds the copies of all other replicas and holders to the result. Resolves with whether all have answered. */
+  async #readAllBut(holder: string): Promise<boolean> {
+    if (!this.#isUndecided) return false
+    const readRow = (replica: string) =>
+      new Promise<boolean>((resolve) =>
+        this.#readNode(replica, false, (answer) => {
+          if (answer.kind === 'versions') this.#tally.addHints(replica, answer)
+          resolve(answer.kind === 'versions')
+        })
+      )
+    const rows = this.#plan.replicas.filter((id) => id !== holder).map(readRow)
+    const hints = [...(this.#plan.hintHolders ?? [])].flatMap(([replica, holders]) =>
+      holders.filter((id) => id !== holder).map(async (id) => !(await this.#readHints(id, replica)))
+    )
+    return (await Promise.all([...rows, ...hints])).every(Boolean)
   }
 
   #readHints(holder: string, replica: string): Promise<ReadAnswer | null> {

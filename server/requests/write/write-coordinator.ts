@@ -11,7 +11,8 @@ import { type FallbackPlan, Fallbacks, planFallbacks } from '../fallbacks.ts'
 import { isMetBy, resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { acceptForwarded, forwardWrite, mayCoordinate, toResponse } from './forwarding.ts'
+import { ForwardedWrite } from './forwarded-write.ts'
+import { acceptForwarded, mayCoordinate, toResponse } from './forwarding.ts'
 import { notStored, ringChanged, startedTooLate, timedOutBeforeStart } from './write-errors.ts'
 import {
   WriteOperation,
@@ -22,7 +23,7 @@ import {
 
 /**
  * Coordinates a write in three steps: plan where it goes, stage it on this node, and replicate the
- * merged object. A node that is not a replica of the key forwards the write instead.
+ * merged object. A node that is not a replica of the key, or whose disk is too slow, forwards the write instead.
  */
 export class WriteCoordinator {
   readonly #context: CoordinatorContext
@@ -67,11 +68,12 @@ export class WriteCoordinator {
   #route(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
     const context = this.#context
     const isReplica = context.replicasOf(key).includes(context.selfId)
-    if (isReplica && mayCoordinate(context, key, write, options)) {
+    if (isReplica && context.store.hasRoom && mayCoordinate(context, key, write, options)) {
       return this.#coordinate(key, write, options, false)
     }
-    const here = (asFallback: boolean) => this.#coordinate(key, write, options, asFallback)
-    return forwardWrite(context, key, write, options, here)
+    const here = (attempt: Write, left: WriteOptions) =>
+      this.#coordinate(key, attempt, left, !context.replicasOf(key).includes(context.selfId))
+    return new ForwardedWrite(context, key, write, options, here).run()
   }
 
   #coordinate(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean) {
@@ -94,7 +96,8 @@ export class WriteCoordinator {
       const staged = this.#stage(plan, write)
       return new WriteOperation(this.#context, plan, staged).run()
     } catch (thrown) {
-      return Promise.reject(AnnealError.from(thrown))
+      const error = AnnealError.from(thrown)
+      return Promise.reject(error.code === 'overloaded' ? notStored(error) : error)
     }
   }
 
@@ -135,7 +138,8 @@ export class WriteCoordinator {
       expiryMs: () => expiryMsOf(key)
     }
     // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
-    if (peers.wasPausedSince(options.wantedMs)) throw startedTooLate(selfId)
+    const isLate = options.notAfterMs !== undefined && clock.monotonic() > options.notAfterMs
+    if (isLate || peers.wasPausedSince(options.wantedMs)) throw startedTooLate(selfId)
     if (hints === null || handoff === null) return local.applyWrite(key, write, rules)
     const { own, kept } = handoff
     if (asFallback) return hints.applyWrite(key, write, rules, own === null ? kept : [own, ...kept])

@@ -32,6 +32,8 @@ export interface WriteOptions {
   readonly timeoutMs: number
   /** The monotonic time at which the caller was last known to be waiting. */
   readonly wantedMs: number
+  /** For a forwarded write: the monotonic time at which its sender goes on with another coordinator. */
+  readonly notAfterMs?: number
   readonly sloppy: boolean
   readonly returnObject: boolean
   /** The region that `local_quorum` refers to, if it is not this node's. */
@@ -131,7 +133,8 @@ export class WriteOperation {
   run(): Promise<WriteResult> {
     const { replicas, handoff } = this.#plan
     const tally = this.#tally
-    this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
+    if (!this.#staged.isAdopted)
+      this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
     this.#staged.durable.then(
       () => this.#onLocalWrite(tally, 'acknowledged'),
       () => this.#onLocalWrite(tally, 'failed')
@@ -307,11 +310,9 @@ export class WriteOperation {
   #onFallback(tally: WriteTally, target: string, fallback: string, outcome: Outcome): void {
     const { remoteHints, partitionOf, cluster } = this.#context
     // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
-    if (
-      outcome.kind === 'acknowledged' ||
-      reasonOf(outcome) === 'timeout' ||
-      cluster.isFar(fallback)
-    ) {
+    const mayHaveHint =
+      outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout' || cluster.isFar(fallback)
+    if (mayHaveHint && !this.#staged.isAdopted) {
       remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
     }
     if (tally !== this.#tally) return
@@ -320,7 +321,8 @@ export class WriteOperation {
   }
 
   #finishStep(): void {
-    if (--this.#pending === 0) this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
+    if (--this.#pending > 0 || this.#staged.isAdopted) return
+    this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
   }
 
   #leftMs(): number {

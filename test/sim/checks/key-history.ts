@@ -1,4 +1,5 @@
 import { type Confirmation, overlaps, type ReadQuorum } from './quorum-overlap.ts'
+import { RepeatedWrites } from './repeated-writes.ts'
 
 /** Identifies a write within a life. The written value contains it. */
 export type WriteId = number
@@ -43,6 +44,7 @@ export interface ReadObservation extends ReadQuorum {
 export class KeyHistory {
   readonly name: string
   readonly events: KeyEvent[] = []
+  readonly repeated: RepeatedWrites
   readonly #mode: 'siblings' | 'lww'
   readonly #nowMs: () => number
   readonly #writes = new Map<WriteId, WriteRecord>()
@@ -52,6 +54,7 @@ export class KeyHistory {
   constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0) {
     this.name = name
     this.#mode = mode
+    this.repeated = new RepeatedWrites(mode)
     this.#nowMs = nowMs
   }
 
@@ -147,7 +150,7 @@ export class KeyHistory {
     if (!isNamed) return this.#missing(observed, n)
     const met = this.#mustHaveSeen(observed, n)
     const mayBeShown = ({ id, kind }: WriteRecord) =>
-      kind === 'put' && !met.some(({ seen }) => seen.has(id))
+      kind === 'put' && !met.some((write) => this.#supersedes(write, id))
     return [...this.#writes.values()].some(mayBeShown) ? [] : ['is listed but has no value']
   }
 
@@ -213,10 +216,15 @@ export class KeyHistory {
 
   /** Whether `held` has the write or a successor and no predecessor, or the write lost under last-write-wins. */
   #hasSeen(held: readonly WriteId[], write: WriteRecord): boolean {
-    if (held.some((id) => write.seen.has(id))) return this.#mayHaveLostToLatest(write, held)
+    if (held.some((id) => this.#supersedes(write, id)))
+      return this.#mayHaveLostToLatest(write, held)
     return (
       write.kind === 'delete' || this.#closureOf(held).has(write.id) || this.#mayBeGone(write, held)
     )
+  }
+
+  #supersedes(write: WriteRecord | undefined, id: WriteId): boolean {
+    return write?.seen.has(id) === true && !this.repeated.mayOutliveSuccessor(id)
   }
 
   #closureOf(held: readonly WriteId[]): ReadonlySet<WriteId> {
@@ -238,7 +246,7 @@ export class KeyHistory {
   #overwrittenBeside({ shown }: ReadObservation): string[] {
     return shown.flatMap((id) =>
       shown
-        .filter((other) => this.#writes.get(other)?.seen.has(id) === true)
+        .filter((other) => this.#supersedes(this.#writes.get(other), id))
         .map((other) => `shows ${id} beside ${other}, whose writer had seen it`)
     )
   }
@@ -262,7 +270,7 @@ export class KeyHistory {
     const wrong: string[] = []
     for (const write of this.#mustHaveSeen(read, n)) {
       for (const id of read.shown) {
-        if (write.seen.has(id) && !this.#mayHaveLostToLatest(write, read.shown))
+        if (this.#supersedes(write, id) && !this.#mayHaveLostToLatest(write, read.shown))
           wrong.push(`shows ${id}, which ${write.kind} ${write.id} had overwritten`)
       }
     }
@@ -305,7 +313,7 @@ export class KeyHistory {
 
   /** Under last-write-wins, clocks pick the winner. The read must return a value unless the winner may be dead. */
   #mayHaveLaterWinner(write: WriteRecord, shown: readonly WriteId[]): boolean {
-    if (shown.some((id) => !write.seen.has(id))) return true
+    if (shown.some((id) => !this.#supersedes(write, id))) return true
     for (const other of this.#writes.values()) if (this.#mayBeDead(other)) return true
     return false
   }

@@ -75,14 +75,14 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'forwarded-twice',
-    rule: 'A forwarded write with an unknown outcome is not forwarded again.',
+    rule: 'A write that is forwarded again covers its earlier attempts.',
     caughtBy: ['read'],
     situation: forwardedWrites,
     edits: [
       {
-        file: 'server/requests/write/forwarding.ts',
-        find: "if (refusal.details['stored'] !== false)",
-        replace: "if (outcome.kind === 'failure' && refusal.details['stored'] !== false)"
+        file: 'server/requests/write/forwarded-write.ts',
+        find: 'if (!this.#hasCopies) return context',
+        replace: 'if (this.#attempt.counter > 0) return context'
       }
     ]
   },

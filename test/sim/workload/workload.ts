@@ -334,10 +334,12 @@ export class Workload {
       isMajority: view.asked > 0 && view.hinted === 0 && isMajority(asked.r, region)
     }
     const observed = { node: node.id, invokedMs, shown, replicas, unheard, copiesMax, layout }
+    history.repeated.note(view.siblings, false)
     const wrong = [
       ...history.judge(observed, places.total + copiesLost()),
       ...history.judgeNewness(shown, seen, Math.max(copiesLost(), Number(hasDied())))
     ]
+    history.repeated.note(view.siblings, true)
     for (const detail of wrong) violation('read', `${node.id}: ${what} ${detail}`, history)
     if (!this.#conditions.note(history, view.etag, shown))
       violation(

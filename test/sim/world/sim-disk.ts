@@ -47,6 +47,8 @@ export class SimDisk {
   #isSalvaged = false
   /** A power cut has lost a batch and kept a later one. */
   hasReordered = false
+  /** Each batch takes this much longer. */
+  stallMs = 0
   /** Called with the old and new bytes when an object row loses its tombstones. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
@@ -255,7 +257,7 @@ export class SimDisk {
     // From here on, the batch may or may not survive a crash.
     const entry: Unsynced = { operations, sync }
     if (!this.#holed) this.#unsynced.push(entry)
-    const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max)
+    const delayMs = this.#random.between(this.#writeMs.min, this.#writeMs.max) + this.stallMs
     return new Promise((resolve, reject) => {
       timers.set(() => {
         if (session !== this.#session) return

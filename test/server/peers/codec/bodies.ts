@@ -96,6 +96,8 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       asFallback: bool,
       localRegion: text,
       notAfterMs: uint64,
+      attempt: bytes,
+      startWithinMs: uint32,
       headsOnly: bool,
       expiresAtMs: uint64,
       siblings: fc.array(

@@ -4,6 +4,7 @@ import type { CoordinateRequest } from '../../../../server/peers/codec/frames.ts
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import { changeBucket } from '../../../../server/requests/change-bucket.ts'
+import { reasonOf } from '../../../../server/requests/peer-outcome.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
@@ -100,10 +101,10 @@ describe('a write to a node whose disk hangs', () => {
   })
 })
 
-describe('a write abandoned while its coordinator was paused', () => {
+describe('a write whose first coordinator was paused', () => {
   for (const [when, timeoutMs, laterMs] of [
-    ['after its timeout', request.timeoutMs, 10_000],
-    ['sooner, with the link to that node', 60_000, 0]
+    ['until after its timeout', request.timeoutMs, 10_000],
+    ['for less than its timeout', 60_000, 0]
   ] as const) {
     it(`${when}, does not become a sibling of a later write`, async () => {
       const { cluster, replicas } = await clusterWithDisks()
@@ -115,10 +116,9 @@ describe('a write abandoned while its coordinator was paused', () => {
       assert.ok(first?.isPaused)
       const beganMs = cluster.time.nowMs
       const old = { ...request, value: Buffer.from('old'), w: 1, timeoutMs }
-      const givenUp = cluster.settle(data.put('b', 'k', old), timeoutMs + 1000)
-      await assert.rejects(givenUp, { code: 'timeout' })
+      const seen = (await cluster.settle(data.put('b', 'k', old))).context
       await cluster.time.advance(laterMs)
-      const { context } = await cluster.settle(data.put('b', 'k', request))
+      const { context } = await cluster.settle(data.put('b', 'k', { ...request, context: seen }))
       assert.equal(cluster.time.nowMs > beganMs + timeoutMs, laterMs > 0)
       first?.resume()
       await cluster.time.advance(20_000)
@@ -167,7 +167,7 @@ describe('a write whose node is paused after checking that the client waits', ()
 
 describe('a write forwarded right after two nodes connect', () => {
   for (const how of ['is paused', 'is reached slowly'] as const) {
-    it(`is not stored after its timeout by a node that ${how}`, async () => {
+    it(`is not stored late by a node that ${how}`, async () => {
       const { cluster, replicas } = await clusterWithDisks()
       const [first = assert.fail()] = replicas
       const other = cluster.nodes.find((node) => !replicas.includes(node)) ?? assert.fail()
@@ -179,7 +179,9 @@ describe('a write forwarded right after two nodes connect', () => {
       else cluster.network.setLatency(other.id, first.id, { minMs: 2500, maxMs: 2500 })
       const { data } = other.node ?? assert.fail()
       const old = { ...request, value: Buffer.from('old'), w: 1 }
-      await assert.rejects(cluster.settle(data.put('b', 'k', old)), { code: 'timeout' })
+      const { context, coordinator } = await cluster.settle(data.put('b', 'k', old))
+      assert.notEqual(coordinator, first.id)
+      await cluster.settle(data.delete('b', 'k', { context }))
       first.resume()
       await cluster.time.advance(20_000)
       cluster.network.setLatency(other.id, first.id, { minMs: 1, maxMs: 1 })
@@ -264,6 +266,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
       ...{ kind: 'coordinate', bucket, key, tombstone: false, value: Buffer.from('y'), ttlMs: 0 },
       ...{ context: Buffer.of(0, 0, 0), coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
+      ...{ attempt: Buffer.of(), startWithinMs: 1000 },
       ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
       ...{ expiresAtMs: 0, siblings: [], ...content }
     }
@@ -279,7 +282,10 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
   ]
   for (const content of contents) {
     const outcome = await passedOn(content)
-    assert.ok(outcome.kind === 'failure' && outcome.code === 'bad_request', outcome.kind)
+    // A frame with too many meta entries is refused while it is decoded.
+    const isTooLong = [content, ...(content.siblings ?? [])].some(({ meta }) => meta === numbered)
+    assert.equal(reasonOf(outcome), isTooLong ? 'lost' : 'bad_request')
+    await cluster.time.advance(3000)
     assert.equal(String(store.read(objectKey)?.versions[0]?.value), 'x')
   }
   assert.equal(

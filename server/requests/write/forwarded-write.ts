@@ -1,0 +1,270 @@
+import { AnnealError } from '../../../core/errors.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import type { TimerHandle } from '../../../core/ports.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { Write } from '../../../storage/versions/apply-write.ts'
+import { type Attempt, firstAttempt } from '../../../storage/versions/attempts.ts'
+import { addDot, copyOf } from '../../../storage/versions/version-vector.ts'
+import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
+import { decodeDetails } from '../../peers/codec/failure-details.ts'
+import type { Outcome } from '../../peers/peer-link.ts'
+import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import { fallbackCandidates } from '../fallbacks.ts'
+import { reasonOf } from '../peer-outcome.ts'
+import { resolveQuorum } from '../quorum.ts'
+import { writeUnavailable } from '../quorum-errors.ts'
+import { bytesOf, mayCoordinate, sendWrite, toResult } from './forwarding.ts'
+import { notStored, startedTooLate, timedOutBeforeStart, unknownOutcome } from './write-errors.ts'
+import type { WriteOptions, WriteResult } from './write-operation.ts'
+
+/** The least time that a coordinator gets before the write goes on with another. */
+const patienceMsMin = 200
+/** The same for a write with a very short timeout. */
+const hastyPatienceMs = 25
+const triesPerNodeMax = 1 + epochRetriesMax
+
+/** Another coordinator may succeed after these errors, although this one may have stored the write. */
+const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
+
+type CoordinateHere = (write: Write, options: WriteOptions) => Promise<WriteResult>
+
+/**
+ * Offers a write to one coordinator after another, and goes on if one refuses or is silent for longer than usual
+ * (docs/decisions/0042-silent-nodes.md).
+ *
+ * A coordinator may start the write only while this node is waiting for it. So no copy is created after the client has
+ * its answer, when it could beat the client's next write.
+ */
+export class ForwardedWrite {
+  readonly #context: CoordinatorContext
+  readonly #key: ObjectKey
+  readonly #write: Write
+  readonly #options: WriteOptions
+  readonly #coordinateHere: CoordinateHere
+  readonly #deadlineMs: number
+  readonly #result = Promise.withResolvers<WriteResult>()
+  readonly #tries = new Map<string, number>()
+  /** The coordinators that have not answered yet. */
+  readonly #open = new Set<string>()
+  /** The next attempt. */
+  #attempt: Attempt
+  /** Runs while the latest coordinator may still start the write. */
+  #patience: TimerHandle | null = null
+  /** An attempt has failed with an unknown outcome. */
+  #mayBeStored = false
+  /** No further attempt may start. */
+  #isLast = false
+  #isOver = false
+  #success: WriteResult | null = null
+  #error: AnnealError | null = null
+
+  constructor(
+    context: CoordinatorContext,
+    key: ObjectKey,
+    write: Write,
+    options: WriteOptions,
+    coordinateHere: CoordinateHere
+  ) {
+    this.#context = context
+    this.#key = key
+    this.#write = write
+    this.#options = options
+    this.#coordinateHere = coordinateHere
+    this.#deadlineMs = context.clock.monotonic() + options.timeoutMs
+    this.#attempt = firstAttempt(context.random, context.clock.now())
+  }
+
+  run(): Promise<WriteResult> {
+    this.#goOn()
+    return this.#result.promise
+  }
+
+  #goOn(): void {
+    if (this.#isOver) return
+    if (this.#patience !== null) this.#context.timers.clear(this.#patience)
+    this.#patience = null
+    try {
+      if (this.#success !== null) return this.#succeed(this.#success)
+      const coordinators = this.#mayStart() ? this.#coordinators() : []
+      const [target] = coordinators
+      if (target !== undefined) this.#offer(target, coordinators)
+      else if (this.#open.size === 0) throw this.#error ?? this.#unavailable()
+    } catch (thrown) {
+      this.#fail(thrown)
+    }
+  }
+
+  #mayStart(): boolean {
+    const { peers, selfId } = this.#context
+    if (this.#isLast) return false
+    if (this.#leftMs() <= 0) this.#error ??= timedOutBeforeStart(this.#options.timeoutMs)
+    else if (peers.wasPausedSince(this.#options.wantedMs)) this.#error = startedTooLate(selfId)
+    else return true
+    return false
+  }
+
+  /**
+   * Lists the possible coordinators, best first: the healthy replicas or, if there are none, fallbacks. A replica in
+   * another region costs two slow round trips, and a stopping node may drop the request.
+   */
+  #coordinators(): string[] {
+    const context = this.#context
+    const { peers, selfId, hints, cluster, slowPeers } = context
+    const kind = kindOfWrite(this.#write)
+    const isHealthy = (id: string) =>
+      id === selfId
+        ? mayCoordinate(context, this.#key, this.#write, this.#options)
+        : peers.accepts(id, kind)
+    let nodes = context.replicasOf(this.#key).filter(isHealthy)
+    if (nodes.length === 0 && this.#options.sloppy && hints !== null && !this.#hasCopies) {
+      const accepts = (id: string) => (id === selfId ? context.accepts(kind) : isHealthy(id))
+      nodes = fallbackCandidates(context, this.#key).filter(accepts)
+    }
+    const triesOf = (id: string) => this.#tries.get(id) ?? 0
+    const isSlow = (id: string) => slowPeers.has(id) || (id === selfId && !context.store.hasRoom)
+    const costOf = (id: string) =>
+      8 * triesOf(id) +
+      4 * Number(isSlow(id)) +
+      2 * Number(peers.isStopping(id)) +
+      Number(cluster.isFar(id))
+    return nodes
+      .filter((id) => !this.#open.has(id) && triesOf(id) < triesPerNodeMax)
+      .sort((a, b) => costOf(a) - costOf(b))
+  }
+
+  #offer(target: string, coordinators: readonly string[]): void {
+    const context = this.#context
+    const { selfId, timers, clock, slowPeers } = context
+    const timeoutMs = this.#leftMs()
+    const attempt = this.#attempt
+    const write = { ...this.#write, context: this.#coveringAttempts(this.#write), attempt }
+    const options = { ...this.#options, timeoutMs }
+    this.#attempt = { actor: attempt.actor, counter: attempt.counter + 1 }
+    this.#tries.set(target, (this.#tries.get(target) ?? 0) + 1)
+    if (target === selfId) {
+      this.#isOver = true
+      this.#coordinateHere(write, options).then(this.#result.resolve, (thrown: unknown) =>
+        this.#fail(thrown)
+      )
+      return
+    }
+    // A fallback's copy may reach the replicas after they have collected the tombstone that hides it.
+    const replicas = context.replicasOf(this.#key)
+    const isBounded = replicas.length > 1 && replicas.includes(target)
+    const patienceMs = isBounded ? this.#patienceMs(target, coordinators) : timeoutMs
+    const onLate = () => {
+      slowPeers.add(target)
+      this.#goOn()
+    }
+    const patience = isBounded ? timers.set(onLate, patienceMs) : null
+    const sentMs = clock.monotonic()
+    this.#patience = patience
+    this.#open.add(target)
+    void sendWrite(context, target, this.#key, write, options, patienceMs)
+      .then(async (outcome) => {
+        if (outcome.kind === 'coordinated') {
+          slowPeers.forwarding.observe(clock.monotonic() - sentMs)
+          this.#success = toResult(outcome, target, options)
+        } else await this.#onFailure(target, outcome, isBounded)
+        this.#open.delete(target)
+        // After a lost link, the coordinator may still start the write until its time is over.
+        const mayStillStart = reasonOf(outcome) === 'lost'
+        if (this.#patience === null || (this.#patience === patience && !mayStillStart)) this.#goOn()
+      })
+      .catch((thrown: unknown) => {
+        this.#mayBeStored = true
+        this.#fail(thrown)
+      })
+  }
+
+  /** Twice the usual time, and twice that again with each try, but short enough to leave time for another coordinator. */
+  #patienceMs(target: string, coordinators: readonly string[]): number {
+    const { peers, cluster, slowPeers, selfId } = this.#context
+    const leftMs = this.#leftMs()
+    const tries = this.#tries.values().reduce((sum, count) => sum + count)
+    const usualMs = Math.max(patienceMsMin, 2 * slowPeers.forwarding.boundMs) * 2 ** (tries - 1)
+    const workMs = Math.min(usualMs + bytesOf(this.#write) / peerBytesPerMsMin, leftMs / 3)
+    // The target's own round trip may be the very thing that is slow.
+    const alike = coordinators.filter(
+      (id) => id !== selfId && cluster.isFar(id) === cluster.isFar(target)
+    )
+    const roundTripMs = Math.min(...alike.map((id) => peers.roundTripTo(id).boundMs))
+    return Math.ceil(Math.min(leftMs, roundTripMs + Math.max(hastyPatienceMs, workMs)))
+  }
+
+  async #onFailure(target: string, outcome: Outcome, isBounded: boolean): Promise<void> {
+    const reason = reasonOf(outcome)
+    if (reason === 'epoch') {
+      const { peers } = this.#context
+      return new Promise((done) => peers.gossipMetadata(target, this.#leftMs(), done))
+    }
+    if (reason === 'unreachable' || reason === 'not_ready') {
+      return void this.#tries.set(target, triesPerNodeMax)
+    }
+    const error = toError(outcome, target, this.#options)
+    const isRefusal = error.details['stored'] === false
+    // A coordinator that got the write too late may be in time with more patience.
+    if (!isRefusal || reason !== 'overloaded') this.#tries.set(target, triesPerNodeMax)
+    if (!isRefusal || !this.#mayBeStored) this.#error = error
+    if (isRefusal) return
+    const isLocal = localErrors.has(error.code)
+    this.#mayBeStored = true
+    this.#isLast ||= !isLocal || !isBounded
+    if (!isLocal && this.#success === null) this.#fail(error)
+  }
+
+  /** Whether an earlier attempt may have created a version. */
+  get #hasCopies(): boolean {
+    return this.#mayBeStored || this.#open.size > 0
+  }
+
+  /** Adds the attempts so far to a causal context, if one of them may have left a copy. */
+  #coveringAttempts({ context }: Pick<Write, 'context'>): Write['context'] {
+    if (!this.#hasCopies) return context
+    const covering = copyOf(context)
+    addDot(covering, { actor: this.#attempt.actor, counter: this.#attempt.counter - 1 })
+    return covering
+  }
+
+  #succeed(result: WriteResult): void {
+    this.#isOver = true
+    const context = this.#coveringAttempts(result)
+    if (context === result.context) return this.#result.resolve(result)
+    const fits = context.size <= this.#context.contextEntries()
+    this.#result.resolve(fits ? { ...result, context } : result)
+  }
+
+  #fail(thrown: unknown): void {
+    this.#isOver = true
+    if (this.#patience !== null) this.#context.timers.clear(this.#patience)
+    const error = AnnealError.from(thrown)
+    const { stored, ...details } = error.details
+    if (stored !== false || !this.#hasCopies) return this.#result.reject(error)
+    const message = `a coordinator did not answer, and the write could not be repeated: ${unknownOutcome}`
+    this.#result.reject(new AnnealError('timeout', message, details))
+  }
+
+  #unavailable(): AnnealError {
+    const context = this.#context
+    const replicas = context.replicasOf(this.#key)
+    const partition = context.partitionOf(this.#key)
+    const quorum = resolveQuorum(context, 'w', this.#options.w, partition, replicas)
+    const kind = kindOfWrite(this.#write)
+    return notStored(writeUnavailable(context, { kind, replicas, quorum, counts: () => false }))
+  }
+
+  #leftMs(): number {
+    return Math.ceil(this.#deadlineMs - this.#context.clock.monotonic())
+  }
+}
+
+function toError(outcome: Outcome, target: string, { timeoutMs }: WriteOptions): AnnealError {
+  if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
+    return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
+  }
+  const reason = reasonOf(outcome)
+  // The link's queue was full, so the request was never sent.
+  if (reason === 'overloaded') return startedTooLate(target)
+  const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
+  return new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${unknownOutcome}`)
+}
