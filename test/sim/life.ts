@@ -73,17 +73,20 @@ const watermarkPollMs = 1000
 const watermarkChecksMs = 60_000
 const triesMax = 3
 const repairMs = 10_000
-const violationsMax = 5
 const keysOfOtherMax = 5
 const pendingBytesMax = 64 * 1024 * 1024
 const inFlightMax = 4096
 
-/** Runs one life: clients under faults, then healing, then the final checks. */
+/**
+ * Runs one life: clients under faults, then healing, then the final checks. It ends at the first violation of an
+ * invariant in `endsAt`, which defaults to all invariants.
+ */
 export async function live(
   seed: number,
-  overrides: Partial<LifeParameters> = {}
+  overrides: Partial<LifeParameters> = {},
+  endsAt?: readonly string[]
 ): Promise<LifeReport> {
-  const life = new Life(withCalm({ ...drawParameters(seed), ...overrides }))
+  const life = new Life(withCalm({ ...drawParameters(seed), ...overrides }), endsAt)
   await life.run()
   return life.report()
 }
@@ -107,9 +110,13 @@ class Life {
   readonly #healing: HealingCheck
   readonly #collected: CollectedTombstones
   readonly #other: OtherCluster | DirectoryCopies | null
+  readonly #endsAt: readonly string[] | undefined
+  /** The first violation of each invariant. */
   readonly #violations: Violation[] = []
+  #hasEnded = false
 
-  constructor(parameters: LifeParameters) {
+  constructor(parameters: LifeParameters, endsAt: readonly string[] | undefined) {
+    this.#endsAt = endsAt
     this.#parameters = parameters
     const options = clusterOptionsOf(parameters)
     this.#cluster = new SimCluster(options)
@@ -206,13 +213,14 @@ class Life {
     this.#members.start()
     this.#watchBounds()
     this.#watchWatermarks()
-    await time.run(this.#parameters.durationMs + faultlessMs)
+    const faultsEndMs = this.#parameters.durationMs + faultlessMs
+    if (await time.runUntil(() => this.#hasEnded, faultsEndMs - time.nowMs)) return
     this.#workload.stop()
     this.#buckets.stop()
     this.#members.stop()
     this.#faults.heal()
     this.#other?.heal()
-    if (this.#violations.length > 0) return
+    if (this.#hasEnded) return
     await this.#liveness()
   }
 
@@ -258,6 +266,7 @@ class Life {
     const running = await this.#members.finish()
     if (running !== null) return this.#violate('topology', running)
     await this.#heal()
+    if (this.#hasEnded) return
     if (this.#violations.length === 0) await this.#checkTopology()
     await this.#buckets.check(this.#copiesGone)
     this.#checkWatermarks()
@@ -269,7 +278,7 @@ class Life {
       this.#violate('snapshots', 'a node accepted an anti-entropy request for the wrong snapshot')
     this.#checkAllCopies()
     for (const history of this.#workload.histories.values()) {
-      if (this.#violations.length >= violationsMax) return
+      if (this.#hasEnded) return
       await this.#checkFinalState(history)
     }
     for (const node of this.#nodes) await this.#listAll(node)
@@ -528,7 +537,8 @@ class Life {
   }
 
   #violate(invariant: string, detail: string, history?: KeyHistory): void {
-    if (this.#violations.length >= violationsMax) return
+    if (this.#violations.some((earlier) => earlier.invariant === invariant)) return
+    this.#hasEnded ||= this.#endsAt?.includes(invariant) ?? true
     const atMs = this.#cluster.time.nowMs
     this.#violations.push({
       atMs,

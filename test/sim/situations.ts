@@ -7,7 +7,7 @@ const mebi = 1_048_576
 
 /** Rare conditions need long, busy lives. The node counts below assume three replicas. */
 const longAndBusy = {
-  durationMs: 240_000,
+  durationMs: 120_000,
   calm: 1,
   heartbeatMs: 1000,
   replicas: [3],
@@ -37,7 +37,6 @@ export const powerCuts: Situation = (drawn) => {
   const life = { ...drawn, ...manyHints(drawn) }
   return {
     ...life,
-    durationMs: 120_000,
     durability: 'os',
     healing: { ...life.healing, hintAgeMs: 10_000 }
   }
@@ -70,7 +69,6 @@ export const slowHints: Situation = (drawn) => {
   return {
     ...life,
     nodes: 4,
-    durationMs: 120_000,
     hotKeys: 2,
     coldKeys: 4,
     mode: 'siblings',
@@ -144,7 +142,6 @@ export const salvagedDisks: Situation = (drawn) => ({ ...oldDisks(drawn), lossyF
 /** A node loses rows of hot keys, and repair is slow to restore them. */
 export const forgottenRows: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
-  durationMs: 120_000,
   nodes: 3,
   hotKeys: 2,
   coldKeys: 0,
@@ -330,7 +327,6 @@ export const manyChanges: Situation = () => ({
 /** Five nodes with three replicas: two of them join and leave again and again, while the network splits. */
 export const comingAndGoing: Situation = ({ faults }) => ({
   ...longAndBusy,
-  durationMs: 120_000,
   nodes: 3,
   spares: 2,
   changesPerMinute: 8,

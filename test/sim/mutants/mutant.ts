@@ -1,6 +1,4 @@
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { readFileSync } from 'node:fs'
 import type { Situation } from '../situations.ts'
 
 /** A text replacement in a source file. */
@@ -24,31 +22,14 @@ export interface Mutant {
   readonly situation?: Situation
 }
 
-const root = join(import.meta.dirname, '../../..')
-const copied = [
-  'bin',
-  'core',
-  'ring',
-  'backup',
-  'storage',
-  'proto',
-  'repair',
-  'server',
-  'dashboard',
-  'cli',
-  'client',
-  'test',
-  'package.json'
-]
+const root = new URL('../../../', import.meta.url)
 
-/**
- * Returns the mutated contents of the affected files without writing them. Throws unless each edit matches exactly
- * once.
- */
+/** Returns the mutated contents of the affected files by their URL. Throws unless each edit matches exactly once. */
 export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
   const files = new Map<string, string>()
   for (const { file, find, replace } of edits) {
-    const text = files.get(file) ?? readFileSync(join(root, file), 'utf8')
+    const url = new URL(file, root)
+    const text = files.get(url.href) ?? readFileSync(url, 'utf8')
     const pattern = anyLayoutOf(find)
     const found = text.match(pattern)?.length ?? 0
     if (found !== 1) {
@@ -57,7 +38,7 @@ export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
       )
     }
     files.set(
-      file,
+      url.href,
       text.replace(pattern, () => replace)
     )
   }
@@ -68,23 +49,4 @@ export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
 function anyLayoutOf(code: string): RegExp {
   const tokens = code.match(/^\s+\S|\S\s+$|\S/g) ?? []
   return new RegExp(tokens.map((token) => token.replace(/[^\w\s]/, '\\$&')).join('\\s*'), 'g')
-}
-
-/** A temporary, mutated copy of the program. The caller must call `remove`. */
-export interface MutatedTree {
-  readonly root: string
-  remove(): void
-}
-
-/** Throws like `mutatedFiles`. */
-export function createMutatedTree(mutant: Mutant): MutatedTree {
-  const files = mutatedFiles(mutant)
-  const directory = mkdtempSync(join(tmpdir(), 'anneal-mutant-'))
-  for (const path of copied) cpSync(join(root, path), join(directory, path), { recursive: true })
-  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'))
-  for (const [file, text] of files) writeFileSync(join(directory, file), text)
-  return {
-    root: directory,
-    remove: () => rmSync(directory, { recursive: true, force: true })
-  }
 }

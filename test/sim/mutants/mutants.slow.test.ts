@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { LifePool } from '../runner/pool.ts'
 import type { Mutant } from './mutant.ts'
-import { huntMutant } from './mutant-hunt.ts'
+import { MutantHunter } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
-const unmutated = new LifePool({ workers: 1 })
-after(() => unmutated.close())
+const hunter = new MutantHunter(1)
+after(() => hunter.close())
 
 const early = mutants.find(({ name }) => name === 'acknowledged-before-written')
 assert.ok(early)
@@ -19,22 +18,22 @@ function inserting(code: string): Mutant {
 }
 
 test('the invariant that a mutant names kills it', async () => {
-  const { kill } = await huntMutant(early, { livesMax: 20, unmutated })
+  const { kill } = await hunter.hunt(early, 20)
   assert.equal(kill?.invariant, 'copies')
 })
 
 test('another invariant does not kill a mutant', async () => {
-  const hunt = await huntMutant({ ...early, caughtBy: ['context'] }, { livesMax: 3, unmutated })
+  const hunt = await hunter.hunt({ ...early, caughtBy: ['context'] }, 1)
   assert.equal(hunt.kill, null)
   assert.ok(hunt.ignored.includes('copies'))
 })
 
 test('a mutant that merely crashes survives', async () => {
-  const hunt = await huntMutant(inserting('null.crash'), { livesMax: 1, unmutated })
+  const hunt = await hunter.hunt(inserting('null.crash'), 1)
   assert.equal(hunt.kill, null)
   assert.notDeepEqual(hunt.ignored, [])
 })
 
 test('a mutant that cannot be loaded is an error', async () => {
-  await assert.rejects(huntMutant(inserting(')'), { livesMax: 1, unmutated }), /cannot be loaded/)
+  await assert.rejects(hunter.hunt(inserting(')'), 1), /cannot be loaded/)
 })

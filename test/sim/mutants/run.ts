@@ -1,9 +1,8 @@
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
 import { runCommand, UsageError, wholeNumber } from '../runner/command.ts'
-import { LifePool } from '../runner/pool.ts'
 import type { Mutant } from './mutant.ts'
-import { huntMutant } from './mutant-hunt.ts'
+import { MutantHunter } from './mutant-hunt.ts'
 import { mutants } from './mutant-list.ts'
 
 const usage = `Applies each mutant to the program, and checks that a life violates the invariant that the mutant names.
@@ -28,17 +27,17 @@ async function main(): Promise<number> {
   const livesMax = wholeNumber('lives', values.lives)
   const workers = Math.max(1, wholeNumber('workers', values.workers))
   const chosen = positionals.length === 0 ? mutants : positionals.map(mutantNamed)
-  const unmutated = new LifePool({ workers })
+  const hunter = new MutantHunter(workers)
   const left = chosen.values()
   let survivors = 0
   const huntOn = async () => {
     for (const mutant of left) {
-      const { kill, lives, ignored } = await huntMutant(mutant, { livesMax, unmutated })
+      const { kill, lives, ignored } = await hunter.hunt(mutant, livesMax)
       if (kill === null) survivors++
       const result =
         kill === null
           ? `SURVIVED ${lives} lives: ${mutant.rule}`
-          : `killed by "${kill.invariant}" in life ${lives}`
+          : `killed by "${kill.invariant}" in life ${lives}: ${kill.detail}`
       const others = ignored.length === 0 ? '' : ` (not counted: ${ignored.join(', ')})`
       console.log(`${mutant.name.padEnd(34)} ${result}${others}`)
     }
@@ -46,7 +45,7 @@ async function main(): Promise<number> {
   try {
     await Promise.all(Array.from({ length: workers }, huntOn))
   } finally {
-    await unmutated.close()
+    await hunter.close()
   }
   const { user, system } = process.cpuUsage()
   const cpuSeconds = Math.round((user + system) / 1e6)

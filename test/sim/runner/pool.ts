@@ -8,6 +8,8 @@ import { describeParameters, drawParameters, type LifeParameters } from '../life
 export interface LifeTask {
   readonly seed: number
   readonly override: Partial<LifeParameters>
+  /** The invariants whose violation ends the life at once. By default, any violation does. */
+  readonly endsAt?: readonly string[]
 }
 
 /** A worker's notice that it has loaded, or the result of a life. */
@@ -19,8 +21,8 @@ export type WorkerMessage =
 export interface LifePoolOptions {
   /** The number of threads. Defaults to one per core. */
   readonly workers?: number
-  /** The source tree to run. Defaults to this checkout. */
-  readonly root?: string
+  /** Sources that replace files of the program, by the URL of the file. */
+  readonly replacedFiles?: ReadonlyMap<string, string>
   /** The CPU time after which a life counts as endless. */
   readonly lifeCpuMsMax?: number
   readonly pollMs?: number
@@ -47,7 +49,6 @@ const pollsMax = 60
 const heapMebibytesMax = 1024
 /** With a small young generation, garbage collection takes 8 % of the time. */
 const youngMebibytes = 192
-const thisRoot = join(import.meta.dirname, '../../..')
 
 /**
  * Runs lives in worker threads. A life that throws or kills its thread is reported as an `exception` violation, and one
@@ -55,7 +56,7 @@ const thisRoot = join(import.meta.dirname, '../../..')
  */
 export class LifePool {
   readonly workers: number
-  readonly #root: string
+  readonly #replacedFiles: ReadonlyMap<string, string>
   readonly #lifeCpuMsMax: number
   readonly #pollMs: number
   readonly #threads = new Set<Thread>()
@@ -64,7 +65,7 @@ export class LifePool {
 
   constructor(options: LifePoolOptions = {}) {
     this.workers = Math.max(1, options.workers ?? availableParallelism())
-    this.#root = options.root ?? thisRoot
+    this.#replacedFiles = options.replacedFiles ?? new Map()
     this.#lifeCpuMsMax = options.lifeCpuMsMax ?? lifeCpuMsMaxDefault
     this.#pollMs = options.pollMs ?? pollMsDefault
   }
@@ -125,7 +126,8 @@ export class LifePool {
   }
 
   #startThread(): void {
-    const worker = new Worker(join(this.#root, 'test/sim/runner/worker.ts'), {
+    const worker = new Worker(join(import.meta.dirname, 'worker.ts'), {
+      workerData: this.#replacedFiles,
       resourceLimits: {
         maxOldGenerationSizeMb: heapMebibytesMax,
         maxYoungGenerationSizeMb: youngMebibytes
@@ -173,7 +175,7 @@ export class LifePool {
   }
 
   #cannotLoad(cause: Error): void {
-    const error = new Error(`the simulator in ${this.#root} cannot be loaded: ${cause.message}`, {
+    const error = new Error(`the simulator cannot be loaded: ${cause.message}`, {
       cause
     })
     for (const { reject } of this.#waiting.splice(0)) reject(error)

@@ -1,5 +1,6 @@
-import { parentPort } from 'node:worker_threads'
-import { live } from '../life.ts'
+import { enableCompileCache, flushCompileCache, registerHooks } from 'node:module'
+import { join } from 'node:path'
+import { parentPort, workerData } from 'node:worker_threads'
 import type { LifeTask, WorkerMessage } from './pool.ts'
 
 /** A worker thread that runs the lives it receives, one at a time. */
@@ -8,9 +9,22 @@ const port = parentPort
 if (port === null) throw new Error('this file must run in a worker thread of LifePool')
 const tell = (message: WorkerMessage) => port.postMessage(message)
 
-async function run({ seed, override }: LifeTask): Promise<void> {
+const replacedFiles: ReadonlyMap<string, string> = workerData
+registerHooks({
+  load(url, context, load) {
+    const loaded = load(url, context)
+    const source = replacedFiles.get(url)
+    return source === undefined ? loaded : { ...loaded, source }
+  }
+})
+// Each mutant needs a new thread, which would otherwise strip the types of the whole program again.
+enableCompileCache(join(import.meta.dirname, '../../../node_modules/.cache/compiled'))
+const { live } = await import('../life.ts')
+flushCompileCache()
+
+async function run({ seed, override, endsAt }: LifeTask): Promise<void> {
   try {
-    tell({ kind: 'lived', report: await live(seed, override) })
+    tell({ kind: 'lived', report: await live(seed, override, endsAt) })
   } catch (thrown) {
     // An uncaught error from a simulated event.
     const stack = thrown instanceof Error ? thrown.stack : undefined
