@@ -1,4 +1,5 @@
 import { noBytes } from '../../core/bytes.ts'
+import type { Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
@@ -119,7 +120,7 @@ class Life {
     this.#endsAt = endsAt
     this.#parameters = parameters
     const options = clusterOptionsOf(parameters)
-    this.#cluster = new SimCluster(options)
+    this.#cluster = new SimCluster({ ...options, log: this.#watchLog() })
     this.#faults = new FaultInjector(this.#cluster, parameters)
     this.#layouts = new LayoutHistory(this.#cluster, new ReplicaPlacement(parameters.replicas))
     this.#members = new MemberChanges({
@@ -346,6 +347,23 @@ class Life {
         this.#violate('whole', detail, this.#workload.histories.get(name))
       }
     })
+  }
+
+  /** A node corrects a wrong Merkle tree by itself, so only its log shows that it had one. */
+  #watchLog(): Log {
+    const ignore = () => {}
+    const error: Log['error'] = (fields, message) => {
+      if (!message.startsWith('rows do not match the hash tree') || !this.#areDisksSound) return
+      this.#violate('trees', `a node with a sound disk logged ${JSON.stringify(fields)} ${message}`)
+    }
+    return { debug: ignore, info: ignore, warn: ignore, error }
+  }
+
+  get #areDisksSound(): boolean {
+    const { faults, scarcePerMinute } = this.#parameters
+    const mayFail = faults.diskError > 0 || faults.diskFull > 0 || scarcePerMinute > 0
+    const hasReordered = this.#cluster.nodes.some(({ disk }) => disk.hasReordered)
+    return !mayFail && !hasReordered && !this.#faults.forgotten
   }
 
   /** Checks that the Merkle trees match the rows after a start. */
