@@ -15,6 +15,104 @@ const longAndBusy = {
   changesPerMinute: 0
 }
 
+const noFaults = {
+  crash: 0,
+  restart: 0,
+  cut: 0,
+  split: 0,
+  clog: 0,
+  clockJump: 0,
+  diskError: 0,
+  diskFull: 0,
+  lossy: 0
+}
+
+/** A short life of three nodes without faults, whose clients send every kind of request. It is cheap to run. */
+export const everyRequest: Situation = ({ healing }) => ({
+  ...longAndBusy,
+  durationMs: 10_000,
+  nodes: 3,
+  partitions: 8,
+  clients: 8,
+  pauseMs: 150,
+  hotKeys: 2,
+  coldKeys: 10,
+  mode: 'siblings',
+  durability: 'fsync',
+  deletes: true,
+  largeValues: true,
+  expiring: 0,
+  conditional: 0.2,
+  listers: 2,
+  latencyMaxMs: 10,
+  diskMaxMs: 5,
+  rowCacheBytes: 0,
+  contextEntriesMax: 36,
+  loseProbability: 0,
+  modeChangesPerMinute: 0,
+  meetingsPerMinute: 0,
+  operatorsPerMinute: 0,
+  incarnationsPerMinute: 0,
+  pausesPerMinute: 0,
+  scarcePerMinute: 0,
+  lossyFault: 'none',
+  faults: noFaults,
+  healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubRowsPerSecond: 1000 }
+})
+
+/** Like `everyRequest`, while messages are lost, links are cut and nodes crash. Only anti-entropy repairs replicas. */
+export const shortOutages: Situation = (drawn) => {
+  const life = { ...drawn, ...everyRequest(drawn) }
+  return {
+    ...life,
+    durationMs: 20_000,
+    clients: 16,
+    pauseMs: 300,
+    loseProbability: 0.02,
+    faults: { ...noFaults, crash: 6, cut: 12 },
+    healing: { ...life.healing, hints: false, readRepair: 'off' }
+  }
+}
+
+/** Two clients leave many keys deleted, while others list the bucket and nodes restart. */
+export const deletedKeys: Situation = (drawn) => {
+  const life = { ...drawn, ...everyRequest(drawn) }
+  return {
+    ...life,
+    durationMs: 20_000,
+    clients: 2,
+    pauseMs: 30,
+    hotKeys: 20,
+    coldKeys: 40,
+    burstProbability: 0,
+    largeValues: false,
+    listers: 8,
+    faults: { ...noFaults, restart: 6 },
+    healing: { ...life.healing, graceMs: 60_000 }
+  }
+}
+
+/** Like `everyRequest`, while bits flip in the rows of one node. */
+export const flippedRows: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  largeValues: false,
+  lossyFault: 'flip',
+  faults: { ...noFaults, lossy: 300 }
+})
+
+/** Like `shortOutages`, with little room for hints. */
+export const fullHints: Situation = (drawn) => {
+  const life = { ...drawn, ...shortOutages(drawn) }
+  const healing = { ...life.healing, hints: true, hintBytesMax: 2048, strictProbability: 0 }
+  return { ...life, nodes: 4, healing }
+}
+
+/** Like `shortOutages`, while operators start and cancel repairs. */
+export const repairsDuringOutages: Situation = (drawn) => {
+  const life = { ...drawn, ...shortOutages(drawn) }
+  return { ...life, operatorsPerMinute: 120, healing: { ...life.healing, intervalMs: 20_000 } }
+}
+
 /** Node outages build up long-lived hints, with no other faults. */
 export const manyHints: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
@@ -142,15 +240,20 @@ export const salvagedDisks: Situation = (drawn) => ({ ...oldDisks(drawn), lossyF
 /** A node loses rows of hot keys, and repair is slow to restore them. */
 export const forgottenRows: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
+  durationMs: 30_000,
   nodes: 3,
   hotKeys: 2,
   coldKeys: 0,
   clients: 5,
-  pauseMs: 500,
+  pauseMs: 300,
   mode: 'siblings',
+  modeChangesPerMinute: 0,
+  deletes: false,
+  expiring: 0,
+  durability: 'fsync',
   rowCacheBytes: 0,
   lossyFault: 'forget',
-  faults: { ...faults, lossy: 12, split: 0, diskFull: 0, diskError: 0 },
+  faults: { ...faults, lossy: 90, split: 0, diskFull: 0, diskError: 0 },
   healing: { ...healing, intervalMs: 60_000, scrubRowsPerSecond: 2, readRepair: 'off' }
 })
 
@@ -161,7 +264,7 @@ export const forgottenProofs: Situation = (drawn) => {
     ...life,
     hotKeys: 1,
     coldKeys: 20,
-    pauseMs: 1500,
+    pauseMs: 500,
     healing: { ...life.healing, intervalMs: 3000, bytesPerSecondMax: 16 * mebi }
   }
 }
@@ -173,9 +276,8 @@ export const oldRows: Situation = (drawn) => {
     ...life,
     lossyFault: 'rot',
     hotKeys: 1,
-    coldKeys: 6,
-    pauseMs: 1500,
-    faults: { ...life.faults, crash: 0, restart: 0, lossy: 12 }
+    coldKeys: 2,
+    faults: { ...life.faults, crash: 0, restart: 0, lossy: 90 }
   }
 }
 
@@ -222,12 +324,13 @@ export const missedDeletes: Situation = (drawn) => {
 /** Bits flip in rows that are rarely read or written, so that only the scrub finds them. */
 export const rottingRows: Situation = (drawn) => ({
   ...forgottenProofs(drawn),
-  durationMs: 60_000,
   lossyFault: 'flip'
 })
 
 /** Operators pause and resume repair while nodes restart, on disks that keep what they are given. */
 export const busyOperators: Situation = ({ faults }) => ({
+  durationMs: 30_000,
+  pauseMs: 5000,
   operatorsPerMinute: 60,
   durability: 'fsync',
   lossyFault: 'none',
@@ -252,6 +355,8 @@ export const forwardedWrites: Situation = (drawn) => ({
 
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
+  durationMs: 30_000,
+  pauseMs: 5000,
   bucketChangesPerMinute: 60,
   loseProbability: 0.05,
   faults: { ...faults, crash: 3, cut: 6 }
@@ -347,6 +452,12 @@ export const comingAndGoing: Situation = ({ faults }) => ({
 
 /** The situations by their `--situation` name. */
 export const situations: Readonly<Record<string, Situation>> = {
+  everyRequest,
+  shortOutages,
+  deletedKeys,
+  flippedRows,
+  fullHints,
+  repairsDuringOutages,
   copiedDirectories,
   manyHints,
   powerCuts,

@@ -1,12 +1,17 @@
 import {
   busyOperators,
+  deletedKeys,
+  everyRequest,
   forgottenProofs,
+  fullHints,
   hintsThatChange,
   hintsThatExpire,
   missedDeletes,
   oldDisks,
   powerCuts,
+  repairsDuringOutages,
   rottingRows,
+  shortOutages,
   slowHintsAndLostDisks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
@@ -77,6 +82,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'hints-without-bound',
     rule: 'The hints for one target are bounded.',
     caughtBy: ['bounds'],
+    situation: fullHints,
     edits: [
       {
         file: 'storage/hints/hint-store.ts',
@@ -89,6 +95,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'tombstone-outside-the-tree',
     rule: 'A tombstone is in the hash tree like any other version.',
     caughtBy: ['trees'],
+    situation: deletedKeys,
     edits: [
       {
         file: 'storage/rows/store.ts',
@@ -105,6 +112,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'leaf-not-updated-on-repair',
     rule: 'Every change to a row updates its leaf.',
     caughtBy: ['trees'],
+    situation: everyRequest,
     edits: [
       {
         file: 'storage/rows/store.ts',
@@ -118,6 +126,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'leaf-updated-twice',
     rule: 'A row is counted once.',
     caughtBy: ['trees'],
+    situation: everyRequest,
     edits: [
       {
         file: hashTrees,
@@ -131,6 +140,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'dirty-mark-not-written',
     rule: 'The first change near a leaf after a checkpoint writes a dirty mark in the same batch.',
     caughtBy: ['trees'],
+    situation: shortOutages,
     edits: [
       {
         file: hashTrees,
@@ -213,7 +223,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'repair-overwrites',
     rule: 'Anti-entropy merges incoming rows and never overwrites local ones.',
-    caughtBy: ['copies'],
+    caughtBy: ['copies', 'convergence'],
+    situation: shortOutages,
     edits: [
       {
         file: ingest,
@@ -231,6 +242,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'snapshot-not-compared',
     rule: 'Both sides of a session use the same two snapshots.',
     caughtBy: ['snapshots'],
+    situation: everyRequest,
     edits: [
       {
         file: responder,
@@ -276,6 +288,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'dry-run-ships',
     rule: 'A dry run transfers no rows.',
     caughtBy: ['operators'],
+    situation: repairsDuringOutages,
     edits: [
       {
         file: 'repair/anti-entropy/initiator/leaf-repair.ts',

@@ -1,9 +1,12 @@
 import {
   bucketsThatChange,
+  deletedKeys,
+  everyRequest,
   forwardedWrites,
   laggingReplicas,
   manyHints,
   returningReplicas,
+  shortOutages,
   skewedClocks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
@@ -48,6 +51,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'context-of-any-key',
     rule: 'A context is bound to its bucket and key.',
     caughtBy: ['context'],
+    situation: everyRequest,
     edits: [
       {
         file: 'server/requests/context-token.ts',
@@ -60,6 +64,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'old-epoch-accepted',
     rule: 'A request with a mismatched ring epoch is refused.',
     caughtBy: ['epoch'],
+    situation: everyRequest,
     edits: [
       {
         file: 'server/node/peer-service.ts',
@@ -90,6 +95,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'read-before-quorum',
     rule: 'A read is answered once R replicas have answered.',
     caughtBy: ['quorum'],
+    situation: everyRequest,
     edits: [
       {
         file: readTally,
@@ -115,6 +121,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'failure-counts-as-not-found',
     rule: 'A failed replica read does not count as not found.',
     caughtBy: ['read'],
+    situation: shortOutages,
     edits: [
       {
         file: readTally,
@@ -127,7 +134,8 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'failure-counts-as-acknowledged',
     rule: 'A replica that did not answer a write has not acknowledged it.',
-    caughtBy: ['copies'],
+    caughtBy: ['quorum', 'copies'],
+    situation: shortOutages,
     edits: [
       {
         file: writeOperation,
@@ -169,7 +177,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'no-widening',
     rule: 'A read with a causal context returns a result that covers it.',
     caughtBy: ['read'],
-    situation: laggingReplicas,
+    situation: shortOutages,
     edits: [
       {
         file: 'server/requests/read/read-operation.ts',
@@ -182,6 +190,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'lost-request-forgotten',
     rule: 'Every request to a peer ends, even if its link is lost.',
     caughtBy: ['deadline'],
+    situation: shortOutages,
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -194,6 +203,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'no-deadline',
     rule: 'A request to a peer ends by its deadline.',
     caughtBy: ['deadline'],
+    situation: shortOutages,
     edits: [
       {
         file: 'server/peers/peer-link.ts',
@@ -219,6 +229,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'page-skips-a-key',
     rule: 'A page that has no room for a key ends before it.',
     caughtBy: ['listing'],
+    situation: deletedKeys,
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
@@ -231,6 +242,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'deleted-keys-listed',
     rule: 'A listing omits deleted keys.',
     caughtBy: ['listing'],
+    situation: deletedKeys,
     edits: [
       {
         file: 'server/requests/list/key-scan.ts',
@@ -242,7 +254,8 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'matched-version-kept',
     rule: 'A conditional write supersedes the version that it matched.',
-    caughtBy: ['condition'],
+    caughtBy: ['read'],
+    situation: everyRequest,
     edits: [
       {
         file: 'server/requests/write/write-of.ts',
@@ -255,7 +268,8 @@ export const serverMutants: readonly Mutant[] = [
   {
     name: 'condition-of-one-replica',
     rule: 'A precondition is checked against a read quorum.',
-    caughtBy: ['condition'],
+    caughtBy: ['quorum'],
+    situation: shortOutages,
     edits: [
       {
         file: 'server/requests/data-service.ts',

@@ -1,5 +1,7 @@
 import {
+  everyRequest,
   failingDisks,
+  flippedRows,
   forgottenRows,
   laggingReplicas,
   oldKeys,
@@ -22,6 +24,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'counter-from-record',
     rule: "The counter of a dot is the node's own, never read from the record.",
     caughtBy: ['dots'],
+    situation: everyRequest,
     edits: [
       {
         file: dotGenerator,
@@ -34,7 +37,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'epoch-single',
     rule: 'A new or ingested row is written under a new epoch.',
-    caughtBy: ['read'],
+    caughtBy: ['read', 'copies', 'whole'],
     situation: forgottenRows,
     edits: [
       {
@@ -47,7 +50,7 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'epoch-of-an-old-row',
     rule: 'An actor does not continue on a row that has lost its last dot.',
-    caughtBy: ['read'],
+    caughtBy: ['read', 'copies', 'whole'],
     situation: oldRows,
     edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
   },
@@ -104,6 +107,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'time-by-the-clock',
     rule: "A write's timestamp is later than that of every version its client has seen.",
     caughtBy: ['read'],
+    situation: skewedClocks,
     edits: [
       {
         file: applyWrite,
@@ -178,6 +182,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'tombstones-dropped',
     rule: 'A tombstone is kept like any other version.',
     caughtBy: ['read'],
+    situation: everyRequest,
     edits: [
       {
         file: ingest,
@@ -191,6 +196,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'checksum-ignored',
     rule: 'A row is used only if its checksum matches.',
     caughtBy: ['read'],
+    situation: flippedRows,
     edits: [
       {
         file: 'storage/rows/row-codec.ts',
@@ -215,6 +221,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'value-not-written',
     rule: 'A large value is written in one batch with its row.',
     caughtBy: ['read'],
+    situation: everyRequest,
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
@@ -227,6 +234,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'value-never-deleted',
     rule: 'A large value is deleted with its version.',
     caughtBy: ['leak'],
+    situation: everyRequest,
     edits: [
       {
         file: 'storage/rows/row-operations.ts',
