@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { partitionOf } from '../../../ring/token.ts'
+import { targetOf } from '../../../ring/topology.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
+import { keyOf } from '../../../server/replica/object-key.ts'
 import { noRepair, ScriptedCluster } from './scripted-cluster.ts'
 
 const mebi = 1024 * 1024
@@ -92,25 +95,49 @@ describe('if all replicas are full and differ, a join', () => {
   })
 })
 
-it('a join ends while a client overwrites keys faster than a session can fetch them', async () => {
+/** Lets n4 join while a client writes the keys through n1, whose writes reach n4 later than a session's messages. */
+async function joinWhileWriting(nextKey: (cluster: ScriptedCluster) => string): Promise<void> {
   const cluster = await openWithKeys(3, [])
   const { sim } = cluster
   sim.network.setLatency('n1', 'n4', { minMs: 500, maxMs: 600 })
   for (const id of ['n2', 'n3']) sim.network.setLatency(id, 'n4', { minMs: 50, maxMs: 90 })
+  await cluster.change('n1', { join: ['n4'] })
   let isWriting = true
-  const overwrite = async (key: string) => {
-    let context: string | undefined
+  const write = async () => {
+    const contexts = new Map<string, string>()
     while (isWriting) {
+      const key = nextKey(cluster)
+      const context = contexts.get(key)
       const request = { ...value, w: 1, ...(context !== undefined && { context }) }
-      context = (await cluster.node('n1').data.put('b', key, request)).context
-      await new Promise<void>((resolve) => sim.time.schedule(resolve, 50))
+      contexts.set(key, (await cluster.node('n1').data.put('b', key, request)).context)
+      await new Promise<void>((resolve) => sim.time.schedule(resolve, 20))
     }
   }
-  const clients = Promise.all(['hot 1', 'hot 2', 'hot 3'].map(overwrite))
-  await cluster.change('n1', { join: ['n4'] })
+  const client = write()
   const isSettled = () => cluster.running.every(({ id }) => cluster.phaseOf(id) === 'settled')
   assert.ok(await sim.time.runUntil(isSettled, 90_000), 'the join has settled')
   isWriting = false
-  await sim.settle(clients)
+  await sim.settle(client)
   await assertReadable(cluster, 'n4')
+}
+
+/** The first key with the prefix in the first partition that n1 and n4 are to share. */
+function sharedKey(cluster: ScriptedCluster, prefix: string): string {
+  const { ring } = cluster.node('n1').cluster
+  const shared = targetOf(ring).replicas.findIndex(
+    (ids) => ids.includes('n1') && ids.includes('n4')
+  )
+  for (let i = 0; ; i++) {
+    const { token } = keyOf(Buffer.from('b'), Buffer.from(`${prefix} ${i}`))
+    if (partitionOf(token, ring.partitions) === shared) return `${prefix} ${i}`
+  }
+}
+
+describe('a join ends while a client, faster than a session can fetch,', () => {
+  it('overwrites a key', () => joinWhileWriting((cluster) => sharedKey(cluster, 'hot')))
+
+  it('adds keys to a partition', () => {
+    let count = 0
+    return joinWhileWriting((cluster) => sharedKey(cluster, `new ${count++}`))
+  })
 })
