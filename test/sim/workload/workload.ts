@@ -109,13 +109,16 @@ export class Workload {
   readonly #clocksApartMs: number
   readonly #knowledge = new Map<string, Knowledge[]>()
   readonly #keys: KeyHistory[] = []
-  #isFaultless = false
+  /** True until the first fault. A node that reports ready must not fail a request until then. */
+  #isFaultless: boolean
   #lastId = 0
   #stopped = false
   #active = 0
 
   constructor(options: WorkloadOptions) {
     this.#options = options
+    // Meetings with another cluster are faults, and they begin before the clients do.
+    this.#isFaultless = options.parameters.meetingsPerMinute === 0
     this.#random = options.cluster.random.fork('workload')
     this.#expiry = options.cluster.random.fork('expiry')
     this.#optionRandom = options.cluster.random.fork('wishes')
@@ -137,12 +140,9 @@ export class Workload {
     return this.#active
   }
 
-  /** Starts the clients and runs them for `faultlessMs`, during which a settled cluster must not fail a request. */
+  /** Starts the clients and runs them for `faultlessMs`. The faults may begin afterwards. */
   async start(): Promise<void> {
-    const { clients, listers, pauseMs, changesPerMinute, meetingsPerMinute } =
-      this.#options.parameters
-    // Spare nodes may still be connecting, and meetings with another cluster have already begun.
-    this.#isFaultless = changesPerMinute === 0 && meetingsPerMinute === 0
+    const { clients, listers, pauseMs } = this.#options.parameters
     for (let i = 0; i < clients; i++) this.#later(this.#random, pauseMs, () => this.#operate())
     for (let i = 0; i < listers; i++) this.#startLister(i)
     await this.#options.cluster.time.advance(faultlessMs)
