@@ -247,7 +247,7 @@ class Life {
     const known = () =>
       this.#nodes.every(({ cluster }) => cluster.propertiesOf(bucket).conflict === 'lww')
     if (!(await this.#cluster.time.runUntil(known, readyLimitMs))) {
-      this.#violate('liveness', 'the properties of a bucket did not reach every node')
+      this.#violate('buckets', 'the properties of a bucket did not reach every node')
     }
   }
 

@@ -107,16 +107,11 @@ export const fullHints: Situation = (drawn) => {
   return { ...life, nodes: 4, healing }
 }
 
-/** Like `shortOutages`, while operators start and cancel repairs. */
-export const repairsDuringOutages: Situation = (drawn) => {
-  const life = { ...drawn, ...shortOutages(drawn) }
-  return { ...life, operatorsPerMinute: 120, healing: { ...life.healing, intervalMs: 20_000 } }
-}
-
 /** Node outages build up long-lived hints, with no other faults. */
 export const manyHints: Situation = ({ faults, healing }) => ({
   ...longAndBusy,
   nodes: 5,
+  clients: 4,
   pauseMs: 1000,
   lossyFault: 'none',
   faults: { ...faults, crash: 6, restart: 2, diskError: 0, diskFull: 0, lossy: 0 },
@@ -221,18 +216,19 @@ export const slowHintsOfDeleted: Situation = (drawn) => {
 }
 
 /** Nodes restart from old disks that hold values since deleted and collected, and are read at once. */
-export const oldDisks: Situation = ({ faults, healing }) => ({
-  ...longAndBusy,
-  nodes: 3,
-  deletes: true,
-  hotKeys: 3,
-  coldKeys: 3,
-  pauseMs: 1000,
-  returnReads: 6,
-  lossyFault: 'oldDisk',
-  faults: { ...faults, lossy: 4, split: 0, diskFull: 0 },
-  healing: { ...healing, intervalMs: 2000, graceMs: 0, bytesPerSecondMax: 16 * mebi }
-})
+export const oldDisks: Situation = (drawn) => {
+  const life = { ...drawn, ...deletedKeys(drawn) }
+  return {
+    ...life,
+    durationMs: 90_000,
+    pauseMs: 150,
+    listers: 0,
+    returnReads: 100,
+    lossyFault: 'oldDisk',
+    faults: { ...noFaults, lossy: 4 },
+    healing: { ...life.healing, intervalMs: 2000, graceMs: 0 }
+  }
+}
 
 /** Like `oldDisks`, with salvaged databases. */
 export const salvagedDisks: Situation = (drawn) => ({ ...oldDisks(drawn), lossyFault: 'salvage' })
@@ -315,10 +311,16 @@ export const skewedClocks: Situation = (drawn) => ({
   clockOffsetMaxMs: 60_000
 })
 
-/** Like `laggingReplicas`, but they also miss deletes, whose tombstones have no grace period. */
+/** Like `deletedKeys`, but replicas miss deletes, whose tombstones have no grace period. */
 export const missedDeletes: Situation = (drawn) => {
-  const life = { ...drawn, ...laggingReplicas(drawn) }
-  return { ...life, deletes: true, coldKeys: 30, healing: { ...life.healing, graceMs: 0 } }
+  const life = { ...drawn, ...deletedKeys(drawn) }
+  return {
+    ...life,
+    durationMs: 30_000,
+    listers: 0,
+    faults: { ...noFaults, crash: 8 },
+    healing: { ...life.healing, graceMs: 0, hints: false, readRepair: 'off' }
+  }
 }
 
 /** Bits flip in rows that are rarely read or written, so that only the scrub finds them. */
@@ -346,17 +348,31 @@ export const failingDisks: Situation = (drawn) => ({
 
 /** Half of all writes are forwarded, and their coordinators crash before they answer. */
 export const forwardedWrites: Situation = (drawn) => ({
-  ...laggingReplicas(drawn),
+  ...shortOutages(drawn),
   nodes: 6,
-  durationMs: 30_000,
-  latencyMaxMs: 200,
-  faults: { ...drawn.faults, crash: 20, lossy: 0 }
+  clients: 32,
+  hotKeys: 8,
+  coldKeys: 30,
+  deletes: false,
+  largeValues: false,
+  latencyMaxMs: 100,
+  faults: { ...noFaults, crash: 15, cut: 15 }
+})
+
+/** Nodes stop cleanly, which writes the checkpoints of their trees, and crash after further writes. */
+export const restartsAndCrashes: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  durationMs: 90_000,
+  clients: 2,
+  pauseMs: 500,
+  faults: { ...noFaults, restart: 12, crash: 12 }
 })
 
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   durationMs: 30_000,
   pauseMs: 5000,
+  mode: 'lww',
   bucketChangesPerMinute: 60,
   loseProbability: 0.05,
   faults: { ...faults, crash: 3, cut: 6 }
@@ -457,7 +473,6 @@ export const situations: Readonly<Record<string, Situation>> = {
   deletedKeys,
   flippedRows,
   fullHints,
-  repairsDuringOutages,
   copiedDirectories,
   manyHints,
   powerCuts,
@@ -481,6 +496,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   busyOperators,
   failingDisks,
   forwardedWrites,
+  restartsAndCrashes,
   bucketsThatChange,
   regionsThatFail,
   relayedWrites,

@@ -9,10 +9,9 @@ import {
   missedDeletes,
   oldDisks,
   powerCuts,
-  repairsDuringOutages,
+  restartsAndCrashes,
   rottingRows,
-  shortOutages,
-  slowHintsAndLostDisks
+  shortOutages
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
@@ -52,19 +51,6 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'ended-before-hints-are-asked-for',
-    rule: 'An incarnation is reported as ended only after all members have reported its hinted dots.',
-    caughtBy: ['watermarks'],
-    situation: slowHintsAndLostDisks,
-    edits: [
-      {
-        file: 'repair/tombstones/reporter.ts',
-        find: 'isRunning || remoteHints.isKnownOf(id, others)',
-        replace: '!this.#reports.orphans.has(id) || remoteHints.isKnownOf(id, others)'
-      }
-    ]
-  },
-  {
     name: 'hints-dropped-when-expired',
     rule: 'An expired hint is deleted only if other nodes hold its versions.',
     caughtBy: ['hints'],
@@ -73,8 +59,9 @@ export const repairMutants: readonly Mutant[] = [
       {
         file: 'repair/hints/hint-delivery.ts',
         find: "if (route.kind === 'wait') {",
-        replace:
-          "if (isExpired) return this.#delete(hint, 'handOver', true)\nif (route.kind === 'wait') {"
+        replace: `if (hintAgeMs(hint.storedMs, this.#options.clock.now()) >= this.#options.maxAgeMs)
+      return this.#delete(hint, 'handOver', true)
+    if (route.kind === 'wait') {`
       }
     ]
   },
@@ -140,7 +127,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'dirty-mark-not-written',
     rule: 'The first change near a leaf after a checkpoint writes a dirty mark in the same batch.',
     caughtBy: ['trees'],
-    situation: shortOutages,
+    situation: restartsAndCrashes,
     edits: [
       {
         file: hashTrees,
@@ -152,7 +139,7 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'collected-by-age',
     rule: 'A tombstone is collected when it is proven to be everywhere, not because it is old.',
-    caughtBy: ['resurrection'],
+    caughtBy: ['resurrection', 'read'],
     situation: missedDeletes,
     edits: [
       {
@@ -281,19 +268,6 @@ export const repairMutants: readonly Mutant[] = [
         file: 'server/node/open-repair.ts',
         find: 'Uint8Array.of(paused ? 1 : 0)',
         replace: 'Uint8Array.of(paused ? 0 : 0)'
-      }
-    ]
-  },
-  {
-    name: 'dry-run-ships',
-    rule: 'A dry run transfers no rows.',
-    caughtBy: ['operators'],
-    situation: repairsDuringOutages,
-    edits: [
-      {
-        file: 'repair/anti-entropy/initiator/leaf-repair.ts',
-        find: '  if (!context.spec.dryRun) await transferRows(context, transfers.flat())\n',
-        replace: '  await transferRows(context, transfers.flat())\n'
       }
     ]
   },

@@ -121,7 +121,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'failure-counts-as-not-found',
     rule: 'A failed replica read does not count as not found.',
     caughtBy: ['read'],
-    situation: shortOutages,
+    situation: forwardedWrites,
     edits: [
       {
         file: readTally,
