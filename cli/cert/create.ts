@@ -1,8 +1,10 @@
 import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
+import { messageOf } from '../../core/errors.ts'
+import { readSmallFile } from '../../server/config/small-file.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { certificateOf, createAuthority, issue, type KeyPair } from './authority.ts'
 
@@ -35,7 +37,7 @@ export function createCertificates(names: readonly string[], options: CreateOpti
 
 async function create(names: readonly string[], options: CreateOptions) {
   const { dir, days } = options
-  const subjects = await Promise.all(names.map((name) => subjectOf(name, options)))
+  const subjects = names.map((name) => subjectOf(name, options))
   const twice = subjects.find(({ name }, at) => subjects.findIndex((s) => s.name === name) < at)
   if (twice !== undefined) throw wrongUsage(`${twice.name} is named twice`)
   await mkdir(dir, { recursive: true })
@@ -51,7 +53,7 @@ async function create(names: readonly string[], options: CreateOptions) {
   return { ca, certificates }
 }
 
-async function subjectOf(written: string, { dir, host, client, renew }: CreateOptions) {
+function subjectOf(written: string, { dir, host, client, renew }: CreateOptions) {
   const [name = '', ...lists] = written.split('=')
   if (!namePattern.test(name) || name.toLowerCase() === 'ca') {
     const allowed = 'up to 64 letters, digits, dots, dashes and underscores, other than "ca"'
@@ -71,14 +73,14 @@ async function subjectOf(written: string, { dir, host, client, renew }: CreateOp
   if (existing !== undefined && !renew) {
     throw new CliExit(exitCodes.failed, `${existing} exists; add --renew to replace it`)
   }
-  const before = given.length === 0 ? await hostsIn(paths.cert) : null
+  const before = given.length === 0 ? hostsIn(paths.cert) : null
   return { name, hosts: client ? [] : (before ?? [...new Set([name, ...given, ...loopback])]) }
 }
 
 /** The hosts of an earlier certificate; null if there is none to read. */
-async function hostsIn(path: string): Promise<string[] | null> {
+function hostsIn(path: string): string[] | null {
   try {
-    const names = new X509Certificate(await readFile(path)).subjectAltName ?? ''
+    const names = new X509Certificate(readPem(path)).subjectAltName ?? ''
     return [...names.matchAll(/(?:DNS|IP Address):([\w.:*-]+)/g)].map(([, host = '']) => host)
   } catch {
     return null
@@ -92,14 +94,14 @@ async function openAuthority(dir: string, nowMs: number) {
   if (isNew) await writePair(paths, await createAuthority(validity))
   try {
     const pair = {
-      cert: await readFile(paths.cert, 'utf8'),
-      key: await readFile(paths.key, 'utf8')
+      cert: readPem(paths.cert),
+      key: readPem(paths.key)
     }
     const endMs = certificateOf(pair).validToDate.getTime()
     if (endMs <= nowMs) throw new Error('it has expired')
     return { ...paths, isNew, pair, endMs }
   } catch (thrown) {
-    const problem = `the CA in ${dir} cannot sign: ${thrown instanceof Error ? thrown.message : thrown}`
+    const problem = `the CA in ${dir} cannot sign: ${messageOf(thrown)}`
     const advice = 'put its ca.crt and ca.key there, or create a new CA with another --dir'
     throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
   }
@@ -119,4 +121,12 @@ async function writePair(paths: KeyPair, { cert, key }: KeyPair): Promise<void> 
 
 function wrongUsage(message: string): CliExit {
   return new CliExit(exitCodes.usage, message)
+}
+
+function readPem(path: string): string {
+  try {
+    return readSmallFile(path, 'regular')
+  } catch (thrown) {
+    throw new Error(`${path} cannot be read: ${messageOf(thrown)}`)
+  }
 }
