@@ -16,6 +16,7 @@ import { run } from './fake-terminal.ts'
 const commands = [
   'demo',
   'start',
+  'init',
   'get',
   'put',
   'delete',

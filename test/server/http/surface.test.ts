@@ -146,6 +146,7 @@ const apiCalls = [
   'post /admin/backups/restore',
   'post /admin/backups/verify',
   'post /admin/hints/flush',
+  'post /admin/init',
   'post /admin/keys/{bucket}/{key}/repair',
   'post /admin/quarantine/{id}/restore',
   'post /admin/repair',

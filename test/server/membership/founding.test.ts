@@ -98,3 +98,11 @@ test('a later node waits for a join, even if the cluster has no data and too few
   assert.deepEqual(cluster.nodeAt(2).cluster.ring.memberIds, ['n1', 'n2'])
   assert.ok(cluster.nodeAt(0).cluster.isWaiting('n3'))
 })
+
+test('nodes that disagree on the number of replicas found no cluster, and say why', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  hostOf(cluster, 2).changeSettings(['replication.n=2'])
+  assert.equal(await cluster.start(10_000), false)
+  assert.deepEqual(idsOf(cluster), [null, null, null])
+  assert.match(cluster.nodeAt(0).unreadiness, /must agree on the number of replicas/)
+})

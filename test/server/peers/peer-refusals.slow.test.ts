@@ -29,13 +29,6 @@ interface Intruder {
 }
 
 const intruders: readonly Intruder[] = [
-  // Comes before the first write. After it, the cluster tells a new node the number of replicas.
-  {
-    what: 'another number of replicas',
-    set: ['cluster.secret=one', 'replication.n=3'],
-    code: 'replicas',
-    says: /has replication\.n 3, .* has replication\.n 2/
-  },
   {
     what: 'another secret',
     set: ['replication.n=2', 'cluster.secret=two'],
@@ -83,6 +76,7 @@ for (const { what, id = 'intruder', set, code, says } of intruders) {
     })
     try {
       intruder.spawn()
+      await intruder.logged(/^serving$/)
       const said = () => refusals(intruder.log, code, 0)
       await intruder.until('said that it was refused', () => said().length > 0)
       for (const line of said()) assert.match(String(line['detail']), says)
@@ -91,8 +85,7 @@ for (const { what, id = 'intruder', set, code, says } of intruders) {
         await node.until(`said that it refused ${what}`, () => heard().length > 0)
         for (const line of heard()) assert.match(String(line['detail']), says)
       }
-      // The refused node founds a cluster of its own.
-      await intruder.until('gave up waiting', async () => (await membersOf(intruder)).length > 0)
+      assert.equal(await intruder.isReady(), false)
       assert.deepEqual(idsOf(await membersOf(intruder)), [id])
       const status = await runAnneal(['status', '--node', intruder.url])
       assert.match(status.stdout.toString(), says)
@@ -125,7 +118,8 @@ test('a refusal is no longer reported once the other node is gone', async (t) =>
   const seeking = { id: 'seeking', data: data('seeking'), http, peer, seeds: [otherPeer] }
   const node = new ServerProcess(seeking)
   t.after(() => Promise.all([other.end('SIGKILL'), node.end('SIGKILL')]))
-  await Promise.all([other.start(), node.start()])
+  node.spawn()
+  await Promise.all([other.start(), node.logged(/^serving$/)])
   const refused = async () => {
     const answer = await fetch(`${node.url}/admin/status`)
     const { cluster } = (await answer.json()) as { cluster: { refused: readonly object[] } }
