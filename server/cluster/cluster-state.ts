@@ -9,7 +9,7 @@ import type { Ring, RingOptions } from '../../ring/ring.ts'
 import { memberIn, ringOf } from '../../ring/topology.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
-import { bucketKind } from './buckets/bucket-record.ts'
+import { bucketKind } from './buckets/bucket-kind.ts'
 import {
   type BucketProperties,
   type BucketRecord,

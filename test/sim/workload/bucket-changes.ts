@@ -1,7 +1,5 @@
-import {
-  type BucketRecord,
-  compareBucketRecords
-} from '../../../server/cluster/buckets/bucket-record.ts'
+import { compareBucketRecords } from '../../../server/cluster/buckets/bucket-kind.ts'
+import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
