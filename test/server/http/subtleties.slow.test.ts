@@ -306,15 +306,17 @@ test('a write succeeds even if its response body exceeds the memory limit', asyn
   const path = '/kv/roomless/k'
   const value = 'x'.repeat(maxValueBytes - 1024)
   for (let i = 0; i < 3; i++) await send(n1, 'PUT', path, { body: value })
-  const half = await RawConnection.open(n1)
-  const length = maxValueBytes - 1
-  half.send(`PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\n`)
-  half.send('x'.repeat(length - 1))
-  await cluster.node(1).until('holding its bytes', async () => (await heldBytes(n1)) > 0)
-  const answer = await send(n1, 'PUT', `${path}?return=body`, { body: 'small' })
-  half.destroy()
-  assert.equal(answer.status, 204, describe(answer))
-  assert.notEqual(answer.headers['causal-context'], undefined)
+  const head = `PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: ${maxValueBytes}\r\n\r\n`
+  // On a busy machine the upload can count as stalled and give way, so that the body fits.
+  await cluster.node(1).until('omitting the body', async () => {
+    const half = (await RawConnection.open(n1)).send(head + value)
+    await cluster.node(1).until('holding its bytes', async () => (await heldBytes(n1)) > 0)
+    const answer = await send(n1, 'PUT', `${path}?return=body`, { body: 'small' })
+    half.destroy()
+    assert.ok([204, 300].includes(answer.status), describe(answer))
+    assert.notEqual(answer.headers['causal-context'], undefined)
+    return answer.status === 204
+  })
 })
 
 test('If-Match on a read applies to the selected sibling, and not to a missing key', async () => {
