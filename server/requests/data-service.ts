@@ -1,6 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
+import { replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/attempts.ts'
@@ -227,14 +228,14 @@ export class DataService {
     request: WriteRequest,
     startedMs: number
   ) {
-    const { cluster, config, clock } = this.#context
+    const { config, clock } = this.#context
     const { timeoutMs = config.http.defaultTimeoutMs } = request
     for (let isRetry = false; ; isRetry = true) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
       try {
         return await this.#writes.write(key, write, {
-          w: request.w ?? cluster.propertiesOf(bucket).w ?? config.replication.w,
+          w: this.#writeQuorum(bucket, request),
           timeoutMs: leftMs,
           wantedMs: await (request.stillWanted?.() ?? startedMs),
           sloppy: request.sloppy ?? config.replication.sloppy,
@@ -270,16 +271,29 @@ export class DataService {
    * removes only the versions that it names, so the delete fails if this read does.
    */
   async #readForDelete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<Versions> {
-    const { versions, isSloppy, answered, hinted, asked } = await this.#readBeforeWrite(
-      bucket,
-      key,
-      request
-    )
+    const r = this.#deleteReadQuorum(bucket, request)
+    const found = await this.#readBeforeWrite(bucket, key, { ...request, r })
+    const { versions, isSloppy, answered, hinted, asked } = found
     if (versions.length > 0 || !isSloppy || this.#context.modeOf(key) === 'lww') return versions
     const message =
       'the reachable nodes do not know this key, but the replicas that are down may: nothing was deleted; retry when they are back'
     const details = { answered: answered - hinted, asked, stored: false }
     throw new AnnealError('quorum_unavailable', message, details)
+  }
+
+  /** A read of one replica may be answered by the coordinator alone. The write needs `w` replicas anyway. */
+  #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
+    const r = this.readQuorum(bucket, request)
+    if (r !== 1 && r !== 'one') return r
+    const w = this.#writeQuorum(bucket, request)
+    const replicas = replicaCount(this.#context.cluster.ring.replication)
+    // The write reports a `w` that is out of range.
+    return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
+  }
+
+  #writeQuorum(bucket: string, { w }: RequestOptions): QuorumSpec {
+    const { cluster, config } = this.#context
+    return w ?? cluster.propertiesOf(bucket).w ?? config.replication.w
   }
 
   #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {

@@ -34,6 +34,12 @@ describe('a delete without a context, through a replica that lacks the value', (
     assert.equal((await cluster.settle(stale.data.get('b', 'k', { r: 'all' }))).state, 'deleted')
   })
 
+  it('deletes the value if reads need only one replica', async () => {
+    const { cluster, stale } = await withStaleReplica(3)
+    await cluster.settle(stale.data.delete('b', 'k', { r: 1 }))
+    assert.equal((await cluster.settle(stale.data.get('b', 'k', { r: 'all' }))).state, 'deleted')
+  })
+
   for (const nodes of [3, 5]) {
     it(`fails if the replicas with the value are down, among ${nodes} nodes`, async () => {
       const { cluster, stale, holders } = await withStaleReplica(nodes)
