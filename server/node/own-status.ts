@@ -30,7 +30,10 @@ export class OwnStatus {
   status(load: LoadRecorder['current']): NodeStatus {
     const { repair, trees, disk, clock } = this.#node
     const { state, reason } = repair.governor.pace
-    const counts = Array.from({ length: trees.partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+    const partitions = Array.from({ length: trees.partitions }, (_, i) => i)
+    // After a crash, the trees count too few rows until their leaves are recounted.
+    const isCounted = partitions.every((partition) => trees.isTrusted(partition))
+    const counts = isCounted ? partitions.map((id) => Math.max(0, trees.keysIn(id))) : []
     const figures = {
       ...this.#usage,
       ...load,

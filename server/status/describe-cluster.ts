@@ -119,7 +119,7 @@ function describeNode(
     epoch: facts?.epoch ?? null,
     uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,
     partitionsHeld: verifiedAt.length,
-    keys: figures ? sum(answer?.keys.counts ?? []) : null,
+    keys: answer?.keys.counts.length ? sum(answer.keys.counts) : null,
     dataBytes: figures?.dataBytes || null,
     diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
     diskBytes: figures?.diskBytes || null,

@@ -96,7 +96,7 @@ const node = Type.Object({
   uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
   partitionsOwned: Type.Integer(),
   partitionsHeld: Type.Integer(),
-  keys: figure('With tombstones'),
+  keys: figure('With tombstones; null while the node recounts them after a crash'),
   dataBytes: figure('The size of its data directory'),
   diskFreeBytes: figure('On the disk of its data directory'),
   diskBytes: figure('The size of that disk'),

@@ -335,7 +335,7 @@ export const NodeLedger_PeerSchema: GenMessage<NodeLedger_Peer> = /*@__PURE__*/
  */
 export type NodeKeys = Message<"anneal.peer.v1.NodeKeys"> & {
   /**
-   * The number of rows, by partition.
+   * The number of rows, by partition. Empty while the node recounts its rows.
    *
    * @generated from field: repeated uint32 counts = 1;
    */
