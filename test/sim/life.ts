@@ -20,6 +20,7 @@ import { watchIngest } from './checks/ingest-check.ts'
 import type { KeyHistory, WriteId } from './checks/key-history.ts'
 import { LayoutHistory } from './checks/layout-history.ts'
 import { emptyQuarantine, quarantineKey } from './checks/quarantine-check.ts'
+import { brokenPromise } from './checks/request-promises.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './checks/stale-peer.ts'
 import { membershipErrors, probeRemovedNode } from './checks/topology-check.ts'
 import { falseWatermarks, lostWithHint } from './checks/watermark-check.ts'
@@ -291,8 +292,16 @@ class Life {
       for (const detail of orphanedValues(ordered)) this.#violate('leak', detail)
     this.#checkBounds(0)
     if (this.#violations.length > 0) return
-    const stuck = await changeThatNeverEnds(this.#cluster)
+    const stuck = (await this.#brokenPromise()) ?? (await changeThatNeverEnds(this.#cluster))
     if (stuck !== null) this.#violate(stuck.invariant, stuck.detail)
+  }
+
+  /** A damaged disk or a second cluster would be a second fault. */
+  async #brokenPromise() {
+    const { clockOffsetMaxMs, driftPpmMax } = this.#parameters
+    if (this.#faults.lostSynced || this.#faults.tampered > 0 || this.#other !== null) return null
+    const hasExactClocks = clockOffsetMaxMs === 0 && driftPpmMax === 0 && !this.#faults.clocksSet
+    return brokenPromise(this.#cluster, hasExactClocks)
   }
 
   /** Checks that replicas converge and go quiet without client traffic. */
@@ -343,6 +352,8 @@ class Life {
       mode: loosestMode(this.#parameters),
       tampered: () => this.#faults.tampered,
       violation: (key, detail) => {
+        // The last checks write to other buckets, which may have another conflict mode.
+        if (Buffer.from(key.bucket).toString() !== bucket) return
         const name = Buffer.from(key.key).toString()
         this.#violate('whole', detail, this.#workload.histories.get(name))
       }

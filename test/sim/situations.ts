@@ -368,6 +368,19 @@ export const restartsAndCrashes: Situation = (drawn) => ({
   faults: { ...noFaults, restart: 12, crash: 12 }
 })
 
+/** Short lives with exact clocks and sound disks, which reach the checks of `request-promises.ts`. */
+export const exactClocks: Situation = ({ faults }) => ({
+  nodes: 5,
+  replicas: [3],
+  durationMs: 5000,
+  clockOffsetMaxMs: 0,
+  driftPpmMax: 0,
+  changesPerMinute: 0,
+  meetingsPerMinute: 0,
+  lossyFault: 'none',
+  faults: { ...faults, clockJump: 0, lossy: 0 }
+})
+
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   durationMs: 30_000,
@@ -497,6 +510,7 @@ export const situations: Readonly<Record<string, Situation>> = {
   failingDisks,
   forwardedWrites,
   restartsAndCrashes,
+  exactClocks,
   bucketsThatChange,
   regionsThatFail,
   relayedWrites,

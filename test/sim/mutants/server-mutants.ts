@@ -2,6 +2,7 @@ import {
   bucketsThatChange,
   deletedKeys,
   everyRequest,
+  exactClocks,
   forwardedWrites,
   laggingReplicas,
   manyHints,
@@ -88,6 +89,46 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/requests/write/forwarded-write.ts',
         find: 'if (!this.#hasCopies) return context',
         replace: 'if (this.#attempt.counter > 0) return context'
+      }
+    ]
+  },
+  {
+    name: 'waits-for-silent-coordinator',
+    rule: 'A forwarded write goes on with another replica if the first is silent.',
+    caughtBy: ['silent node'],
+    situation: exactClocks,
+    edits: [
+      {
+        file: 'server/requests/write/forwarded-write.ts',
+        find: 'const isBounded = replicas.length > 1 &&',
+        replace: 'const isBounded = replicas.length < 0 &&'
+      }
+    ]
+  },
+  {
+    name: 'delete-without-its-read',
+    rule: 'A delete without a context fails if its read does.',
+    caughtBy: ['delete'],
+    situation: exactClocks,
+    edits: [
+      {
+        file: 'server/requests/data-service.ts',
+        find: 'await this.#readForDelete(bucket, key, request)',
+        replace:
+          'await this.#readForDelete(bucket, key, { ...request, timeoutMs: 250 }).catch(() => [])'
+      }
+    ]
+  },
+  {
+    name: 'hot-key-runs-ahead',
+    rule: 'Writes within one millisecond advance only the logical part of the timestamp.',
+    caughtBy: ['last write'],
+    situation: exactClocks,
+    edits: [
+      {
+        file: 'storage/versions/timestamp.ts',
+        find: 'latestMs < logicalUntilMs ? 1 / stepsPerMs : 1',
+        replace: '1'
       }
     ]
   },
