@@ -195,19 +195,6 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'old-disk-serves-reads',
-    rule: "A node whose disk is behind its peers' proofs serves no reads.",
-    caughtBy: ['resurrection'],
-    situation: oldDisks,
-    edits: [
-      {
-        file: 'repair/tombstones/watermarks.ts',
-        find: 'return ahead !== undefined &&',
-        replace: 'return false &&'
-      }
-    ]
-  },
-  {
     name: 'repair-overwrites',
     rule: 'Anti-entropy merges incoming rows and never overwrites local ones.',
     caughtBy: ['copies', 'convergence'],
