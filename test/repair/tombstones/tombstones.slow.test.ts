@@ -79,8 +79,12 @@ describe('tombstones in a simulated cluster', () => {
     assert.deepEqual(cluster.nodeAt(0).repair.collection.counts.notProven, keys.length)
     void cluster.nodes[2]?.start()
     assert.equal(await cluster.untilReady(60_000), true)
+    // The replica that returns receives only the tombstones that the others still keep.
+    const { trees } = cluster.nodeAt(2).repair
     const isDone = await cluster.time.runUntil(
-      () => cluster.nodes.slice(0, 2).every((node) => collectedBy(node) === keys.length),
+      () =>
+        cluster.nodes.slice(0, 2).every((node) => collectedBy(node) === keys.length) &&
+        trees.partitions.every((partition) => trees.keysIn(partition) === 0),
       waitLimitMs
     )
     assert.equal(isDone, true, 'all tombstones go')
