@@ -122,3 +122,21 @@ export function mergeStaged(a: Staged, b: Staged): Staged {
 export function includesMember({ members }: Placement, id: string): boolean {
   return members.some((member) => member.id === id)
 }
+
+/** Formats "join n4, leave n2". */
+export function describeSteps(steps: readonly Step[]): string {
+  return steps.map(describeStep).join(', ')
+}
+
+function describeStep(step: Step): string {
+  switch (step.action) {
+    case 'cancel':
+      return 'cancel'
+    case 'replicas':
+      return `replicas ${step.replicas}`
+    case 'replace':
+      return `replace ${step.node} by ${step.by}`
+    default:
+      return `${step.action} ${step.node}`
+  }
+}

@@ -20,3 +20,8 @@ export function quotasOf(replication: Replication): { region: string | null; cop
 export function majority(count: number): number {
   return Math.floor(count / 2) + 1
 }
+
+export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
+
+/** How many replicas must respond. `quorum` is a majority. */
+export type QuorumSpec = number | (typeof quorumNames)[number]

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { Quorum } from '../../client/index.ts'
-import { quorumNames, ttlSecondsMax } from '../../server/cluster/buckets/bucket-record.ts'
+import { quorumNames } from '../../ring/replication.ts'
+import { ttlSecondsMax } from '../../server/cluster/buckets/bucket-record.ts'
 
 const unitSeconds: Readonly<Record<string, number>> = { w: 604_800, d: 86_400, h: 3600, m: 60 }
 

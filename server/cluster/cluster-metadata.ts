@@ -8,7 +8,8 @@ import { mergeRecords } from '../../ring/merge-records.ts'
 import type { Topology } from '../../ring/topology.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
-export type { BucketProperties, BucketRecord, QuorumSpec } from './buckets/bucket-record.ts'
+export type { QuorumSpec } from '../../ring/replication.ts'
+export type { BucketProperties, BucketRecord } from './buckets/bucket-record.ts'
 
 /**
  * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged

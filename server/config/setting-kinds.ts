@@ -1,6 +1,6 @@
 import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
 import { replicasMax } from '../../core/limits.ts'
-import { type QuorumSpec, quorumNames } from '../cluster/buckets/bucket-record.ts'
+import { type QuorumSpec, quorumNames } from '../../ring/replication.ts'
 import { byteSizePattern, formatByteSize } from './byte-size.ts'
 
 /** The values that a setting accepts. */

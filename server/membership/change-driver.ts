@@ -1,9 +1,9 @@
 import { toHex } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
+import { describeSteps } from '../../ring/layout.ts'
 import { advance, announce, type Proposal, propose } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { Progress } from '../peers/codec/frames.ts'
-import { describeSteps } from '../status/wording.ts'
 import { type Holdups, holdupsOf } from './holdups.ts'
 import { describePlan } from './plan.ts'
 import {

@@ -2,7 +2,6 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../peers/codec/frames.ts'
 
 export interface DiskSpace {
   readonly freeBytes: number
@@ -188,4 +187,11 @@ export function whatToDo({ acceptsDeletes }: Pick<FullDisk, 'acceptsDeletes'>): 
   return acceptsDeletes
     ? 'all puts are refused until 10 % more than the limit is free, but deletes are accepted; delete keys, free or add disk space, or lower limits.minFreeDiskBytes'
     : 'puts are refused, and deletes too, because the database needs the remaining space; free or add disk space'
+}
+
+/** The state of a disk that refuses values. */
+export interface FullDisk {
+  readonly freeBytes: number
+  readonly minFreeBytes: number
+  readonly acceptsDeletes: boolean
 }

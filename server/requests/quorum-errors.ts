@@ -1,6 +1,6 @@
 import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../peers/codec/frames.ts'
+import type { FullDisk } from '../process/full-disk.ts'
 import { describeSpace, whatToDo } from '../process/full-disk.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import {

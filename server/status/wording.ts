@@ -1,5 +1,3 @@
-import type { Step } from '../../ring/layout.ts'
-
 const namesMax = 6
 
 /** Formats "n1", "n1 and n2" or "n1, n2 and n3". A long list ends with the number of the others. */
@@ -33,22 +31,4 @@ export function roughDuration(seconds: number): string {
 
 export function repairName(kind: string): string {
   return kind === 'dry run' ? kind : `${kind} repair`
-}
-
-/** Formats "join n4, leave n2". */
-export function describeSteps(steps: readonly Step[]): string {
-  return steps.map(describeStep).join(', ')
-}
-
-function describeStep(step: Step): string {
-  switch (step.action) {
-    case 'cancel':
-      return 'cancel'
-    case 'replicas':
-      return `replicas ${step.replicas}`
-    case 'replace':
-      return `replace ${step.node} by ${step.by}`
-    default:
-      return `${step.action} ${step.node}`
-  }
 }

@@ -30,13 +30,6 @@ const order = [
   'core'
 ]
 
-/** The upward imports that remain, as "importing file -> imported file". This list may only shrink. */
-const exceptions = new Set<string>([
-  'server/config/setting-kinds.ts -> server/cluster/buckets/bucket-record.ts',
-  'server/membership/change-driver.ts -> server/status/wording.ts',
-  'server/process/full-disk.ts -> server/peers/codec/frames.ts'
-])
-
 /** These folders get time, randomness and I/O through `core/ports.ts`, so that the simulator can run them. */
 const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
 const purePackages = /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|typebox|node:zlib)(\/|$)/
@@ -70,7 +63,7 @@ test('imports run downwards', () => {
       return order.indexOf(folderOf(target) ?? '') < order.indexOf(folderOf(file) ?? '')
     })
     .map(({ file, target }) => `${file} -> ${target}`)
-  assert.deepEqual(new Set(upwards), exceptions)
+  assert.deepEqual(upwards, [])
 })
 
 test('the protocol code imports no package that performs I/O', () => {

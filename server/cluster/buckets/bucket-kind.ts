@@ -3,13 +3,9 @@ import { compareBytes } from '../../../core/bytes.ts'
 import { metadataBucketsMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RecordKind } from '../table/records.ts'
-import {
-  type BucketProperties,
-  type BucketRecord,
-  type QuorumSpec,
-  validateBucketRecord
-} from './bucket-record.ts'
+import { type BucketProperties, type BucketRecord, validateBucketRecord } from './bucket-record.ts'
 
 /** A total order on the records of one bucket. The greater record wins a merge. */
 export function compareBucketRecords(a: BucketRecord, b: BucketRecord): number {

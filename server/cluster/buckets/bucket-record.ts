@@ -1,11 +1,7 @@
 import { DecodeError } from '../../../core/errors.ts'
 import { keyBytesCeiling, membersMax } from '../../../core/limits.ts'
 import { isMemberId } from '../../../ring/member.ts'
-
-export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
-
-/** How many replicas must respond. `quorum` is a majority. */
-export type QuorumSpec = number | (typeof quorumNames)[number]
+import { type QuorumSpec, quorumNames } from '../../../ring/replication.ts'
 
 const conflictModes = ['siblings', 'lww'] as const
 

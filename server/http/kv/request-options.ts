@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import type { QuorumSpec } from '../../cluster/buckets/bucket-record.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RequestOptions } from '../../requests/data-service.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 

@@ -11,7 +11,8 @@ import {
   problems,
   text
 } from '../../../core/schema-parts.ts'
-import { quorumNames, ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
+import { quorumNames } from '../../../ring/replication.ts'
+import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
 export const keyParams = Type.Object({

@@ -4,7 +4,8 @@ import { errorCodes } from '../../../core/errors.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { decodeMetadata, encodeMetadata } from '../../cluster/metadata-codec.ts'
-import type { FullDisk, Request, Response } from './frames.ts'
+import type { FullDisk } from '../../process/full-disk.ts'
+import type { Request, Response } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
 
 type HotKind =

@@ -5,6 +5,7 @@ import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/m
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts'
+import type { FullDisk } from '../../process/full-disk.ts'
 import {
   type BodyKind,
   type RequestKind,
@@ -88,10 +89,3 @@ export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
 export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'tableDigest' | 'alert'>
-
-/** The state of a disk that refuses values. */
-export interface FullDisk {
-  readonly freeBytes: number
-  readonly minFreeBytes: number
-  readonly acceptsDeletes: boolean
-}
