@@ -14,7 +14,7 @@ interface ReplicaProofsOptions {
   readonly selfId: string
   readonly replicasOf: (partition: number) => readonly string[]
   /** See `WatermarksOptions`. */
-  readonly isChanging?: () => boolean
+  readonly isChanging: () => boolean
   readonly onChange: (change: ListChange) => void
 }
 
@@ -58,7 +58,7 @@ export class ReplicaProofs {
 
   /** The minimum that the pairs have proven, counting the proofs in `others` too. */
   provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
-    if (this.#options.isChanging?.()) return noWatermark
+    if (this.#options.isChanging()) return noWatermark
     const vectors = pairs.map((pair) =>
       [this.recorded, ...others]
         .map((proofs) => this.#reports.vectorAt(proofs.tableOf(pair, partition), partition))

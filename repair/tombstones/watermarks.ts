@@ -23,12 +23,12 @@ export interface WatermarksOptions {
   readonly partitions: number
   readonly replicasOf: (partition: number) => readonly string[]
   /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
-  readonly isRingUnknown?: () => boolean
+  readonly isRingUnknown: () => boolean
   /**
    * Whether a membership change is under way. Proofs then conclude nothing, because a reported write may lie only
    * in the rows of a former replica.
    */
-  readonly isChanging?: () => boolean
+  readonly isChanging: () => boolean
   /** Must be the same on all nodes of one ring epoch. */
   readonly regionOf?: (id: string) => string
   /** Persists a change, after all rows staged so far. */
@@ -203,7 +203,7 @@ export class Watermarks {
     const isOutdated = (pair: Pair) =>
       !this.reports.isCoveredBy(this.#proofs.recorded.tableOf(pair, partition))
     if (isOutdated(makePair(this.#options.selfId, peer))) return true
-    return isAllUp && !this.#options.isChanging?.() && !this.#isAtReports(partition)
+    return isAllUp && !this.#options.isChanging() && !this.#isAtReports(partition)
   }
 
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
@@ -256,7 +256,7 @@ export class Watermarks {
    * quarantine the third copy. One session is not enough: it may be between those two.
    */
   markDamaged(partition: number): void {
-    if (this.#options.isRingUnknown?.()) this.#deferredDamage.add(partition)
+    if (this.#options.isRingUnknown()) this.#deferredDamage.add(partition)
     else this.#deferredDamage.delete(partition)
     // A sole replica has no peer that could end the doubt.
     if (this.#proofs.ownPairs(partition).length === 0) return
@@ -329,7 +329,7 @@ export class Watermarks {
 
   #isChained(partition: number): boolean {
     const { isChanging, isRingUnknown } = this.#options
-    if (isChanging?.() || isRingUnknown?.() || this.#isInDoubt(partition)) return false
+    if (isChanging() || isRingUnknown() || this.#isInDoubt(partition)) return false
     return this.#chain.appliesTo(partition) && this.#isReplica(partition)
   }
 
@@ -361,7 +361,7 @@ export class Watermarks {
   /** A sole replica needs no proofs: every reported write is in its rows. */
   #concludeAlone(): void {
     // A false watermark would collect unreplicated tombstones, and mark healthy peers as behind.
-    if (this.#options.isRingUnknown?.() || this.#options.isChanging?.()) return
+    if (this.#options.isRingUnknown() || this.#options.isChanging()) return
     const { selfId, partitions, replicasOf, onInSync } = this.#options
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)

@@ -269,7 +269,12 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     modeOf: () => life.mode,
     replicasOf: () => life.replicaIds
   }
-  const watermarks = await openWatermarks({ ...common, store: new WatermarkStore(store, 1) })
+  const watermarks = await openWatermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
+    ...common,
+    store: new WatermarkStore(store, 1)
+  })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const ingest = new Ingest({

@@ -41,6 +41,8 @@ class Replica {
   constructor(id: string, ids: readonly string[], rules: Rules) {
     this.id = id
     this.watermarks = new Watermarks({
+      isChanging: () => false,
+      isRingUnknown: () => false,
       selfId: id,
       partitions: 1,
       replicasOf: () => ids,

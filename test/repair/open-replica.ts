@@ -76,6 +76,8 @@ export async function openReplica(
   const clock = { nowMs: 1_000_000 }
   const replicas = ['n1', 'n2', 'n3']
   const watermarks = await openWatermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
     selfId: 'n1',
     partitions: 1,
     replicasOf: () => replicas,

@@ -57,7 +57,14 @@ test('join, meet and descends treat an archive like its entries', () => {
 
 test('a node neither accepts nor proves an archive until it has all of it', () => {
   const replicasOf = () => ['n1', 'n2']
-  const watermarks = new Watermarks({ selfId: 'n1', partitions: 1, replicasOf, onChange() {} })
+  const watermarks = new Watermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
+    selfId: 'n1',
+    partitions: 1,
+    replicasOf,
+    onChange() {}
+  })
   const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const table = new Map([[nested, { member: '#2', upTo: ended, lower: new Map() }]])
   const proof = { peer: 'n2', isOneWay: false, partitions: [0], table: nameOfTable(table) }

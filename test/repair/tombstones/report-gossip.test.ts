@@ -21,6 +21,8 @@ interface Node {
 function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
   const asked: ReportRequest[] = []
   const watermarks = new Watermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
     selfId,
     partitions,
     replicasOf: () => replicas,

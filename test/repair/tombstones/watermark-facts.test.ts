@@ -17,6 +17,8 @@ const tableOf = (upTo: number): ReportTable =>
 
 function node(selfId: string) {
   const watermarks = new Watermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
     selfId,
     partitions: partitions.length,
     replicasOf: () => ['n1', 'n2', 'n3'],

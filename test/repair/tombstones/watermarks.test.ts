@@ -34,6 +34,8 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
   const changes: ListChange[] = []
   const level: number[] = []
   const watermarks = new Watermarks({
+    isChanging: () => false,
+    isRingUnknown: () => false,
     selfId,
     partitions: all.length,
     replicasOf: (partition) => (partition === 3 ? ['n7', 'n8', 'n9'] : replicas),
@@ -161,7 +163,14 @@ describe('a watermark', () => {
   test('is cheap to void once for each leaf of a partition', () => {
     const partitions = 4096
     const replicasOf = () => ['n1', 'n2', 'n3']
-    const watermarks = new Watermarks({ selfId: 'n1', partitions, replicasOf, onChange: () => {} })
+    const watermarks = new Watermarks({
+      isChanging: () => false,
+      isRingUnknown: () => false,
+      selfId: 'n1',
+      partitions,
+      replicasOf,
+      onChange: () => {}
+    })
     const each = Array.from({ length: partitions }, (_, partition) => partition)
     for (const peer of ['n2', 'n3']) watermarks.noteProof(each, peer, tableOf(7))
     const before = process.cpuUsage()
