@@ -16,10 +16,10 @@ import { type Node, NodeLifecycle } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
-import { openHints } from './open-hints.ts'
+import { type HintedHandoff, openHints } from './open-hints.ts'
 import { openHistory, openOverview } from './open-overview.ts'
 import { createGovernor, openRepair } from './open-repair.ts'
-import { openReplica } from './open-replica.ts'
+import { openReplica, type Replica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
 import { PeerService } from './peer-service.ts'
 import { QuarantineAdmin } from './quarantine-admin.ts'
@@ -64,13 +64,7 @@ async function assemble(core: NodeCore): Promise<Node> {
   const replica = await openReplica(core)
   const governor = createGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
-  const requests = openRequests({
-    ...core,
-    ...replica,
-    hints: handoff.local,
-    hintStore: handoff.store,
-    remoteHints: handoff.remoteHints
-  })
+  const requests = openCoordinators(core, replica, handoff)
   const history = openHistory(core)
   const repair = openRepair(core, { replica, governor, handoff, requests, history })
   const parts = {
@@ -84,7 +78,17 @@ async function assemble(core: NodeCore): Promise<Node> {
     data: requests.data,
     topology: repair.topology,
     foreground: governor.foreground,
-    quarantine: new QuarantineAdmin({ ...core, ...replica, ...requests })
+    quarantine: new QuarantineAdmin({
+      selfId: core.selfId,
+      modeOf: core.modeOf,
+      disk: core.disk,
+      clock: core.clock,
+      config: core.config,
+      expiryMsOf: replica.expiryMsOf,
+      quarantine: replica.quarantine,
+      reads: requests.reads,
+      writes: requests.writes
+    })
   }
   const running = Object.assign(new NodeLifecycle(parts), parts)
   const node = Object.assign(running, {
@@ -95,4 +99,33 @@ async function assemble(core: NodeCore): Promise<Node> {
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node
+}
+
+function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHandoff) {
+  return openRequests({
+    cluster: core.cluster,
+    peers: core.peers,
+    relays: core.relays,
+    modeOf: core.modeOf,
+    store: core.store,
+    trees: core.trees,
+    accepts: core.accepts,
+    fullDisk: core.fullDisk,
+    metrics: core.metrics,
+    keys: core.keys,
+    clock: core.clock,
+    timers: core.timers,
+    random: core.random,
+    config: core.config,
+    contextEntriesMax: core.contextEntriesMax,
+    local: replica.local,
+    ingest: replica.ingest,
+    expiryMsOf: replica.expiryMsOf,
+    watermarks: replica.watermarks,
+    peerCheck: replica.peerCheck,
+    standings: replica.standings,
+    hints: handoff.local,
+    hintStore: handoff.store,
+    remoteHints: handoff.remoteHints
+  })
 }

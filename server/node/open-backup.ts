@@ -28,7 +28,11 @@ export function openBackup(node: Parts): NodeBackup {
   const { config, replica, keeper, log } = node
   const { budget } = node.repair.governor
   const leaves = new LeafSource({
-    ...node,
+    clock: node.clock,
+    timers: node.timers,
+    store: node.store,
+    selfId: node.selfId,
+    trees: node.trees,
     budget,
     hints: node.handoff.store,
     async checkReadable(partition, asking) {
@@ -73,7 +77,10 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
   const { cluster, peers } = node
   const { target, keep, intervalMs, at, verify } = node.config.backup
   return new Schedule({
-    ...node,
+    clock: node.clock,
+    timers: node.timers,
+    log: node.log,
+    selfId: node.selfId,
     plan: target === null ? null : { intervalMs, at },
     canRun: () => node.isReady,
     async run() {

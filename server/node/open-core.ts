@@ -51,7 +51,14 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     ...storage,
     cluster,
     peers,
-    relays: new Relays({ ...ports, selfId: self.id, cluster, peers, batchMs }),
+    relays: new Relays({
+      clock: ports.clock,
+      timers: ports.timers,
+      selfId: self.id,
+      cluster,
+      peers,
+      batchMs
+    }),
     selfId: config.node.id,
     partitions,
     /** The data directory was restored or salvaged, so it may lack what this node once knew. */
@@ -87,9 +94,24 @@ function openPeers(
       return describeReplication(replicationOf(config.replication))
     }
   }
-  const addresses = { listenAddress: config.node.peer, seeds: config.seeds }
   const compression = config.replication.regionCompression
-  return new Peers({ ...ports, ...addresses, heartbeatMs, compression, self, directory }, cluster)
+  return new Peers(
+    {
+      keys: ports.keys,
+      clock: ports.clock,
+      timers: ports.timers,
+      random: ports.random,
+      transport: ports.transport,
+      log: ports.log,
+      listenAddress: config.node.peer,
+      seeds: config.seeds,
+      heartbeatMs,
+      compression,
+      self,
+      directory
+    },
+    cluster
+  )
 }
 
 function describeSelf({ node, replication }: Config): Omit<Member, 'version' | 'state'> {

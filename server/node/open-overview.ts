@@ -43,7 +43,9 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     pastChanges: historyOf(cluster.metadata.layouts)
   })
   return new OverviewService({
-    ...node,
+    clock: node.clock,
+    selfId: node.selfId,
+    history: node.history,
     ...linksOf(node),
     timers: peers.polls,
     view,

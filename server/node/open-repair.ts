@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
-import { Responder } from '../../repair/anti-entropy/responder/responder.ts'
+import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { Handover } from '../../repair/membership/handover.ts'
@@ -41,7 +41,9 @@ export type NodeRepair = ReturnType<typeof openRepair>
 export function createGovernor(core: NodeCore, { standings }: Replica): Governor {
   const { repair } = core.config
   return new Governor({
-    ...core,
+    clock: core.clock,
+    timers: core.timers,
+    log: core.log,
     bytesPerSecondMax: repair.maxBytesPerSecond,
     bytesPerSecondMaxAcrossRegions: repair.maxBytesPerSecondAcrossRegions,
     latencyTargetMs: repair.latencyTargetMs,
@@ -65,12 +67,12 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
   const { tasks, collection, scrubbed } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
-  const { store: hints, remoteHints } = handoff
-  const { catchUp } = service
-  const topology = new MembershipAdmin({ ...core, hints, remoteHints, handover, catchUp })
+  const topology = openMembership(core, handoff, handover, service)
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
-    ...core,
+    pollMs: core.pollMs,
+    random: core.random,
+    log: core.log,
     timers: core.peers.polls,
     tasks: {
       ...tasks,
@@ -117,10 +119,35 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   }
 }
 
+function openMembership(
+  core: NodeCore,
+  { store: hints, remoteHints }: HintedHandoff,
+  handover: Handover,
+  { catchUp }: RepairService
+) {
+  return new MembershipAdmin({
+    cluster: core.cluster,
+    peers: core.peers,
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    disk: core.disk,
+    store: core.store,
+    trees: core.trees,
+    clock: core.clock,
+    random: core.random,
+    log: core.log,
+    config: core.config,
+    hints,
+    remoteHints,
+    handover,
+    catchUp
+  })
+}
+
 function openReports(core: NodeCore, { replica, handoff }: RepairParts) {
-  return createReportGossip({
-    ...core,
-    ...replica,
+  return createReportGossip(core, {
+    watermarks: replica.watermarks,
+    startupGate: replica.startupGate,
     timers: core.peers.polls,
     hinted: (ids) => withLeftovers(core, ids, handoff.store.ownDotsByPartition(ids)),
     remoteHints: handoff.remoteHints
@@ -141,19 +168,33 @@ function withLeftovers(core: NodeCore, ids: ReadonlySet<Incarnation>, hinted: Hi
   return all
 }
 
-function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGossip) {
-  const { config, clock, peers } = core
-  const { replica, governor, handoff } = parts
+/** Builds both sides of a session. They share the local replica, the partition locks and the budget. */
+function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
+  const { config, clock, timers, peers } = core
   const requestFailures = new Map<string, number>()
-  const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
-  const sessionParts = {
-    ...core,
-    replica: new AntiEntropyReplica({ ...core, ...replica, ...config.tombstones }),
-    locks: new PartitionLocks(),
-    budget: governor.budget
-  }
+  const local = new AntiEntropyReplica({
+    modeOf: core.modeOf,
+    disk: core.disk,
+    store: core.store,
+    trees: core.trees,
+    keeper: core.keeper,
+    writesRefused: core.writesRefused,
+    local: replica.local,
+    ingest: replica.ingest,
+    facts: replica.facts,
+    clocks: replica.clocks,
+    standings: replica.standings,
+    graceMs: config.tombstones.graceMs
+  })
+  const locks = new PartitionLocks()
+  const { budget } = governor
   const initiator = new Initiator({
-    ...sessionParts,
+    clock,
+    timers,
+    random: core.random,
+    replica: local,
+    locks,
+    budget,
     request: (peer, channel, body, timeoutMs, callback) =>
       peers.request(peer, channel, body, timeoutMs, (outcome) => {
         if (outcome.kind === 'noResponse' || outcome.kind === 'failure') {
@@ -163,12 +204,36 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
         callback(outcome)
       })
   })
+  const createResponder = (onEnd: (report: ResponderReport) => void) =>
+    new Responder({ clock, timers, replica: local, locks, budget, onEnd })
+  return { initiator, createResponder, requestFailures }
+}
+
+function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGossip) {
+  const { config, clock, peers } = core
+  const { replica, governor, handoff } = parts
+  const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
+  const { initiator, createResponder, requestFailures } = openSessions(core, parts)
+  const rows = scheduleRows(core)
+  const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
-    ...core,
-    ...config.repair,
-    ...scheduleRows(core),
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    ring: core.ring,
+    regionOf: core.regionOf,
+    changesIn: core.changesIn,
+    trees: core.trees,
+    clock: core.clock,
+    random: core.random,
+    log: core.log,
+    enabled: config.repair.enabled,
+    intervalMs: config.repair.intervalMs,
+    concurrency: config.repair.concurrency,
+    storage: rows.storage,
+    paused: rows.paused,
     timers: peers.polls,
-    ...repairEvents(core.selfId, parts.history),
+    onRun: events.onRun,
+    onSessionEnd: events.onSessionEnd,
     filled: replica.filled,
     newestLayout: () => core.cluster.metadata.layouts.at(-1),
     refusal: () => core.writesRefused('value')?.message ?? null,
@@ -183,7 +248,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
       return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(core.selfId) : 0)
     },
-    createResponder: (onEnd) => new Responder({ ...sessionParts, onEnd }),
+    createResponder,
     refreshReports: (isBackground, peer) =>
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
     upForMs: (peer) => peers.upForMs(peer),
@@ -216,10 +281,21 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
   const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
-  const collection = new Collection({ ...core, ...replica, ...config.tombstones })
+  const collection = new Collection({
+    partitions: core.partitions,
+    isReplica: core.isReplica,
+    changesIn: core.changesIn,
+    modeOf: core.modeOf,
+    store: core.store,
+    watermarks: replica.watermarks,
+    nowMsOf: replica.nowMsOf,
+    graceMs: config.tombstones.graceMs
+  })
   const { tasks, scrubbed } = maintenanceTasks({
-    ...core,
-    ...config.repair,
+    pollMs: core.pollMs,
+    keeper: core.keeper,
+    intervalMs: config.repair.intervalMs,
+    scrubRowsPerSecond: config.repair.scrubRowsPerSecond,
     governor,
     collection,
     acceptsWrites: () => core.accepts('value'),
@@ -247,7 +323,13 @@ function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, servi
 function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Handover {
   const { cluster, peers } = core
   return new Handover({
-    ...core,
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    ring: core.ring,
+    store: core.store,
+    trees: core.trees,
+    keeper: core.keeper,
+    clock: core.clock,
     governor,
     hints: handoff.store,
     isRingKnown: () =>

@@ -31,49 +31,97 @@ export async function openReplica(core: NodeCore) {
   const { partitions } = cluster.ring
   const replicasOf = (partition: number) => cluster.ring.replicas(partition)
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
-  const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
+  const startupGate = new StartupReadGate({
+    selfId: core.selfId,
+    timers: core.timers,
+    replicasOf,
+    isReachable
+  })
   const watermarkAges = new WatermarkAges(clock)
   const filled = new FilledPartitions(core, cluster.hasChangedMembers)
   const watermarks = await openNodeWatermarks(core, watermarkAges)
-  const standings = new Standings({
-    partitions,
+  const standings = createStandings(core, filled, watermarks, startupGate)
+  cluster.beforeNewLayout((...next) => enterLayout(core, watermarks, filled, ...next))
+  cluster.onChange(() => watermarks.reevaluate())
+  const quarantine = new QuarantineStore(store, quarantineBytesMax)
+  await quarantine.load()
+  const peerCheck = createPeerCheck(core, watermarks)
+  const clocks = new PeerClocks(clock)
+  const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
+  const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
+  const expiryMsOf = ({ token }: ObjectKey) =>
+    clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
+  const ingest = new Ingest({
+    selfId: core.selfId,
+    partitions: core.partitions,
+    modeOf: core.modeOf,
+    store: core.store,
+    clock: core.clock,
+    log: core.log,
+    graceMs: core.config.tombstones.graceMs,
+    watermarks,
+    quarantine,
+    peerCheck,
+    nowMsOf,
+    standings,
+    checkRows: (key) => core.keeper.check(key)
+  })
+  const facts = new WatermarkFacts(watermarks, standings)
+  const local = new LocalReplica({ modeOf: core.modeOf, store: core.store, ingest })
+  return {
+    watermarks,
+    startupGate,
+    quarantine,
+    peerCheck,
+    nowMsOf,
+    standings,
+    filled,
+    local,
+    ingest,
+    facts,
+    clocks,
+    expiryMsOf,
+    watermarkAges
+  }
+}
+
+function createStandings(
+  core: NodeCore,
+  filled: FilledPartitions,
+  watermarks: Watermarks,
+  startupGate: StartupReadGate
+) {
+  return new Standings({
+    partitions: core.partitions,
     roleIn: filled.roleIn,
     watermarks,
     startupGate,
     isConfirmed: (partition) =>
       core.keeper.isReady(partition) && core.trees.of(partition).unconfirmed.size === 0
   })
-  cluster.beforeNewLayout((...next) => enterLayout(core, watermarks, filled, ...next))
-  cluster.onChange(() => watermarks.reevaluate())
-  const quarantine = new QuarantineStore(store, quarantineBytesMax)
-  await quarantine.load()
-  const peerCheck = new PeerCheck({
+}
+
+function createPeerCheck({ selfId, cluster, peers, partitions }: NodeCore, watermarks: Watermarks) {
+  return new PeerCheck({
     selfId,
     reports: watermarks.reports,
-    replicasOf: (key) => replicasOf(partitionOf(key.token, partitions)),
+    replicasOf: (key) => cluster.ring.replicas(partitionOf(key.token, partitions)),
     async request(peer, fields) {
       const body = { kind: 'peerCheck', ...fields } as const
       const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)
       return outcome.kind === 'peerCheckReply' ? outcome : null
     }
   })
-  const clocks = new PeerClocks(clock)
-  const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
-  const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
-  const expiryMsOf = ({ token }: ObjectKey) =>
-    clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
-  const parts = { watermarks, startupGate, quarantine, peerCheck, nowMsOf, standings }
-  const checkRows = (key: ObjectKey) => core.keeper.check(key)
-  const ingest = new Ingest({ ...core, ...core.config.tombstones, ...parts, checkRows })
-  const facts = new WatermarkFacts(watermarks, standings)
-  const local = new LocalReplica({ ...core, ingest })
-  return { ...parts, filled, local, ingest, facts, clocks, expiryMsOf, watermarkAges }
 }
 
 function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
   const { selfId, store, cluster } = core
   return openWatermarks({
-    ...core,
+    selfId: core.selfId,
+    partitions: core.partitions,
+    regionOf: core.regionOf,
+    timers: core.timers,
+    log: core.log,
     replicasOf: (partition) => {
       const replicas = cluster.ring.replicas(partition)
       return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas
@@ -121,13 +169,24 @@ function enterLayout(
 
 /** Connects report gossip to the cluster's members and the peer links. */
 export function createReportGossip(
-  options: NodeCore &
-    Pick<ReportGossipOptions, 'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'pollMs'>
+  core: NodeCore,
+  options: Pick<
+    ReportGossipOptions,
+    'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'timers'
+  >
 ): ReportGossip {
-  const { selfId, cluster, store, peers } = options
+  const { selfId, cluster, store, peers } = core
   const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
   return new ReportGossip({
-    ...options,
+    selfId: core.selfId,
+    partitions: core.partitions,
+    pollMs: core.pollMs,
+    clock: core.clock,
+    random: core.random,
+    timers: options.timers,
+    watermarks: options.watermarks,
+    startupGate: options.startupGate,
+    remoteHints: options.remoteHints,
     dotGenerator: store.dotGenerator,
     // Members that this node has forgotten may hold hints with its writes.
     hinted: (incarnations) => (cluster.id === null ? null : options.hinted(incarnations)),

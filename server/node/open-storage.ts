@@ -42,7 +42,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const disk = watchDisk(ports, reclaim, () => opened?.pendingBytes ?? 0)
   const { events, ...health } = watchStore(ports, observers, disk)
   const store = await Store.open({
-    ...ports,
+    random: ports.random,
+    log: ports.log,
     database: stackDatabase(ports.database, {
       rowCacheBytes: config.storage.rowCacheBytes,
       reclaim,
@@ -65,7 +66,14 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     store.deleteStrayValues(valuesOfRange(objectsRange))
   }
   const onLeafMismatch = (partition: number) => marks.damaged(partition)
-  const keeper = await TreeKeeper.open({ ...ports, store, trees, events: { onLeafMismatch } })
+  const keeper = await TreeKeeper.open({
+    clock: ports.clock,
+    timers: ports.timers,
+    log: ports.log,
+    store,
+    trees,
+    events: { onLeafMismatch }
+  })
   return {
     ...observers,
     ...health,

@@ -26,7 +26,15 @@ const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askSta
 
 /** Names the part of the node that answers each request of the request table. */
 function handlersOf(node: Node, service: PeerService): Handlers {
-  const replica = new ReplicaService({ ...node, ...node.replica })
+  const replica = new ReplicaService({
+    handoff: node.handoff,
+    cluster: node.cluster,
+    store: node.store,
+    writesRefused: node.writesRefused,
+    local: node.replica.local,
+    ingest: node.replica.ingest,
+    standings: node.replica.standings
+  })
   return {
     ping(request, { nodeId }) {
       node.peers.receivePing(nodeId, request)

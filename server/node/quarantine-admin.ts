@@ -11,7 +11,9 @@ import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
 
-type QuarantineParts = NodeCore & Replica & Requests
+type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'modeOf'> &
+  Pick<Replica, 'quarantine' | 'expiryMsOf'> &
+  Pick<Requests, 'reads' | 'writes'>
 
 /** A quarantined version as the admin API shows it. */
 export type QuarantineEntry = ReturnType<typeof describe>

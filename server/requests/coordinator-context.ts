@@ -54,7 +54,7 @@ export interface RequestParts {
   /** The earliest wall clock among the key's replicas. It decides what has expired for writers. */
   readonly expiryMsOf: (key: ObjectKey) => number
   /** Lowers the size limit of causal contexts, for the simulator. */
-  readonly contextEntriesMax?: number
+  readonly contextEntriesMax?: number | undefined
 }
 
 /** The dependencies that all coordinators of a node share. The functions answer from the current ring. */
