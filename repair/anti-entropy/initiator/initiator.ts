@@ -48,7 +48,12 @@ class InitiatorSession {
 
   constructor(options: InitiatorOptions, spec: SessionSpec) {
     this.#options = options
-    this.#context = new SessionContext(options, spec, options.locks.take(spec.partitions, this))
+    const claim = { catchesUp: spec.catchesUp === true, nowMs: options.clock.monotonic() }
+    this.#context = new SessionContext(
+      options,
+      spec,
+      options.locks.take(spec.partitions, this, claim)
+    )
   }
 
   get counters(): SessionCounters {
@@ -68,6 +73,7 @@ class InitiatorSession {
     this.#keepAlive()
     try {
       await runPasses(this.#context)
+      if (this.#context.spec.catchesUp) this.#reserveBusy()
       const outcomes = [...this.#outcomes().values()]
       const busy = outcomes.every(({ verdict }) => verdict === 'busy') ? outcomes[0] : undefined
       this.#end(busy ? 'busy' : 'done', busy?.reason ?? '')
@@ -80,6 +86,13 @@ class InitiatorSession {
   /** Ends the session at once. Rows that it has already transferred stay. */
   cancel(reason: string): void {
     this.#abort('cancelled', reason)
+  }
+
+  /** The retry needs this node's locks at the same time as the peer's. */
+  #reserveBusy(): void {
+    const { locks, clock } = this.#options
+    const busy = [...this.#outcomes()].flatMap(([p, { verdict }]) => (verdict === 'busy' ? p : []))
+    locks.reserve(busy, clock.monotonic())
   }
 
   #abort(end: SessionOutcome['end'], reason: string): void {

@@ -128,7 +128,8 @@ export class ResponderSession {
     const locked = new Set(
       locks.take(
         partitions.filter((p) => !abstentions.get(p)),
-        this
+        this,
+        { catchesUp: request.catchesUp, nowMs: clock.monotonic() }
       )
     )
     for (const partition of partitions) this.#partitions.delete(partition)

@@ -85,6 +85,7 @@ export class Responder {
   /** Ends all sessions, because the node stops or its ring has changed. */
   close(): void {
     for (const entry of this.#entries.values()) this.#end(entry)
+    this.#options.locks.dropReservations()
   }
 
   #entryFor(peer: string, request: Request): Entry | null {

@@ -409,14 +409,14 @@ describe('locked partitions', () => {
   test('end as busy on either side, and the others are compared', async () => {
     const { pair } = diverged(100)
     const holder = {}
-    pair.theirLocks.take([3], holder)
-    pair.ourLocks.take([5], holder)
+    pair.theirLocks.take([3], holder, { catchesUp: false, nowMs: 0 })
+    pair.ourLocks.take([5], holder, { catchesUp: false, nowMs: 0 })
     const { end, partitions: outcomes } = await pair.run({ partitions })
     assert.equal(end, 'done')
     const busy = [...outcomes].filter(([, { verdict }]) => verdict === 'busy').map(([p]) => p)
     assert.deepEqual(busy.sort(), [3, 5])
     assert.equal([...outcomes.values()].filter(({ verdict }) => verdict === 'equal').length, 14)
-    pair.theirLocks.take(partitions, holder)
+    pair.theirLocks.take(partitions, holder, { catchesUp: false, nowMs: 0 })
     assert.equal((await pair.run({ partitions: [3, 4] })).end, 'busy')
   })
 })

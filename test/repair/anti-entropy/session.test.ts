@@ -294,7 +294,7 @@ describe('a session that recomputes trees first', () => {
   test('skips partitions that another session has locked', async () => {
     const { ours, theirs, pair } = twoSides(100)
     const other = {}
-    pair.ourLocks.take([1, 2], other)
+    pair.ourLocks.take([1, 2], other, { catchesUp: false, nowMs: 0 })
     const { recomputed } = await pair.run({ partitions: all(5), recompute: [0, 1, 3, 9] })
     assert.deepEqual(recomputed, [0, 3])
     assert.deepEqual(ours.verified, [0, 3])

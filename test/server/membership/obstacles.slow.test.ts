@@ -96,8 +96,11 @@ describe('if all replicas are full and differ, a join', () => {
 })
 
 /** Lets n4 join while a client writes the keys through n1, whose writes reach n4 later than a session's messages. */
-async function joinWhileWriting(nextKey: (cluster: ScriptedCluster) => string): Promise<void> {
-  const cluster = await openWithKeys(3, [])
+async function joinWhileWriting(
+  nextKey: (cluster: ScriptedCluster) => string,
+  settings: string[] = []
+): Promise<void> {
+  const cluster = await openWithKeys(3, settings)
   const { sim } = cluster
   sim.network.setLatency('n1', 'n4', { minMs: 500, maxMs: 600 })
   for (const id of ['n2', 'n3']) sim.network.setLatency(id, 'n4', { minMs: 50, maxMs: 90 })
@@ -135,6 +138,9 @@ function sharedKey(cluster: ScriptedCluster, prefix: string): string {
 
 describe('a join ends while a client, faster than a session can fetch,', () => {
   it('overwrites a key', () => joinWhileWriting((cluster) => sharedKey(cluster, 'hot')))
+
+  it('overwrites a key that background repair compares all the time', () =>
+    joinWhileWriting((cluster) => sharedKey(cluster, 'hot'), ['repair.intervalMs=1000']))
 
   it('adds keys to a partition', () => {
     let count = 0
