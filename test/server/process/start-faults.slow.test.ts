@@ -109,7 +109,10 @@ test('a single node logs that it lacks a quorum, and how to run alone', async ()
   assert.equal((await get(running.url, '/kv/start/0')).status, 503)
   const status = await runAnneal(['status', '--node', running.url])
   assert.equal(status.exitCode, 3)
-  assert.match(status.stdout.toString(), /a quorum is 2 .* there is 1 member .*`replication\.n` 1/)
+  assert.match(
+    status.stdout.toString(),
+    /a quorum is 2 .* there is 1 member .*`anneal node replicas`/
+  )
 })
 
 test('a refused process leaves the crash markers in place', async (t) => {

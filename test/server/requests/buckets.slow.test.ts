@@ -129,8 +129,8 @@ test('invalid properties are refused with the field, its value and the allowed v
     // A cross-site page can send this without a preflight. The browser adds its Origin.
     const foreign = { 'Content-Type': type, Origin: 'http://elsewhere.example' }
     const refused = await send(n1, 'PUT', '/buckets/bad', { headers: foreign, body })
-    const problem = expectProblem(refused, 400, 'bad_body')
-    assert.match(String(problem['detail']), /application\/json/)
+    const problem = expectProblem(refused, 403, 'forbidden')
+    assert.match(String(problem['detail']), /elsewhere\.example/)
     // Many clients send JSON with a form content type, or with none.
     if (type === 'garbage') continue
     const taken = await send(n1, 'PUT', '/buckets/typed', {

@@ -110,6 +110,10 @@ describe('a listing in a simulated cluster', () => {
     const latencyMs = { minMs: 150, maxMs: 150 }
     const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
     assert.equal(await cluster.start(), true)
+    cluster.nodes[0]?.crash()
+    void cluster.nodes[0]?.start()
+    // The node has not heard the watermarks of the other replicas yet.
+    await cluster.time.advance(latencyMs.minMs)
     const { requests, data, clock } = cluster.nodeAt(0)
     const startedMs = clock.monotonic()
     const timeoutMs = 50

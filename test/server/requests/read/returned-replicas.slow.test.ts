@@ -144,7 +144,10 @@ describe('replicas that come back', () => {
     const [holder] = outage.fallbacks
     const failure = new AnnealError('overloaded', 'too many open iterators')
     t.mock.method(up(holder).handoff.store, 'scanKeys', () => Promise.reject(failure))
-    const refusal = { code: 'quorum_unavailable', message: /holds hints for replica/ }
+    const refusal = {
+      code: 'quorum_unavailable',
+      message: /n1 holds hints for this bucket's replicas/
+    }
     for (const node of outage.fallbacks) await assert.rejects(listed(outage, node), refusal)
   })
 
