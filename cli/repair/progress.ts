@@ -46,13 +46,12 @@ export class RepairProgress {
 }
 
 export function progressLine(run: RepairRunStatus, { fraction, rowsPerSecond }: Progress): string {
-  const { partitions, etaSeconds: eta } = run
+  const { etaSeconds: eta } = run
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(fraction * 100)).padStart(3)} %`,
     ...(eta === null ? [] : [`${showDuration(Math.ceil(eta))} left`]),
     `${Math.round(rowsPerSecond)} rows/s`,
-    `${partitions.done}/${partitions.total} partitions`,
     count(run.differences, 'difference')
   ]
   return printable(parts.join('  '))

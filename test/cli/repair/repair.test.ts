@@ -112,10 +112,7 @@ test('repair shows a bar on a terminal, with rate and time left, and a summary a
   const node = await startNode(t, [half, {}])
   const { exitCode, stdout } = await run(['repair', '--node', node.url], { isInteractive: true })
   assert.equal(exitCode, 0)
-  assert.match(
-    stdout,
-    /\[#{8}\.{8}\] {2}50 % {2}1m 30s left {2}0 rows\/s {2}8\/16 partitions {2}12 diff/
-  )
+  assert.match(stdout, /\[#{8}\.{8}\] {2}50 % {2}1m 30s left {2}0 rows\/s {2}12 diff/)
   assert.match(stdout, /repair done: 16 of 16 partitions compared, 12 differences/)
   assert.match(
     stdout,
