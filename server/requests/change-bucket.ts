@@ -54,11 +54,18 @@ export async function changeBucket(
   )
 }
 
-/** Resets a bucket. Stores no record for an unknown bucket, unless this node may have missed it. */
+/**
+ * Resets a bucket. Stores no record for a bucket that no node knows. This node first fetches the records of all others,
+ * because a change through another node is confirmed by a majority and may not have arrived here yet.
+ */
 export async function resetBucket(node: Coordinator, bucket: string): Promise<void> {
-  const { cluster, peers } = node
-  const isConnected = node.servesData && cluster.others.every(({ id }) => peers.isUp(id))
-  if (isConnected && cluster.buckets.get(bucket) === undefined) return
+  const isUnknown = () => node.cluster.buckets.get(bucket) === undefined
+  if (node.servesData && isUnknown()) {
+    // The other half of the timeout is left for the change.
+    const timeoutMs = node.config.http.defaultTimeoutMs / 2
+    const { unreached } = await spread(node, [], { until: 'all', timeoutMs })
+    if (unreached.length === 0 && isUnknown()) return
+  }
   await changeBucket(node, bucket, null)
 }
 

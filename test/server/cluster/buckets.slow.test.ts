@@ -149,3 +149,14 @@ it('a reset of an unknown bucket stores nothing, and an isolated node does not c
   await cluster.time.advance(5000)
   await assert.rejects(cluster.settle(resetBucket(node, 'b')), { code: 'quorum_unavailable' })
 })
+
+it('a reset through a node that has not heard of the bucket yet resets it', async () => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3 })
+  assert.ok(await cluster.start())
+  const [first, third] = [cluster.nodeAt(0), cluster.nodeAt(2)]
+  first.cluster.setBucket('b', lww)
+  assert.equal(third.cluster.buckets.get('b'), undefined)
+  await cluster.settle(resetBucket(third, 'b'))
+  await cluster.time.advance(60_000)
+  assert.equal(first.cluster.buckets.get('b')?.properties, null)
+})
