@@ -1,7 +1,7 @@
 import { hasAllBuckets } from '../server/cluster/access/grant.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
 import { overloaded } from '../server/requests/gateway/ticket.ts'
-import { visibleHistory } from '../server/status/history/history.ts'
+import { limitedView } from '../server/status/describe-cluster.ts'
 import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
@@ -45,9 +45,17 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
     const seesAllBuckets = hasAllBuckets(request.grant)
     feed.add(reply.raw, {
       isAllowed: () => call.ticket.reauthenticate() === null,
-      visible: (name, data) =>
-        name === 'history' ? JSON.stringify(visibleHistory(JSON.parse(data), seesAllBuckets)) : data
+      visible: (name, data) => (seesAllBuckets ? data : limitedEvent(name, data))
     })
   })
   registerPageRoutes(app)
+}
+
+/** Returns the JSON of an event as a client sees it that is limited to some buckets. */
+function limitedEvent(name: string, data: string): string {
+  if (name === 'nodes' || name === 'history')
+    return JSON.stringify(limitedView[name](JSON.parse(data)))
+  if (name !== 'summary') return data
+  const summary = JSON.parse(data)
+  return JSON.stringify({ ...summary, replicas: limitedView.replicas(summary.replicas) })
 }

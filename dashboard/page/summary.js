@@ -38,7 +38,8 @@ export function showSummary({ summary, nodes, state }) {
   show('health-summary', sentence(health.summary))
   show(
     'health-facts',
-    `${running.length} of ${plural(members.length, 'node')} up · ${plural(replicas.keys, 'key')}`,
+    `${running.length} of ${plural(members.length, 'node')} up`,
+    replicas.keys === null ? null : ` · ${plural(replicas.keys, 'key')}`,
     state.refreshSeconds > 2 ? ` · updated every ${state.refreshSeconds} s` : null
   )
   show(

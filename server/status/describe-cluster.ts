@@ -146,3 +146,14 @@ function describeNode(
 function secondsBetween(fromMs: number, toMs: number): number {
   return Math.max(0, Math.floor((toMs - fromMs) / 1000))
 }
+
+/**
+ * What a client that is limited to some buckets sees of each part of the overview. The amounts of data cover all buckets,
+ * and the targets and errors of backups may name any bucket.
+ */
+export const limitedView = {
+  replicas: (replicas: Overview['replicas']) => ({ ...replicas, keys: null }),
+  nodes: (nodes: Overview['nodes']) =>
+    nodes.map((node) => ({ ...node, keys: null, dataBytes: null, diskFreeBytes: null })),
+  history: (history: Overview['history']) => history.filter(({ kind }) => kind !== 'backup')
+}

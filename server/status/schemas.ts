@@ -44,7 +44,9 @@ const replicas = Type.Object({
     description:
       'The oldest verification of any partition; null while a replica is down, differs or has hints waiting'
   }),
-  keys: count('Keys in the cluster, with the tombstones that are not collected yet')
+  keys: figure(
+    'Keys in the cluster, with the tombstones that are not collected yet; null for an access token that is limited to some buckets'
+  )
 })
 
 const finding = Type.Object({

@@ -8,7 +8,7 @@ import { statusReport } from '../../node/repair-report.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
 import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
 import { sharedResult } from '../../status/collect/shared-result.ts'
-import { visibleHistory } from '../../status/history/history.ts'
+import { limitedView } from '../../status/describe-cluster.ts'
 import { loadSchema } from '../../status/schemas.ts'
 import { describeTls } from '../../tls/node-tls.ts'
 import type { App } from '../response.ts'
@@ -55,8 +55,12 @@ export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/status', { schema: status }, async ({ query, grant }) => {
     const collected = query.local === true ? null : await node.overview.collect()
     if (collected === null) return describeStatus(node)
-    const history = visibleHistory(collected.overview.history, hasAllBuckets(grant))
-    return { ...describeStatus(node), overview: { ...collected.overview, history } }
+    const { overview } = collected
+    if (hasAllBuckets(grant)) return { ...describeStatus(node), overview }
+    const replicas = limitedView.replicas(overview.replicas)
+    const nodes = limitedView.nodes(overview.nodes)
+    const history = limitedView.history(overview.history)
+    return { ...describeStatus(node), overview: { ...overview, replicas, nodes, history } }
   })
 
   app.get('/admin/load', { schema: load }, ({ query: { seconds = 3600, step = 60 } }) =>

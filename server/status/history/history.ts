@@ -118,11 +118,3 @@ export class History {
     if (interrupted !== undefined) this.#publish({ ...interrupted, outcome: 'interrupted' })
   }
 }
-
-/** Leaves out the backups for a client that is limited to some buckets: their targets and errors may name any bucket. */
-export function visibleHistory<Entry extends { readonly kind: string }>(
-  entries: readonly Entry[],
-  seesAllBuckets: boolean
-): Entry[] {
-  return entries.filter(({ kind }) => seesAllBuckets || kind !== 'backup')
-}

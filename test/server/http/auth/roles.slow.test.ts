@@ -183,12 +183,15 @@ test('a token does not outlive the token that created it', async () => {
   assert.equal(heir['expires'], jsonOf(await ask(node, parent, 'GET /admin/whoami'))['expires'])
 })
 
-test('a limited token does not see the backups in the status or in the events', async () => {
+test('a limited token sees neither backups nor amounts of data in the status or in the events', async () => {
   const token = await createToken(node, 'tenant', { buckets: ['cart'] })
   const target = join(cluster.directory, 'payroll')
   await ask(node, rootToken, 'POST /admin/backups', { target })
   const status = async (as: string) => (await ask(node, as, 'GET /admin/status')).text
   await node.until('shows the backup', async () => (await status(rootToken)).includes('payroll'))
+  const amounts = /"(keys|dataBytes)":\d/
+  assert.match(await status(rootToken), amounts)
+  assert.doesNotMatch(await status(token), amounts)
   assert.doesNotMatch(await status(token), /payroll/)
   const stream = await fetch(`${node.url}/admin/events`, { headers: bearer(token) })
   let events = ''
@@ -197,6 +200,7 @@ test('a limited token does not see the backups in the status or in the events', 
     if (events.includes('event: topology')) break
   }
   assert.doesNotMatch(events, /payroll/)
+  assert.doesNotMatch(events, amounts)
 })
 
 test('the files of a node are private to its user', async () => {
