@@ -238,6 +238,7 @@ export class DataService {
           w: this.#writeQuorum(bucket, request),
           timeoutMs: leftMs,
           wantedMs: await (request.stillWanted?.() ?? startedMs),
+          stillWanted: request.stillWanted,
           sloppy: request.sloppy ?? config.replication.sloppy,
           returnObject: request.returnObject === true
         })

@@ -206,11 +206,21 @@ export class ForwardedWrite {
     // A coordinator that got the write too late may be in time with more patience.
     if (!isRefusal || reason !== 'overloaded') this.#tries.set(target, triesPerNodeMax)
     if (!isRefusal || !this.#mayBeStored) this.#error = error
-    if (isRefusal) return
+    if (isRefusal) return reason === 'overloaded' ? this.#checkStillWanted() : undefined
     const isLocal = localErrors.has(error.code)
     this.#mayBeStored = true
     this.#isLast ||= !isLocal || !isBounded
     if (!isLocal && this.#success === null) this.#fail(error)
+  }
+
+  /** A coordinator that was paused may refuse the write long after its client has left and written again. */
+  async #checkStillWanted(): Promise<void> {
+    try {
+      if (!this.#isOver) await this.#options.stillWanted?.()
+    } catch (thrown) {
+      this.#result.reject(thrown)
+      this.#fail(thrown)
+    }
   }
 
   /** Whether an earlier attempt may have created a version. */

@@ -32,6 +32,8 @@ export interface WriteOptions {
   readonly timeoutMs: number
   /** The monotonic time at which the caller was last known to be waiting. */
   readonly wantedMs: number
+  /** Rejects if the client has left. A forwarded write asks before it is repeated after a refusal. */
+  readonly stillWanted?: (() => Promise<number>) | undefined
   /** For a forwarded write: the monotonic time at which its sender goes on with another coordinator. */
   readonly notAfterMs?: number
   readonly sloppy: boolean
