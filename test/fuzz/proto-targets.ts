@@ -133,7 +133,7 @@ export function handshakeTarget(seed: string): FuzzTarget {
   return { name: 'handshake', corpus, donors: frames, mutate: mutateFields, run }
 }
 
-const ours: ClusterMetadata = {
+const known: ClusterMetadata = {
   ...emptyMetadata,
   members: new Map(['a', 'b', 'c'].map((id) => [id, memberOf(id, { version: 2, zone: id })])),
   id: clusterId,
@@ -172,6 +172,8 @@ function checkMetadata(metadata: ClusterMetadata): void {
     equalBytes(toBinary(ClusterMetadataSchema, fromBinary(ClusterMetadataSchema, wire)), wire),
     'metadata can be kept'
   )
+  // A node merges only the metadata of its own cluster.
+  const ours = { ...known, id: metadata.id, layouts: metadata.id === null ? [] : known.layouts }
   const merged = mergeMetadata(ours, metadata)
   validateMetadata(merged)
   const other = mergeMetadata(metadata, ours)

@@ -13,6 +13,7 @@ import {
   encodeObject
 } from '../../storage/versions/object-codec.ts'
 import { RecentDots } from '../../storage/versions/recent-dots.ts'
+import { nextTimestamp } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,
   hashContent,
@@ -115,7 +116,8 @@ function checkUse(versions: Versions): void {
     mustHold(!Number.isNaN(new Date(timeMs).getTime()), 'the time of a version is a date')
     mustHold(!Number.isNaN(new Date(expiresAtMs).getTime()), 'the expiry of a version is a date')
   }
-  mustHold(Number.isSafeInteger(latestTimeOf(versions) + 1), 'there is a time after every other')
+  const latestMs = latestTimeOf(versions)
+  mustHold(nextTimestamp(0, latestMs) > latestMs, 'there is a time after every other')
   mustHold(descends(contextOf(versions), emptyVector), 'a context descends from nothing')
   mustHold(new Set(dots).size === dots.length, 'an object has one version a dot')
   const merged = merge(versions, versions, 'siblings')

@@ -20,7 +20,7 @@ import type { SimNode } from '../../sim/world/sim-node.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 
 const bucket = 'shop'
-const name = 'cart'
+const name = 'cart-2'
 const key = keyOf(Buffer.from(bucket), Buffer.from(name))
 /** Long enough for all nodes to notice a crash or a start. Hints wait for `deliver-hints`. */
 const settleMs = 20_000
