@@ -46,6 +46,8 @@ const isEqual = (cluster: SimCluster) => new Set(rootsOf(cluster)).size === 1
 describe('repair in a simulated cluster', () => {
   it('catches up a node that was down and transfers each row once', async () => {
     const cluster = await startCluster(1)
+    // The sessions that follow the start may ship a row whose write is still under way.
+    await cluster.time.advance(1000)
     await write(cluster, cluster.nodeAt(0), 20, 'early')
     await cluster.time.advance(1000)
     cluster.nodes[2]?.crash()
