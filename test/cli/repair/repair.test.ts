@@ -142,7 +142,7 @@ test("the progress is the node's estimate, or the share of the partitions", () =
 test('repair --watch prints progress on stderr', async (t) => {
   const node = await startNode(t, [running, {}])
   const { stdout, stderr } = await run(['repair', '--watch', '--node', node.url])
-  assert.match(stderr, /^100 % .* 16\/16 partitions/m)
+  assert.match(stderr, /^100 % .* 12 differences/m)
   assert.doesNotMatch(stderr, /\[#*\.*\]/, 'there are bars on a terminal only')
   assert.match(stdout, /^repair done: /)
 })
