@@ -8,9 +8,9 @@ export function mergeRecords<Value>(
   compare: (a: Value, b: Value) => number,
   hasRoom: () => boolean
 ): ReadonlyMap<string, Value> {
-  const news = [...theirs].filter(([name, record]) => {
+  const updates = [...theirs].filter(([name, record]) => {
     const known = ours.get(name)
     return known === undefined ? hasRoom() : compare(record, known) > 0
   })
-  return news.length === 0 ? ours : new Map([...ours, ...news])
+  return updates.length === 0 ? ours : new Map([...ours, ...updates])
 }

@@ -13,7 +13,7 @@ import { nodeCommand, showWarnings } from './wording.ts'
 type Now = Invocation<{ readonly force?: boolean }>
 
 const attemptsMax = 20
-/** Each attempt may pause this much longer than the last, so that rivals stop colliding. */
+/** Each attempt may pause this much longer than the last, so that concurrent changes stop colliding. */
 const backoffMs = 200
 
 /**
@@ -58,7 +58,7 @@ async function tryCommit(invocation: Now, request: ChangeRequest, before: Topolo
   } catch (thrown) {
     if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
     if (!hasCode(thrown, 'impossible_change')) throw thrown
-    // The step is no mistake if a rival has committed it meanwhile.
+    // The step is no mistake if a concurrent change has committed it meanwhile.
     if ((await readMembership(invocation)).layout === before.layout) throw thrown
     return false
   }

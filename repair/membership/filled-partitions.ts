@@ -63,9 +63,9 @@ export class FilledPartitions {
   /** Call it after the rows and the watermarks of the partitions are staged. */
   add(partitions: readonly number[], { layout, rows, bytes }: Moved): void {
     const before = this.movedFor(layout)
-    const news = partitions.filter((partition) => !this.has(partition))
-    if (news.length === 0 && rows === 0) return
-    for (const partition of news) this.#filled?.add(partition)
+    const updates = partitions.filter((partition) => !this.has(partition))
+    if (updates.length === 0 && rows === 0) return
+    for (const partition of updates) this.#filled?.add(partition)
     this.#moved = { layout, rows: before.rows + rows, bytes: before.bytes + bytes }
     this.#save()
   }

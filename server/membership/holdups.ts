@@ -38,7 +38,7 @@ export function holdupsOf(situation: Situation): Holdups {
 }
 
 /**
- * Safety needs majorities, also in a partition that does not move. Otherwise two rival layouts that move different
+ * Safety needs majorities, also in a partition that does not move. Otherwise two concurrent layouts that move different
  * partitions could both complete. Beyond that, the change waits for every replica that has work to do, so that no
  * partition ends with fewer copies than before.
  */
@@ -90,7 +90,7 @@ function handoverHoldups(situation: Situation): Holdups {
     const isGone = state === 'removed' || (state !== 'normal' && !ring.memberIds.includes(id))
     const mayHold = reachable.includes(id) || counted.some((layout) => includesMember(layout, id))
     const answer = answers.get(id)
-    // The epoch does not show a rival layout of a lower number, whose members would have to be asked too.
+    // The epoch does not show a concurrent layout of a lower number, whose members would have to be asked too.
     const isDone = answer?.hasHandedOver && answer.metadataDigest === metadataDigest
     if (isGone || !mayHold || isDone) continue
     const former = Array.from({ length: ring.partitions }, (_, i) => i).filter(

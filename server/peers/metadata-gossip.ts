@@ -14,7 +14,7 @@ export function digestsFor(cluster: ClusterState) {
 /**
  * Runs one round of gossip: pulls the peer's metadata, pushes ours, and fetches the records of the
  * table that differ. The pull comes first so that a new node knows the cluster before it announces itself.
- * A round that is in progress may have missed the caller's news, so another one follows it.
+ * A round that is in progress may have missed the caller's updates, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
   if (remote.nextGossip !== null) return void remote.nextGossip.push(done)

@@ -59,14 +59,18 @@ export async function revokeTokens(node: Coordinator, nameOrId: string) {
   for (;;) {
     const valid = named().filter(({ revokedAtMs }) => revokedAtMs === 0)
     // A retry finds no valid token, and must send the revocations again.
-    const news = (valid.length > 0 ? valid : named()).map((token) => revoked(node, token))
-    const unreached = await storeEverywhere(node, news, news.length > 0 ? consequence : 'retry')
+    const updates = (valid.length > 0 ? valid : named()).map((token) => revoked(node, token))
+    const unreached = await storeEverywhere(
+      node,
+      updates,
+      updates.length > 0 ? consequence : 'retry'
+    )
     if (named().length === 0) {
       const problem = 'there is no token with this name or id: `anneal token list` shows them'
       throw new AnnealError('not_found', problem)
     }
     // Otherwise a peer knew a token of this name that this node had missed.
-    if (named().every(({ revokedAtMs }) => revokedAtMs > 0)) return { revoked: news, unreached }
+    if (named().every(({ revokedAtMs }) => revokedAtMs > 0)) return { revoked: updates, unreached }
   }
 }
 

@@ -13,7 +13,7 @@ const renewals = {
 }
 const howToRotate = 'see docs/how-to/rotate-certificates-and-secrets.md'
 
-/** Reports certificates that end soon or were not taken up, and unfinished moves to TLS, tokens or another secret. */
+/** Reports certificates that end soon or were not reloaded, and unfinished moves to TLS, tokens or another secret. */
 export function securityFindings(answered: readonly Answered[], nowMs: number): Finding[] {
   return [...answered.flatMap((node) => certificates(node, nowMs)), ...transitions(answered)]
 }
