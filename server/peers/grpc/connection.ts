@@ -2,13 +2,14 @@ import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
 import { Keepalive, onEveryBeat } from './keepalive.ts'
-import type { GrpcTransportOptions } from './options.ts'
 
 interface MessageStream {
   write(message: Uint8Array, onWritten: () => void): unknown
 }
 
-interface GrpcConnectionOptions extends GrpcTransportOptions {
+interface GrpcConnectionOptions {
+  readonly keepaliveMs: number
+  readonly messageBytesMax: number
   readonly channel: Channel
   readonly remote: string
   /** Whether the socket has shown activity of the peer since the last call. */

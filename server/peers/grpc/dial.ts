@@ -33,7 +33,8 @@ export function dialGrpc(
     })
   })
   const connection = new GrpcConnection({
-    ...options,
+    keepaliveMs: options.keepaliveMs,
+    messageBytesMax: options.messageBytesMax,
     channel,
     remote: address,
     isHeard: () => credentials.isHeard(),

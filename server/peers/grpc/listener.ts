@@ -154,7 +154,8 @@ export class GrpcListener implements Listener {
     const { socket } = accepted
     const watch = new SocketWatch(socket)
     const connection = new GrpcConnection({
-      ...this.#options,
+      keepaliveMs: this.#options.keepaliveMs,
+      messageBytesMax: this.#options.messageBytesMax,
       channel,
       remote: stream.getPeer(),
       isHeard: () => watch.hasMoved(),

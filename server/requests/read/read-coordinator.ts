@@ -4,9 +4,9 @@ import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import {
-  type ReadContext,
   ReadOperation,
   type ReadOptions,
+  type ReadParts,
   type ReadResult
 } from './read-operation.ts'
 import { ReplicaReader } from './replica-reader.ts'
@@ -17,12 +17,13 @@ const repairTimeoutMs = 5000
 /** Coordinates reads. Any node can, whether or not it is a replica of the key. */
 export class ReadCoordinator {
   readonly reader: ReplicaReader
-  readonly #context: ReadContext
+  readonly #context: CoordinatorContext
+  readonly #parts: ReadParts
 
   constructor(context: CoordinatorContext) {
     this.reader = new ReplicaReader(context)
-    this.#context = {
-      ...context,
+    this.#context = context
+    this.#parts = {
       reader: this.reader,
       resurrections: new ResurrectionCheck(context),
       readRepair: createReadRepair(context),
@@ -34,7 +35,7 @@ export class ReadCoordinator {
   read(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
     this.#context.peers.noteClient()
     try {
-      return new ReadOperation(this.#context, key, options).run()
+      return new ReadOperation(this.#context, this.#parts, key, options).run()
     } catch (thrown) {
       return Promise.reject(thrown)
     }
@@ -42,15 +43,28 @@ export class ReadCoordinator {
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
   async repairKey(key: ObjectKey): Promise<void> {
+    const context = this.#context
+    const { reader, resurrections } = this.#parts
     const policy = { mode: 'sync', probability: 1, waitMs: repairTimeoutMs } as const
     // The shared ReadRepair would skip this repair while it is busy.
-    const context = { ...this.#context, policy, readRepair: createReadRepair(this.#context) }
+    const readRepair = createReadRepair(context)
     const upIn = (ids: readonly string[] = []) => ids.filter(context.isUp).length
     const { inForce } = context.cluster.ring
     const counts = inForce.map(({ replicas }) => upIn(replicas[context.partitionOf(key)]))
     const r = Math.max(1, Math.min(...counts))
-    const options = { r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null }
-    await new ReadOperation(context, key, { ...options, countsDamaged: true }).run()
+    const options = {
+      r,
+      timeoutMs: repairTimeoutMs,
+      sloppy: false,
+      atLeast: null,
+      countsDamaged: true
+    }
+    await new ReadOperation(
+      context,
+      { reader, resurrections, readRepair, policy },
+      key,
+      options
+    ).run()
   }
 }
 

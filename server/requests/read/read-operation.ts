@@ -48,7 +48,8 @@ export interface ReadResult extends ReplicaCounts {
   readonly isSloppy: boolean
 }
 
-export interface ReadContext extends CoordinatorContext {
+/** The parts that a read needs beside those of every coordinator. */
+export interface ReadParts {
   readonly reader: ReplicaReader
   readonly resurrections: ResurrectionCheck
   readonly readRepair: ReadRepair
@@ -69,7 +70,8 @@ const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
 export class ReadOperation {
-  readonly #context: ReadContext
+  readonly #context: CoordinatorContext
+  readonly #parts: ReadParts
   readonly #key: ObjectKey
   readonly #options: ReadOptions
   readonly #deadlineMs: number
@@ -101,9 +103,17 @@ export class ReadOperation {
   #pushed: { readonly hash: Uint8Array; readonly replicas: readonly string[] } | null = null
 
   /** Errors: those of `ReadPlan`. */
-  constructor(context: ReadContext, key: ObjectKey, options: ReadOptions, before?: ReadOperation) {
-    const { clock, policy, random } = context
+  constructor(
+    context: CoordinatorContext,
+    parts: ReadParts,
+    key: ObjectKey,
+    options: ReadOptions,
+    before?: ReadOperation
+  ) {
+    const { clock, random } = context
+    const { policy } = parts
     this.#context = context
+    this.#parts = parts
     this.#key = key
     this.#options = options
     this.#deadlineMs = before ? before.#deadlineMs : clock.monotonic() + options.timeoutMs
@@ -130,7 +140,8 @@ export class ReadOperation {
     if (replicas.includes(selfId)) this.#readWithHints(selfId)
     for (const replica of replicas) if (replica !== selfId) this.#readWithHints(replica)
     if (this.#state !== 'collecting' || this.#speculation !== null) return
-    const { timers, reader } = this.#context
+    const { timers } = this.#context
+    const { reader } = this.#parts
     this.#speculation = timers.set(() => this.#speculate(), reader.speculationDelayMs(replicas))
   }
 
@@ -217,7 +228,7 @@ export class ReadOperation {
 
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
     const read = { node, fallback, key: this.#key, deadlineMs: this.#deadlineMs, own: this.#own }
-    this.#context.reader.read(read, (given) => {
+    this.#parts.reader.read(read, (given) => {
       // Answers of two epochs make no quorum.
       const answer = this.#context.cluster.ring === this.#plan.ring ? given : otherEpoch
       if (answer.kind === 'epoch' && this.#isUndecided && this.#restarts < epochRetriesMax) {
@@ -234,7 +245,8 @@ export class ReadOperation {
       if (cluster.ring === this.#plan.ring) peers.gossipMetadata(peer, this.#leftMs(), done)
       else done()
     })
-    const readAgain = () => new ReadOperation(this.#context, this.#key, this.#options, this).run()
+    const readAgain = () =>
+      new ReadOperation(this.#context, this.#parts, this.#key, this.#options, this).run()
     this.#result.resolve(merged.then(readAgain))
   }
 
@@ -294,7 +306,7 @@ export class ReadOperation {
     }
     const missing = missingFrom(contextOf(versions), context)
     const unexplained = missing.filter((dot) => this.#conclusionOf(dot) !== 'quarantine')
-    this.#verify(this.#context.resurrections.areDeleted(this.#key, unexplained), (areDeleted) => {
+    this.#verify(this.#parts.resurrections.areDeleted(this.#key, unexplained), (areDeleted) => {
       if (areDeleted) return this.#onQuorum(versions, null)
       const message =
         'no reachable replica is as new as the given Causal-Context: retry, or read without it'
@@ -304,7 +316,8 @@ export class ReadOperation {
 
   /** Finds the versions that one node returned and a replica may have deleted. */
   #suspects(): readonly Suspect[] {
-    const { selfId, ingest, resurrections } = this.#context
+    const { selfId, ingest } = this.#context
+    const { resurrections } = this.#parts
     const copies = this.#tally.differing().map(({ replica, answer, isHint }) => {
       const own = replica === selfId ? ingest.watermarkName(this.#key) : noBytes
       // The merge drops siblings from before the bucket became `lww`, which no client sees.
@@ -325,7 +338,7 @@ export class ReadOperation {
   }
 
   async #checkSuspects(suspects: readonly Suspect[]): Promise<void> {
-    const conclusions = await this.#context.resurrections.check(this.#key, suspects)
+    const conclusions = await this.#parts.resurrections.check(this.#key, suspects)
     this.#conclusions = new Map([...(this.#conclusions ?? []), ...conclusions])
   }
 
@@ -344,7 +357,8 @@ export class ReadOperation {
   }
 
   #respond(versions: Versions): void {
-    const { policy, timers } = this.#context
+    const { timers } = this.#context
+    const { policy } = this.#parts
     const { answered, asked, hinted, isComplete, isSloppy } = this.#tally
     const deliver = () => {
       this.#finish('answered')
@@ -366,7 +380,8 @@ export class ReadOperation {
   }
 
   #repair(done: (() => void) | null): void {
-    const { readRepair, policy, metrics } = this.#context
+    const { metrics } = this.#context
+    const { readRepair, policy } = this.#parts
     const merged = this.#tally.merged()
     // A damaged row is repaired even if read repair is off: it cannot answer until it has a copy.
     const stale = policy.mode === 'off' ? this.#tally.damaged(merged) : this.#tally.stale(merged)
