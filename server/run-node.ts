@@ -3,7 +3,7 @@ import { flushCompileCache } from 'node:module'
 import { hostname } from 'node:os'
 import type { Metric } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
-import { messageBytesMax } from '../core/limits.ts'
+import { contextEntriesMax, messageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
@@ -27,9 +27,9 @@ import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
-import { usageProbe } from './process/usage.ts'
+import { type UsageProbe, usageProbe } from './process/usage.ts'
 import { Gateway } from './requests/gateway/gateway.ts'
-import { openTls, reloadTls } from './tls/node-tls.ts'
+import { type NodeTls, openTls, reloadTls } from './tls/node-tls.ts'
 
 /** The clients' share of the open-file limit. Peers get a fifth, and the database the rest. */
 const clientsShare = 0.6
@@ -41,7 +41,16 @@ interface ProcessParts {
   readonly stopping: AbortController
   readonly processMetrics: readonly Metric[]
   readonly extraRoutes: ExtraRoutes
+  readonly log: Log
+  readonly auditLog: Log
+  readonly keys: ClusterKeys
+  readonly tls: NodeTls
+  readonly directoryMark: string
+  readonly usage: UsageProbe
+  readonly eventLoopDelayMs: () => number
 }
+
+type OpenedDatabase = Pick<NodePorts, 'database' | 'isSalvaged'>
 
 /**
  * Runs one node until SIGTERM, SIGINT or a storage failure.
@@ -57,28 +66,24 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   const stopping = stopOnSignals(log)
   const tls = await openTls(config, advertisedHosts(config), log)
   onReloadSignal(() => reloadTls(tls))
-  const parts = { stopping, extraRoutes, processMetrics: createProcessMetrics() }
   await claimDirectory(data)
   const lock = await lockDirectory(data)
   try {
-    const ports = {
+    const parts: ProcessParts = {
+      stopping,
+      processMetrics: createProcessMetrics(),
+      extraRoutes,
       log,
       auditLog: lines,
       keys: await clusterKeys(config, log),
       tls,
-      clock: systemClock,
-      timers: systemTimers,
-      random: systemRandom,
       directoryMark: lock.mark,
-      release: packageVersion,
-      environment: process.env,
-      readDisk: () => readDisk(data),
       usage: usageProbe(data),
       eventLoopDelayMs: watchEventLoop()
     }
     const database = { data, level: config.storage, log, signal: stopping.signal }
     await runWithDatabase(database, async (opened, onServing) =>
-      serve({ ...ports, ...opened, config: await resolveAddresses(config) }, parts, onServing)
+      serve(await resolveAddresses(config), opened, parts, onServing)
     )
   } finally {
     await lock.release()
@@ -87,11 +92,12 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
 
 /** Serves from one opened database. Resolves with null after a stop, or with the error for which it must be reopened. */
 async function serve(
-  ports: Omit<NodePorts, 'transport' | 'onFailure'>,
-  { stopping, processMetrics, extraRoutes }: ProcessParts,
+  config: Config,
+  opened: OpenedDatabase,
+  parts: ProcessParts,
   onServing: () => void
 ): Promise<AnnealError | null> {
-  const { config, log, release } = ports
+  const { stopping, processMetrics, extraRoutes, log } = parts
   const ended = Promise.withResolvers<AnnealError | null>()
   const end = () => ended.resolve(null)
   stopping.signal.addEventListener('abort', end)
@@ -106,8 +112,7 @@ async function serve(
     process.exitCode = 1
     stopping.abort('storage failure')
   }
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs, tls: ports.tls.peer })
-  const node = await createNode({ ...ports, transport, onFailure })
+  const node = await createNode(portsOf(config, opened, parts, onFailure))
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   try {
@@ -119,7 +124,7 @@ async function serve(
     throw thrown
   }
   const { peer, data } = config.node
-  log.info({ http: http.address, peer, data, release }, 'serving')
+  log.info({ http: http.address, peer, data, release: packageVersion }, 'serving')
   onServing()
   // Node.js writes NODE_COMPILE_CACHE at exit, which a killed process never reaches.
   flushCompileCache()
@@ -129,6 +134,36 @@ async function serve(
   await drainAndStop(node, http, config.http.drainMs)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
+}
+
+/** Returns the ports of a node that runs on the real machine. */
+function portsOf(
+  config: Config,
+  { database, isSalvaged }: OpenedDatabase,
+  parts: ProcessParts,
+  onFailure: NodePorts['onFailure']
+): NodePorts {
+  return {
+    config,
+    database,
+    isSalvaged,
+    onFailure,
+    log: parts.log,
+    auditLog: parts.auditLog,
+    keys: parts.keys,
+    tls: parts.tls,
+    directoryMark: parts.directoryMark,
+    usage: parts.usage,
+    eventLoopDelayMs: parts.eventLoopDelayMs,
+    transport: createGrpcTransport({ messageBytesMax, keepaliveMs, tls: parts.tls.peer }),
+    clock: systemClock,
+    timers: systemTimers,
+    random: systemRandom,
+    release: packageVersion,
+    environment: process.env,
+    readDisk: () => readDisk(config.node.data),
+    contextEntriesMax
+  }
 }
 
 /** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */

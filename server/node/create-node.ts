@@ -1,6 +1,9 @@
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
+import { partitionOf } from '../../ring/token.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { Founding } from '../membership/founding.ts'
 import { openRequests } from '../requests/open-requests.ts'
+import { SlowPeers } from '../requests/slow-peers.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
 import { entropyMetrics } from './metrics/entropy-metrics.ts'
@@ -102,9 +105,18 @@ async function assemble(core: NodeCore): Promise<Node> {
 }
 
 function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHandoff) {
+  const { selfId, cluster, peers } = core
+  const partitionOfKey = (key: ObjectKey) => partitionOf(key.token, core.partitions)
   return openRequests({
-    cluster: core.cluster,
-    peers: core.peers,
+    selfId,
+    cluster,
+    peers,
+    region: core.config.node.region ?? '',
+    slowPeers: new SlowPeers(core.clock),
+    partitionOf: partitionOfKey,
+    replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
+    regionOf: cluster.regionOf,
+    isUp: (node) => node === selfId || peers.isUp(node),
     relays: core.relays,
     modeOf: core.modeOf,
     store: core.store,

@@ -20,22 +20,22 @@ export interface NodePorts {
   /** The database was salvaged from damaged files: any row may be missing or stale. */
   readonly isSalvaged: boolean
   readonly log: Log
-  /** Like `log`, but it never leaves out a line. Default: `log`. */
-  readonly auditLog?: Log
+  /** Like `log`, but it never leaves out a line. */
+  readonly auditLog: Log
   readonly config: Config
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
   readonly directoryMark: string
   readonly release: string
   /** Null if there is no disk to watch. */
   readonly readDisk: (() => Promise<DiskSpace>) | null
-  /** Absent in the simulator. */
-  readonly usage?: UsageProbe
+  /** Measures the process and its data directory. Null in the simulator. */
+  readonly usage: UsageProbe | null
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
   /** Has the credentials for backups to S3. */
-  readonly environment?: Readonly<Record<string, string | undefined>>
-  /** Lets the simulator reach the size limit of a causal context in a short life. */
-  readonly contextEntriesMax?: number
+  readonly environment: Readonly<Record<string, string | undefined>>
+  /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */
+  readonly contextEntriesMax: number
   /** Called when the storage has failed and the node must stop. */
   readonly onFailure: (error: AnnealError) => void
 }

@@ -43,7 +43,7 @@ export function openBackup(node: Parts): NodeBackup {
   const jobs: Jobs = new Jobs({
     log,
     settings: config.backup,
-    environment: node.environment ?? {},
+    environment: node.environment,
     readFile: (path) => readSmallFile(path, 'regular'),
     knownTargets: knownTargetsOf(node),
     source: sourceOf(node, leaves),

@@ -20,10 +20,59 @@ const processIdBytes = 16
 const pollMsMin = 1000
 const pollMsMax = 10_000
 
+/** Loads the cluster's metadata from the storage, and creates the links to the peers. */
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
+  const { config } = ports
+  const { cluster, peers, relays, mayBeOutdated } = await openCluster(ports, storage)
+  return {
+    config,
+    keys: ports.keys,
+    tls: ports.tls,
+    clock: ports.clock,
+    timers: ports.timers,
+    random: ports.random,
+    log: ports.log,
+    auditLog: ports.auditLog,
+    release: ports.release,
+    isSalvaged: ports.isSalvaged,
+    usage: ports.usage,
+    environment: ports.environment,
+    eventLoopDelayMs: ports.eventLoopDelayMs,
+    contextEntriesMax: ports.contextEntriesMax,
+    metrics: storage.metrics,
+    marks: storage.marks,
+    disk: storage.disk,
+    store: storage.store,
+    trees: storage.trees,
+    keeper: storage.keeper,
+    pendingBytesMax: storage.pendingBytesMax,
+    fail: storage.fail,
+    failure: storage.failure,
+    writesRefused: storage.writesRefused,
+    accepts: storage.accepts,
+    fullDisk: storage.fullDisk,
+    onSystemRowDamage: storage.onSystemRowDamage,
+    cluster,
+    peers,
+    relays,
+    selfId: config.node.id,
+    partitions: config.cluster.partitions,
+    /** The data directory was restored or salvaged, so it may lack what this node once knew. */
+    mayBeOutdated,
+    /** How often background work checks for something to do. */
+    pollMs: Math.min(Math.max(config.cluster.heartbeatMs, pollMsMin), pollMsMax),
+    ring: () => cluster.ring,
+    isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
+    regionOf: (id: string) => regionIn(cluster.ring, id),
+    changesIn: (partition: number) => storage.trees.of(partition).changes,
+    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket)
+  }
+}
+
+async function openCluster(ports: NodePorts, storage: NodeStorage) {
   const { config, log } = ports
   const { store } = storage
-  const { partitions, heartbeatMs } = config.cluster
+  const { partitions } = config.cluster
   const batchMs = config.replication.regionBatchMs
   const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(config)
@@ -46,31 +95,15 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     await openTable(store, () => !storage.accepts('value'))
   )
   const peers = openPeers(ports, cluster, directory, process)
-  return {
-    ...ports,
-    ...storage,
+  const relays = new Relays({
+    clock: ports.clock,
+    timers: ports.timers,
+    selfId: self.id,
     cluster,
     peers,
-    relays: new Relays({
-      clock: ports.clock,
-      timers: ports.timers,
-      selfId: self.id,
-      cluster,
-      peers,
-      batchMs
-    }),
-    selfId: config.node.id,
-    partitions,
-    /** The data directory was restored or salvaged, so it may lack what this node once knew. */
-    mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged,
-    /** How often background work checks for something to do. */
-    pollMs: Math.min(Math.max(heartbeatMs, pollMsMin), pollMsMax),
-    ring: () => cluster.ring,
-    isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
-    regionOf: (id: string) => regionIn(cluster.ring, id),
-    changesIn: (partition: number) => storage.trees.of(partition).changes,
-    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket)
-  }
+    batchMs
+  })
+  return { cluster, peers, relays, mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged }
 }
 
 function openPeers(

@@ -42,11 +42,18 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     shortage: node.shortage,
     pastChanges: historyOf(cluster.metadata.layouts)
   })
+  const others = () => cluster.others.map(({ id }) => id)
+  const ask: Ask = async (id, request) => {
+    const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
+    return outcome.kind === 'noResponse' ? null : outcome
+  }
   return new OverviewService({
     clock: node.clock,
     selfId: node.selfId,
     history: node.history,
-    ...linksOf(node),
+    ask,
+    others,
+    peers: () => others().filter((id) => peers.isUp(id)),
     timers: peers.polls,
     view,
     measure: own.measure,
@@ -58,13 +65,4 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
       return change && { ...change, changes: [...change.changes] }
     }
   })
-}
-
-function linksOf({ cluster, peers }: Pick<NodeCore, 'cluster' | 'peers'>) {
-  const others = () => cluster.others.map(({ id }) => id)
-  const ask: Ask = async (id, request) => {
-    const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
-    return outcome.kind === 'noResponse' ? null : outcome
-  }
-  return { ask, others, peers: () => others().filter((id) => peers.isUp(id)) }
 }

@@ -18,9 +18,18 @@ import type { NodePorts } from './node-ports.ts'
 
 export type NodeStorage = Awaited<ReturnType<typeof openNodeStorage>>
 
-type StoragePorts = Omit<
+type StoragePorts = Pick<
   NodePorts,
-  'transport' | 'tls' | 'directoryMark' | 'release' | 'eventLoopDelayMs'
+  | 'config'
+  | 'keys'
+  | 'clock'
+  | 'timers'
+  | 'random'
+  | 'log'
+  | 'database'
+  | 'isSalvaged'
+  | 'readDisk'
+  | 'onFailure'
 >
 type DamageListener = (row: Buffer, reason: string) => void
 
@@ -40,7 +49,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const reclaim = new SpaceReclaim(ports.database, ports.clock)
   let opened: Store | null = null
   const disk = watchDisk(ports, reclaim, () => opened?.pendingBytes ?? 0)
-  const { events, ...health } = watchStore(ports, observers, disk)
+  const health = watchStore(ports, observers, disk)
   const store = await Store.open({
     random: ports.random,
     log: ports.log,
@@ -54,29 +63,23 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     pendingBytesMax,
     trees,
     keyOf,
-    events
+    events: health.events
   })
   opened = store
   await checkIdentity(store, config).catch(async (thrown: unknown) => {
     await store.close()
     throw thrown
   })
-  if (ports.isSalvaged) {
-    for (let partition = 0; partition < partitions; partition++) marks.salvaged(partition)
-    store.deleteStrayValues(valuesOfRange(objectsRange))
-  }
-  const onLeafMismatch = (partition: number) => marks.damaged(partition)
-  const keeper = await TreeKeeper.open({
-    clock: ports.clock,
-    timers: ports.timers,
-    log: ports.log,
-    store,
-    trees,
-    events: { onLeafMismatch }
-  })
+  const keeper = await openTreeKeeper(ports, store, trees, marks)
   return {
-    ...observers,
-    ...health,
+    metrics: observers.metrics,
+    marks,
+    fail: health.fail,
+    failure: health.failure,
+    writesRefused: health.writesRefused,
+    accepts: health.accepts,
+    fullDisk: health.fullDisk,
+    onSystemRowDamage: health.onSystemRowDamage,
     disk,
     store,
     trees,
@@ -88,6 +91,22 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
       await store.close().catch(() => {})
     }
   }
+}
+
+/** Restores the hash trees. After a salvage, every partition is marked for repair first. */
+function openTreeKeeper(ports: StoragePorts, store: Store, trees: HashTrees, marks: PriorityMarks) {
+  if (ports.isSalvaged) {
+    for (let partition = 0; partition < trees.partitions; partition++) marks.salvaged(partition)
+    store.deleteStrayValues(valuesOfRange(objectsRange))
+  }
+  return TreeKeeper.open({
+    clock: ports.clock,
+    timers: ports.timers,
+    log: ports.log,
+    store,
+    trees,
+    events: { onLeafMismatch: (partition) => marks.damaged(partition) }
+  })
 }
 
 /** Watches the free space of the data directory. Returns null if there is no disk to watch. */

@@ -19,8 +19,8 @@ import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import type { SlowPeers } from './slow-peers.ts'
 
-/** The parts of a node that requests depend on. */
-export interface RequestParts {
+/** The parts of a node that all its coordinators share. The functions answer from the current ring. */
+export interface CoordinatorContext {
   readonly config: Config
   readonly clock: Clock
   readonly timers: Timers
@@ -53,12 +53,6 @@ export interface RequestParts {
   readonly fullDisk: () => FullDisk | null
   /** The earliest wall clock among the key's replicas. It decides what has expired for writers. */
   readonly expiryMsOf: (key: ObjectKey) => number
-  /** Lowers the size limit of causal contexts, for the simulator. */
-  readonly contextEntriesMax?: number | undefined
-}
-
-/** The dependencies that all coordinators of a node share. The functions answer from the current ring. */
-export interface CoordinatorContext extends RequestParts {
   readonly selfId: string
   readonly region: string
   readonly slowPeers: SlowPeers
@@ -68,7 +62,7 @@ export interface CoordinatorContext extends RequestParts {
   /** True for this node too. */
   readonly isUp: (node: string) => boolean
   /** A causal context with more entries than this is shortened to its heads. */
-  readonly contextEntries: () => number
+  readonly contextEntriesMax: number
 }
 
 /** How often a request is retried after a ring epoch mismatch. */

@@ -310,12 +310,12 @@ export class DataService {
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
   ): KeyView {
-    const { keys, clock, contextEntries } = this.#context
+    const { keys, clock, contextEntriesMax } = this.#context
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
-    const { context: vector, headsOnly } = contextOfShown(seen, contextEntries())
+    const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
     const context = state === 'none' ? null : encodeContext(keys, key, shown)
     return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }

@@ -1,7 +1,5 @@
-import { contextEntriesMax } from '../../core/limits.ts'
-import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { CoordinatorContext, RequestParts } from './coordinator-context.ts'
+import type { CoordinatorContext } from './coordinator-context.ts'
 import { DataService } from './data-service.ts'
 import { inspectKey } from './key-inspection.ts'
 import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
@@ -10,26 +8,13 @@ import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
-import { SlowPeers } from './slow-peers.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
 
 export type Requests = ReturnType<typeof openRequests>
 
 /** Assembles the parts that serve gets, puts, deletes and listings. */
-export function openRequests(parts: RequestParts) {
-  const { config, cluster, peers, contextEntriesMax: entriesMax = contextEntriesMax } = parts
-  const selfId = config.node.id
-  const context: CoordinatorContext = {
-    ...parts,
-    selfId,
-    slowPeers: new SlowPeers(parts.clock),
-    region: config.node.region ?? '',
-    partitionOf: (key) => partitionOf(key.token, config.cluster.partitions),
-    replicasOf: (key) => cluster.ring.replicas(context.partitionOf(key)),
-    regionOf: cluster.regionOf,
-    isUp: (node) => node === selfId || peers.isUp(node),
-    contextEntries: () => entriesMax
-  }
+export function openRequests(context: CoordinatorContext) {
+  const { config, cluster } = context
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
   return {

@@ -11,7 +11,7 @@ export interface GatewayParts extends AuthenticatorParts, RequestMetricsParts {
   readonly clock: Clock
   readonly timers: Timers
   /** The log without its rate limit. */
-  readonly auditLog?: Log
+  readonly auditLog: Log
   readonly servesData: boolean
   readonly unreadiness: string
 }
@@ -52,7 +52,7 @@ export class Gateway {
     const running = (limit: number) => share(limit, Math.max(2, limit), never, never)
     this.node = node
     this.authenticator = new Authenticator(node)
-    this.audit = new AuditLog(node.auditLog ?? node.log, clock, timers)
+    this.audit = new AuditLog(node.auditLog, clock, timers)
     this.metrics = new RequestMetrics(node)
     this.dataRequests = running(maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)

@@ -240,7 +240,7 @@ export class ForwardedWrite {
     this.#isOver = true
     const context = this.#coveringAttempts(result)
     if (context === result.context) return this.#result.resolve(result)
-    const fits = context.size <= this.#context.contextEntries()
+    const fits = context.size <= this.#context.contextEntriesMax
     this.#result.resolve(fits ? { ...result, context } : result)
   }
 

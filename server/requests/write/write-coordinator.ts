@@ -128,11 +128,12 @@ export class WriteCoordinator {
 
   /** Creates the new version and stages it, in one batch with the hints that this node keeps. */
   #stage({ key, options, asFallback, handoff }: WritePlan, write: Write): StagedWrite {
-    const { local, hints, peers, selfId, config, clock, contextEntries, expiryMsOf } = this.#context
+    const { local, hints, peers, selfId, config, clock, contextEntriesMax, expiryMsOf } =
+      this.#context
     const rules: WriteRules = {
       mode: this.#context.modeOf(key),
       siblingsMax: config.limits.maxSiblings,
-      contextEntriesMax: contextEntries(),
+      contextEntriesMax,
       objectBytesMax: objectBytesOf(config.limits),
       nowMs: clock.now(),
       expiryMs: () => expiryMsOf(key)

@@ -197,10 +197,10 @@ export const serverMutants: readonly Mutant[] = [
     situation: manyHints,
     edits: [
       {
-        file: 'server/requests/open-requests.ts',
-        find: 'cluster.ring.replicas(context.partitionOf(key))',
+        file: 'server/node/create-node.ts',
+        find: 'cluster.ring.replicas(partitionOfKey(key))',
         replace:
-          'cluster.ring.preferenceList(context.partitionOf(key)).filter(context.isUp).slice(0, 3)'
+          'cluster.ring.preferenceList(partitionOfKey(key)).filter((id) => id === selfId || peers.isUp(id)).slice(0, 3)'
       },
       {
         file: 'server/requests/write/write-coordinator.ts',

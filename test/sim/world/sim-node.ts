@@ -111,6 +111,9 @@ export class SimNode {
         directoryMark: this.directoryMark,
         release: 'simulated',
         contextEntriesMax,
+        auditLog: log,
+        usage: null,
+        environment: {},
         readDisk: async () => ({ freeBytes: this.disk.freeBytes, totalBytes: 2e12 }),
         eventLoopDelayMs: () => 0,
         onFailure: (error) => {
