@@ -300,7 +300,7 @@ export class DataService {
   #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
-    const token = encodeContext(this.#context.keys, key, { context, headsOnly, timeMs })
+    const token = this.#encodeContext(key, { context, headsOnly, timeMs })
     const view = versions && this.#viewOf(key, { versions, answered, asked, hinted })
     const etag = etagOf(result)
     return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
@@ -310,15 +310,25 @@ export class DataService {
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
   ): KeyView {
-    const { keys, clock, contextEntriesMax } = this.#context
+    const { clock, contextEntriesMax } = this.#context
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen = siblings.length === versions.length ? versions : this.#seenByClient(key, versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
-    const context = state === 'none' ? null : encodeContext(keys, key, shown)
+    const context = state === 'none' ? null : this.#encodeContext(key, shown)
     return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }
+  }
+
+  /**
+   * A shortened context of an `lww` bucket stands for its heads alone. A head may lose to a concurrent write and leave
+   * no trace, so a coordinator that insisted on knowing it would refuse correct clients.
+   */
+  #encodeContext(key: ObjectKey, seen: ClientContext): string {
+    const { keys, modeOf } = this.#context
+    const dropsHistory = seen.headsOnly && modeOf(key) === 'lww'
+    return encodeContext(keys, key, dropsHistory ? { ...seen, headsOnly: false } : seen)
   }
 
   /**

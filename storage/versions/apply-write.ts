@@ -163,7 +163,7 @@ function addVersion(
   if (dotGenerator.isAheadOfMe(write.context) || dotGenerator.isAheadOfMe(known))
     dotGenerator.renew()
 
-  checkHeads(known, write, mode)
+  checkHeads(known, write)
   const unseen = unseenBy(write, versions, rules)
   const rowTimeMs = latestTimeOf(versions)
   const generated = dotGenerator.generateDot(
@@ -207,10 +207,13 @@ function addVersion(
   }
 }
 
-/** On a row that does not know the heads, the versions that they superseded would survive. */
-function checkHeads(known: VersionVector, write: Write, mode: ConflictMode): void {
+/**
+ * On a row that does not know the heads, the versions that they superseded would survive. The check also applies with
+ * `lww`, because the other replicas may already keep siblings.
+ */
+function checkHeads(known: VersionVector, write: Write): void {
   const { context, headsOnly, headsFetched } = write
-  if (headsOnly !== true || headsFetched === true || mode === 'lww') return
+  if (headsOnly !== true || headsFetched === true) return
   if (!descends(known, context)) throw staleContext()
 }
 

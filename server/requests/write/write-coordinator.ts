@@ -1,6 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
+import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
@@ -154,13 +155,16 @@ export class WriteCoordinator {
    */
   async #fetchHeads(key: ObjectKey, write: Write, { timeoutMs, sloppy }: WriteOptions) {
     const { local } = this.#context
-    const atLeast = { context: write.context, headsOnly: true, timeMs: write.contextTimeMs }
+    // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
+    const atLeast = { context: write.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
     try {
       const { versions } = await this.#reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast })
       const received = versions.length === 0 ? null : await local.receive(key, versions, null)
       if (received?.kind === 'refused') throw staleContext()
-      // The row may still not know a head: it does not take back a tombstone that it has collected.
-      return { ...write, headsFetched: true }
+      // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.
+      const context = copyOf(write.context)
+      for (const { causalContext } of versions) addVector(context, causalContext)
+      return { ...write, context, headsFetched: true }
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'stale' ? staleContext() : notStored(thrown)
     }

@@ -261,7 +261,7 @@ export class Workload {
       const view = await this.#answerOf(node, history, answer, withinMs)
       this.#checkQuorum(node, history, `a read with r=${r}`, r, view.answered, asked.layouts())
       const shown = this.#judge(node, history, view, asked, `read r=${r}`, before?.seen)
-      this.#remember(history, view.context, history.closure(shown))
+      this.#remember(history, view.context, this.#coveredBy(node.id, history, shown))
       return { ids: shown, context: view.context ?? undefined }
     } catch (thrown) {
       this.#failed(history, thrown, `${node.id}: read r=${r}`)
@@ -459,7 +459,7 @@ export class Workload {
       const shown = this.#judge(node, history, view, asked, `${what} looks, r=${r},`)
       if (!condition.holds(view)) throw new AnnealError('precondition_failed', 'as expected')
       const isBlind = kind === 'put' && !condition.replaces
-      const replaced = isBlind ? new Set<WriteId>() : history.closure(shown)
+      const replaced = isBlind ? new Set<WriteId>() : this.#coveredBy(node.id, history, shown)
       const seen = known?.seen ?? replaced
       const takesAll = kind === 'delete' && known === null && !condition.replaces
       record = this.beginAfter(node, history, kind, seen, takesAll, undefined, id)
@@ -542,7 +542,7 @@ export class Workload {
       ...record.seen,
       record.id
     ])
-    this.#remember(history, view.context, history.closure(shown))
+    this.#remember(history, view.context, this.#coveredBy(node.id, history, shown))
   }
 
   async #delete(node: Node, history: KeyHistory): Promise<void> {
@@ -662,7 +662,7 @@ export class Workload {
       if (this.#options.copiesLost() === 0) history.confirmEarlierWrites(record, confirmation)
     }
     this.#options.onAcknowledged(history)
-    this.#remember(history, context, new Set([...record.seen, record.id]))
+    this.#remember(history, context, this.#coveredBy(record.node, history, [record.id]))
   }
 
   #confirmation(
@@ -751,6 +751,18 @@ export class Workload {
       this.#options.violation('error', `${what}: ${error.message}`, history)
     }
     return error.code
+  }
+
+  /**
+   * Returns the writes that a context for these writes is sure to cover. A node that takes the bucket for `lww` may
+   * shorten a context to these writes alone, which shows only if the bucket keeps siblings later.
+   */
+  #coveredBy(issuer: string, history: KeyHistory, shown: readonly WriteId[]): Set<WriteId> {
+    const { cluster, parameters } = this.#options
+    if (parameters.modeChangesPerMinute === 0) return history.closure(shown)
+    const node = cluster.nodes.find(({ id }) => id === issuer)?.node
+    const keepsSiblings = node?.cluster.propertiesOf(bucket).conflict === 'siblings'
+    return keepsSiblings ? history.closure(shown) : new Set(shown)
   }
 
   #remember(history: KeyHistory, token: string | null, seen: ReadonlySet<WriteId>): void {
