@@ -5,6 +5,7 @@ import type { Ring } from '../../ring/ring.ts'
 import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
 import { peerIsUnfilled, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { OutgoingSessions } from '../schedule/outgoing-sessions.ts'
+import type { QueueEntry } from '../schedule/session-queue.ts'
 import type { FilledPartitions, Moved } from './filled-partitions.ts'
 
 export interface CatchUpOptions {
@@ -85,36 +86,28 @@ export class CatchUp {
     return { layout, rows, bytes }
   }
 
-  /** Starts the sessions that are due and returns the time until a backoff ends. The end of a session causes a step too. */
-  step(): number {
-    const { clock, filled, refusal } = this.#options
+  /** Returns the entries for the session queue. Each partition goes to the nearest peer that can help. */
+  queued(): QueueEntry[] {
+    const { filled, refusal } = this.#options
     const findings = this.#current()
-    const isIdle = findings.size === 0 || this.#outgoing.freeSlots <= 0
-    if (isIdle) return Number.POSITIVE_INFINITY
-    const nowMs = clock.monotonic()
+    if (findings.size === 0) return []
     const hasRoom = refusal() === null
-    const free = [...findings].filter(
+    const waiting = [...findings].filter(
       ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
     )
-    const byPeer = Map.groupBy(free, ([partition, found]) => this.#nextPeer(partition, found))
+    const byPeer = Map.groupBy(waiting, ([partition, found]) => this.#nextPeer(partition, found))
+    const queue: QueueEntry[] = []
     // The peer with the most partitions goes first, so that all sources finish together.
-    for (const [peer, entries] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
-      const partitions = entries.map(([partition]) => partition)
+    for (const [peer, group] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
+      const partitions = group.map(([partition]) => partition)
       if (peer === null) this.#withoutPeer(partitions)
-      else if (this.#mayStart(peer, nowMs)) {
-        const { fills = [], proofs = [] } = Object.groupBy(partitions, (partition) =>
-          filled.has(partition) ? 'proofs' : 'fills'
-        )
-        void this.#run(peer, [...fills.slice(0, fillsPerSession), ...proofs])
+      else {
+        const dueMs = this.#backoffs.get(peer)?.untilMs ?? 0
+        const start = (free: readonly number[]) => void this.#run(peer, free)
+        queue.push({ partitions, peer, dueMs, reason: 'membership', start })
       }
     }
-    const waitsMs = this.#backoffs.values().map(({ untilMs }) => untilMs - nowMs)
-    return Math.min(...waitsMs.filter((waitMs) => waitMs > 0))
-  }
-
-  #mayStart(peer: string, nowMs: number): boolean {
-    const isDue = (this.#backoffs.get(peer)?.untilMs ?? 0) <= nowMs
-    return isDue && this.#outgoing.freeSlots > 0 && !this.#outgoing.isRunningWith(peer)
+    return queue
   }
 
   #current(): Map<number, Findings> {
@@ -178,7 +171,12 @@ export class CatchUp {
     }
   }
 
-  async #run(peer: string, partitions: readonly number[]): Promise<void> {
+  async #run(peer: string, free: readonly number[]): Promise<void> {
+    const { filled, clock, random } = this.#options
+    const { fills = [], proofs = [] } = Object.groupBy(free, (partition) =>
+      filled.has(partition) ? 'proofs' : 'fills'
+    )
+    const partitions = [...fills.slice(0, fillsPerSession), ...proofs]
     const findings = this.#findings
     const outcome = await this.#outgoing.run({ peer, partitions, catchesUp: true }, runName)
     const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
@@ -192,7 +190,6 @@ export class CatchUp {
       this.#lastProblem = ''
       return
     }
-    const { clock, random } = this.#options
     const failures = (this.#backoffs.get(peer)?.failures ?? 0) + 1
     const untilMs = clock.monotonic() + backoffMs(failures, retry, random)
     this.#backoffs.set(peer, { failures, untilMs })

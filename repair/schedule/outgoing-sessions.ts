@@ -22,7 +22,7 @@ export interface OutgoingSessionsOptions {
   /** Fetches the reports that bound what the next session can prove, from `peer` in any case. Resolves with the silent members. */
   readonly refreshReports: (isBackground: boolean, peer?: string) => Promise<readonly string[]>
   readonly startSession: (request: SessionRequest) => Session
-  readonly onSessionEnd?: (session: EndedSession) => void
+  readonly onSessionEnd: (session: EndedSession) => void
 }
 
 type Session = Pick<RunningSession, 'counters' | 'cancel' | 'ended'> &
@@ -108,7 +108,7 @@ export class OutgoingSessions {
     this.#byPeer.delete(peer)
     onReleased(outcome.partitions)
     this.#onEnd(request, outcome)
-    this.#options.onSessionEnd?.({ ...entry, ...outcome })
+    this.#options.onSessionEnd({ ...entry, ...outcome })
     return outcome
   }
 

@@ -20,7 +20,7 @@ export interface RepairRunOptions {
   /** Replicas that were unreachable when the run started. */
   readonly skipped: readonly string[]
   readonly keysIn: (partition: number) => number
-  readonly onEnd?: (status: RunStatus) => void
+  readonly onEnd: (status: RunStatus) => void
   readonly clock: Clock
   readonly random: RandomSource
 }
@@ -73,7 +73,7 @@ export class RepairRun {
     if (this.isOver) return
     this.#state = state
     this.#finishedAtMs = this.#options.clock.now()
-    this.#options.onEnd?.(this.status())
+    this.#options.onEnd(this.status())
   }
 
   status() {
@@ -151,6 +151,8 @@ export class PeerWork {
   /** The peer's number of keys in each partition at the start of the run; empty if unknown. */
   keys: readonly number[] = []
   reason = ''
+  /** The monotonic time from which the next session may start. */
+  dueMs = 0
   readonly #options: RepairRunOptions
   readonly #toRecompute: Set<number>
   /** This node's number of keys in each partition that the run recomputes. */
@@ -158,7 +160,6 @@ export class PeerWork {
   #finished = noCounters
   /** Sessions started since a partition last finished. */
   #attempts = 0
-  #retryMs = Number.NEGATIVE_INFINITY
   #lastUpMs: number
   #hasGivenUp = false
 
@@ -174,10 +175,6 @@ export class PeerWork {
 
   get isOver(): boolean {
     return this.session === null && (this.remaining.size === 0 || this.#hasGivenUp)
-  }
-
-  get isDue(): boolean {
-    return !this.isOver && this.session === null && this.#retryMs <= this.#options.clock.monotonic()
   }
 
   get counters(): SessionCounters {
@@ -249,7 +246,7 @@ export class PeerWork {
     for (const partition of recomputed) this.#toRecompute.delete(partition)
     const cause = [...this.remaining].map((id) => partitions.get(id)?.reason).find(Boolean)
     this.reason = `${this.peer}: ${reason || cause || 'not everything was compared'}`
-    this.#retryMs = clock.monotonic() + backoffMs(Math.max(1, this.#attempts), retry, random)
+    this.dueMs = clock.monotonic() + backoffMs(Math.max(1, this.#attempts), retry, random)
     if (counters.refused > 0 && skipped.length > 0 && this.#attempts >= refusedAttemptsMax) {
       this.giveUp(`${this.reason}; retry after bringing back ${skipped.join(', ')}`)
     } else if (this.#attempts >= attemptsMax) {

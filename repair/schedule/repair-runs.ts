@@ -3,15 +3,16 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
-import { type PeerFacts, waitingForSession } from './scheduler.ts'
+import type { PeerFacts } from './scheduler.ts'
+import { type QueueEntry, waitingForSession } from './session-queue.ts'
 
 /** What the runs need from the node. */
 export interface RunPorts {
   readonly keysIn: (partition: number) => number
   /** Asks a peer for its number of keys in each partition. Empty if it does not answer. */
-  readonly keysOf?: (peer: string) => Promise<readonly number[]>
+  readonly keysOf: (peer: string) => Promise<readonly number[]>
   /** Called when a run starts and when it ends. */
-  readonly onRun?: (status: RunStatus) => void
+  readonly onRun: (status: RunStatus) => void
 }
 
 interface RepairRunsOptions extends RunPorts {
@@ -19,7 +20,7 @@ interface RepairRunsOptions extends RunPorts {
   readonly random: RandomSource
   readonly outgoing: OutgoingSessions
   readonly peers: () => readonly PeerFacts[]
-  /** Requests a call of `step`. */
+  /** Requests a call of `queued`. */
   readonly wake: () => void
 }
 
@@ -58,12 +59,13 @@ export class RepairRuns {
       .map((peer) => ({ ...peer, partitions: peer.partitions.filter(isWanted) }))
       .filter(({ partitions }) => partitions.length > 0)
     const run = new RepairRun({
-      ...request,
+      mode: request.mode,
+      dryRun: request.dryRun,
       id: toHex(random.bytes(idBytes)),
       peers: replicas.filter(({ up }) => up),
       skipped: replicas.filter(({ up }) => !up).map(({ id }) => id),
       keysIn,
-      onEnd: (status) => onRun?.(status),
+      onEnd: onRun,
       clock,
       random
     })
@@ -72,11 +74,11 @@ export class RepairRuns {
       if (isOver && this.#runs.size > keptMax) this.#runs.delete(id)
     }
     for (const work of run.unfinished) {
-      void keysOf?.(work.peer).then((keys) => {
+      void keysOf(work.peer).then((keys) => {
         work.keys = keys
       })
     }
-    if (!run.isOver) onRun?.(run.status())
+    if (!run.isOver) onRun(run.status())
     wake()
     return run.status()
   }
@@ -102,13 +104,15 @@ export class RepairRuns {
     return this.status(id)
   }
 
-  /** Starts the sessions that are due and returns the time until the next step. */
-  step(): number {
-    const runs = this.#running
-    if (runs.length === 0) return Number.POSITIVE_INFINITY
-    const peers = this.#options.peers()
+  /** The longest time that may pass between two calls of `queued`, which samples the progress. */
+  get sampleEveryMs(): number {
+    return this.#running.length === 0 ? Number.POSITIVE_INFINITY : progressEveryMs
+  }
+
+  /** Updates the runs, and returns their entries for the session queue. */
+  queued(peers: readonly PeerFacts[]): QueueEntry[] {
     const { inFlight } = this.#options.outgoing
-    for (const run of runs) {
+    for (const run of this.#running) {
       for (const work of run.unfinished) {
         const live = inFlight.find(({ peer }) => peer === work.peer)
         if (work.session !== null && live !== undefined) {
@@ -119,20 +123,19 @@ export class RepairRuns {
         work.keepOnly(peer?.partitions ?? [])
         work.observe(peer?.up === true)
         if (peer?.incompatibility) work.giveUp(peer.incompatibility)
-        else if (work.isDue) void this.#trySession(run, work)
       }
       run.update()
     }
-    return progressEveryMs
+    return this.#running.flatMap((run) => run.unfinished.map((work) => this.#entryFor(run, work)))
   }
 
-  async #trySession(run: RepairRun, work: PeerWork): Promise<void> {
-    const { outgoing } = this.#options
-    if (outgoing.freeSlots <= 0 || outgoing.isRunningWith(work.peer)) return
-    const partitions = [...work.remaining].filter((partition) => outgoing.isFree(partition))
-    if (partitions.length === 0) return
-    work.ended(await outgoing.run(work.start(partitions), run.id))
-    run.update()
+  #entryFor(run: RepairRun, work: PeerWork): QueueEntry {
+    const { peer, remaining, dueMs } = work
+    const start = async (free: readonly number[]) => {
+      work.ended(await this.#options.outgoing.run(work.start(free), run.id))
+      run.update()
+    }
+    return { partitions: [...remaining], peer, dueMs, reason: 'operator', start }
   }
 
   get #running(): readonly RepairRun[] {

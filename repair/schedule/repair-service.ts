@@ -9,12 +9,12 @@ import type { PriorityReason } from './ledger-codec.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
-import { type PeerFacts, Scheduler, type SchedulerOptions } from './scheduler.ts'
+import { type BackgroundSession, type PeerFacts, Scheduler } from './scheduler.ts'
+import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
 interface RepairServiceOptions
-  extends SchedulerOptions,
-    CatchUpOptions,
+  extends CatchUpOptions,
     RunPorts,
     RoundPlannerOptions,
     OutgoingSessionsOptions,
@@ -41,7 +41,7 @@ const pausedSessionMsMax = 10_000
 /** The responder does not count rows per partition. */
 const equal: PartitionOutcome = { verdict: 'equal', reason: '', ...nothingShipped }
 
-/** Drives a node's anti-entropy: starts the sessions that membership changes, repair runs and the scheduler ask for. */
+/** Drives a node's anti-entropy: puts the sessions that membership changes, repair runs and the scheduler ask for into one queue. */
 export class RepairService {
   readonly ledger: Ledger
   readonly outgoing: OutgoingSessions
@@ -52,7 +52,7 @@ export class RepairService {
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
   readonly #planner: RoundPlanner
-  #reasons: ReadonlyMap<string, string> = new Map()
+  readonly #waitReasons = new Map<string, string>()
   #shared = { epoch: '', byPeer: new Map<string, number[]>() }
   /** The ring at the last step. */
   #ring: Ring | null = null
@@ -64,7 +64,8 @@ export class RepairService {
   constructor(options: RepairServiceOptions) {
     this.#options = options
     this.#isPaused = options.paused.read()
-    this.#scheduler = new Scheduler(options)
+    const { selfId, intervalMs, clock, random, keysIn, keysOf, onRun } = options
+    this.#scheduler = new Scheduler({ selfId, intervalMs, random, start: this.#runBackground })
     this.ledger = new Ledger(options.storage, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
@@ -82,8 +83,17 @@ export class RepairService {
       this.responded(report.peer, report.proven, since)
     })
     const { outgoing, incoming } = this
-    this.totals = new SessionTotals({ outgoing, incoming, keysIn: options.keysIn })
-    this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.#wake })
+    this.totals = new SessionTotals({ outgoing, incoming, keysIn })
+    this.runs = new RepairRuns({
+      clock,
+      random,
+      keysIn,
+      keysOf,
+      onRun,
+      outgoing,
+      peers: () => this.peers,
+      wake: this.#wake
+    })
     this.catchUp = new CatchUp(options, outgoing)
   }
 
@@ -105,7 +115,7 @@ export class RepairService {
   }
 
   get peers(): readonly PeerFacts[] {
-    const { selfId, isUp, isFar, hintsBetween } = this.#options
+    const { selfId, isUp, upForMs, isFar, hintsBetween } = this.#options
     const ring = this.#options.ring()
     if (this.#shared.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
     return [...this.#shared.byPeer].map(([id, partitions]) => ({
@@ -114,19 +124,18 @@ export class RepairService {
       round: () => this.#planner.roundWith(id, partitions),
       stage: this.#planner.stageWith(id),
       up: isUp(id),
+      upForMs: upForMs(id),
       isFar: isFar(id),
       incompatibility: this.#options.incompatibility(id),
       priority: this.ledger.priorityAmong(partitions, id),
-      divergence: this.totals.divergenceFrom(id),
       isRunning: this.outgoing.isRunningWith(id),
-      isBlocked: !partitions.some((partition) => this.outgoing.isFree(partition)),
       hints: hintsBetween(id)
     }))
   }
 
   /** Why no session with the peer starts now. */
   reasonFor(peer: string): string {
-    return this.#reasons.get(peer) ?? ''
+    return this.#waitReasons.get(peer) ?? ''
   }
 
   start(): void {
@@ -180,8 +189,9 @@ export class RepairService {
     const { clock } = this.#options
     const outcomes = new Map(proven.map((partition) => [partition, equal]))
     const shared = this.peers.find(({ id }) => id === peer)?.partitions ?? []
-    const isWholeRound = this.#planner.isWholeRound(peer, shared, outcomes)
-    this.#scheduler.responded(peer, { nowMs: clock.monotonic(), isWholeRound })
+    if (this.#planner.isWholeRound(peer, shared, outcomes)) {
+      this.#scheduler.coveredByPeer(peer, clock.monotonic())
+    }
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
   }
 
@@ -201,32 +211,37 @@ export class RepairService {
   }
 
   #stepIn(delayMs: number): void {
-    const { timers, pollMs } = this.#options
+    const { timers } = this.#options
     if (this.#timer !== null) timers.clear(this.#timer)
-    this.#timer = timers.set(() => {
-      this.#followRing()
-      const waitMs = Math.min(pollMs, this.catchUp.step(), this.runs.step(), this.#stepBackground())
-      this.#stepIn(Math.max(stepMsMin, waitMs))
-    }, delayMs)
+    this.#timer = timers.set(() => this.#step(), delayMs)
   }
 
-  /** Starts the sessions that are due and returns the time until the next. */
-  #stepBackground(): number {
-    const { clock } = this.#options
-    const { pauseReason, outgoing } = this
-    const nowMs = clock.monotonic()
+  /** Builds the queue, and starts the sessions that are due. */
+  #step(): void {
+    const { clock, pollMs } = this.#options
+    this.#followRing()
     this.#planner.observe()
+    const { peers, catchUp, runs } = this
+    const nowMs = clock.monotonic()
+    const queue = [...catchUp.queued(), ...runs.queued(peers), ...this.#background(peers, nowMs)]
+    const waitMs = startDueSessions(queue, this.outgoing, nowMs)
+    this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
+  }
+
+  #background(peers: readonly PeerFacts[], nowMs: number): QueueEntry[] {
+    const { pauseReason, outgoing } = this
     if (pauseReason === '') this.#lastUnpausedMs = nowMs
     else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) outgoing.cancel(pauseReason, null)
-    for (;;) {
-      const facts = { nowMs, pauseReason, freeSlots: outgoing.freeSlots, peers: this.peers }
-      const { start, waitMs, reasons } = this.#scheduler.next(facts)
-      this.#reasons = reasons
-      if (start === null) return waitMs
-      void outgoing.run(start, null).then((outcome) => {
-        this.#scheduler.ended(start.peer, { ...start, nowMs: clock.monotonic() }, outcome)
-      })
-    }
+    return peers.flatMap((peer) => {
+      const { entries, waitReason } = this.#scheduler.queued(peer, pauseReason, nowMs)
+      this.#waitReasons.set(peer.id, waitReason)
+      return entries
+    })
+  }
+
+  readonly #runBackground = async (session: BackgroundSession): Promise<void> => {
+    const outcome = await this.outgoing.run(session, null)
+    this.#scheduler.ended(session, outcome, this.#options.clock.monotonic())
   }
 
   /** A ring change ends all sessions, because their partitions may have moved. */
@@ -240,6 +255,7 @@ export class RepairService {
     for (const id of before.memberIds) {
       if (ring.memberIds.includes(id)) continue
       this.#scheduler.forget(id)
+      this.#waitReasons.delete(id)
       this.#planner.forget(id)
       this.ledger.forget(id)
       this.totals.forget(id)

@@ -2,16 +2,21 @@ import { backoffMs } from '../../core/backoff.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import { stagesPerInterval } from './round-planner.ts'
+import { type QueueEntry, type SessionReason, waitingForSession } from './session-queue.ts'
 
-export interface SchedulerOptions {
+interface SchedulerOptions {
   readonly selfId: string
   readonly intervalMs: number
   readonly random: RandomSource
+  /** Runs a session. The caller reports its outcome to `ended`. */
+  readonly start: (session: BackgroundSession) => void
 }
 
+/** What this node knows about a peer at one step. */
 export interface PeerFacts {
   readonly id: string
   readonly up: boolean
+  readonly upForMs: number
   /** The peer is in another region. */
   readonly isFar: boolean
   /** Why this node can hold no session with the peer until one of them restarts, or null. */
@@ -24,32 +29,31 @@ export interface PeerFacts {
   readonly stage: number
   /** The shared partitions that have a priority mark. */
   readonly priority: readonly number[]
-  /** The fraction of keys that differed in the last session. */
-  readonly divergence: number
   readonly isRunning: boolean
-  /** All shared partitions are in sessions with other peers. */
-  readonly isBlocked: boolean
-  /** Hints that any node keeps for the two; 0 if one of them serves no reads until repaired. */
+  /** The hints that any node keeps for the two; 0 if one of them serves no reads until it is repaired. */
   readonly hints: number
 }
 
-export interface SchedulerFacts {
-  /** Monotonic. */
-  readonly nowMs: number
-  /** Why background repair is paused; empty if it is not. */
-  readonly pauseReason: string
-  readonly freeSlots: number
-  readonly peers: readonly PeerFacts[]
-}
-
-interface SessionEnd {
-  readonly nowMs: number
-  /** The session covered a whole round, so the next round counts from its end. */
+export interface BackgroundSession {
+  readonly peer: string
+  readonly partitions: readonly number[]
+  /** The session covers a whole round, so the next round counts from its end. */
   readonly isWholeRound: boolean
 }
 
-export const waitingForSession = 'waiting for another session to end'
+interface PeerState {
+  /** When a session is due, for each reason that applies. */
+  readonly dueMs: Map<SessionReason, number>
+  /** The partitions that the last sessions did not find equal. */
+  readonly leftovers: Set<number>
+  /** The peer as it was at the previous step. */
+  seen: { readonly up: boolean; readonly stage: number; readonly lastUpMs: number }
+  backoff: typeof noBackoff
+  hintBacklog: { fewest: number; startedMs: number; progressMs: number } | null
+}
 
+const noBackoff = { failures: 0, untilMs: 0, cause: '' }
+const roundReasons: readonly SessionReason[] = ['return', 'round', 'updates']
 const jitterFraction = 0.1
 const promptMsMax = 1000
 /**
@@ -59,250 +63,193 @@ const promptMsMax = 1000
 const farHoldMsMax = 3000
 const hintStallMsMax = 10_000
 const hintWaitIntervalsMax = 15
-const retry = { minMs: 1000, maxMs: 60_000 }
 
 /**
- * Chooses the peer of the next background session, and explains why each other peer waits. Either
- * node of a pair may initiate, and the session counts for both. Pure: the caller supplies the time.
+ * Queues the sessions of background repair, and explains why a peer waits. Either node of a pair may initiate, and the
+ * session counts for both. The caller supplies the monotonic time.
  */
 export class Scheduler {
   readonly #options: SchedulerOptions
-  readonly #peers = new Map<string, PeerSchedule>()
+  readonly #states = new Map<string, PeerState>()
 
   constructor(options: SchedulerOptions) {
     this.#options = options
   }
 
-  /** Returns the session to start, if any, and the time until another is due. */
-  next({ nowMs, pauseReason, freeSlots, peers }: SchedulerFacts) {
-    const reasons = new Map<string, string>()
-    const ready: PeerSchedule[] = []
-    let waitMs = Number.POSITIVE_INFINITY
-    for (const peer of peers) {
-      const schedule = this.#peers.get(peer.id) ?? new PeerSchedule(this.#options, peer, nowMs)
-      this.#peers.set(peer.id, schedule)
-      schedule.observe(peer, nowMs)
-      const obstacle = schedule.obstacle(pauseReason, nowMs)
-      if (obstacle === '') schedule.skipEmptyRound(nowMs)
-      reasons.set(peer.id, obstacle || schedule.waitReason(nowMs))
-      if (obstacle !== '') continue
-      if (schedule.readyMs <= nowMs) ready.push(schedule)
-      else waitMs = Math.min(waitMs, schedule.readyMs - nowMs)
-    }
-    const [first] = ready.sort((a, b) => a.compareTo(b, nowMs))
-    const start = first !== undefined && freeSlots > 0 ? first.session(nowMs) : null
-    return { start, waitMs, reasons }
+  /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is empty unless repair is paused. */
+  queued(peer: PeerFacts, pauseReason: string, nowMs: number) {
+    const state = this.#observe(peer, nowMs)
+    const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
+    const entries = obstacle === '' ? this.#entries(peer, state, nowMs) : []
+    return { entries, waitReason: obstacle || describeWait(entries, state, nowMs) }
   }
 
-  /** Schedules a prompt session: the peer may have restarted unnoticed, with another disk. */
+  /** Schedules a prompt round: the peer may have restarted unnoticed, with another disk. */
   cameUp(peer: string): void {
-    const schedule = this.#peers.get(peer)
-    if (schedule !== undefined) schedule.wasUp = false
+    const state = this.#states.get(peer)
+    if (state !== undefined) state.seen = { ...state.seen, up: false }
   }
 
-  /** Schedules a prompt round, to pass on rows from another region. */
+  /** Schedules a prompt round with a peer of this region, to pass on rows from another region. */
   expedite(peer: string, nowMs: number): void {
-    this.#peers.get(peer)?.expedite(nowMs)
+    const state = this.#states.get(peer)
+    if (state !== undefined) bringForward(state, 'updates', nowMs + this.#promptMs(false))
   }
 
   /** Records the end of a session that this node initiated. */
-  ended(peer: string, end: SessionEnd, outcome: SessionOutcome): void {
-    this.#peers.get(peer)?.ended(end, outcome)
-  }
-
-  /** Records the end of a session that the peer initiated. */
-  responded(peer: string, { nowMs, isWholeRound }: SessionEnd): void {
-    if (isWholeRound) this.#peers.get(peer)?.provenByPeer(nowMs)
-  }
-
-  forget(peer: string): void {
-    this.#peers.delete(peer)
-  }
-}
-
-class PeerSchedule {
-  wasUp = false
-  readonly #options: SchedulerOptions
-  /** The node with the higher id waits this much longer, so that only one of the pair initiates. */
-  readonly #deferMs: number
-  #peer: PeerFacts
-  #lastUpMs: number
-  /** The peer came up and no whole round has finished since. */
-  #hasReturned = false
-  #roundDueMs: number
-  /** No session starts before this time. */
-  #heldUntilMs = Number.NEGATIVE_INFINITY
-  /** Apart from `#roundDueMs`, because a round that is running may have missed the rows. */
-  #expeditedMs = Number.POSITIVE_INFINITY
-  /** Null if no partition has priority. */
-  #priorityDueMs: number | null = null
-  /** Partitions that the last sessions did not find equal. They are retried after the backoff. */
-  #leftovers = new Set<number>()
-  #backoff: { failures: number; untilMs: number; reason: string } | null = null
-  #handoff: { fewest: number; startedMs: number; progressMs: number } | null = null
-
-  constructor(options: SchedulerOptions, peer: PeerFacts, nowMs: number) {
-    this.#options = options
-    this.#deferMs = options.selfId < peer.id ? 0 : options.intervalMs / 4
-    this.#peer = peer
-    this.#lastUpMs = nowMs
-    this.#roundDueMs = nowMs + options.intervalMs
-  }
-
-  observe(peer: PeerFacts, nowMs: number): void {
-    if (peer.stage > this.#peer.stage) {
-      this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + this.#deferMs / stagesPerInterval)
-    }
-    this.#peer = peer
-    if (peer.up && !this.wasUp) {
-      this.#hasReturned = true
-      this.#backoff = null
-      if (peer.isFar)
-        this.#heldUntilMs = nowMs + Math.min(farHoldMsMax, this.#options.intervalMs / 10)
-      this.#roundDueMs = Math.min(this.#roundDueMs, nowMs + this.#promptMs() + this.#deferMs)
-    }
-    this.wasUp = peer.up
-    if (peer.up) this.#lastUpMs = nowMs
-    if (this.#leftovers.size > 0) {
-      this.#leftovers = new Set(peer.partitions.filter((id) => this.#leftovers.has(id)))
-    }
-    if (peer.priority.length === 0) this.#priorityDueMs = null
-    else this.#priorityDueMs ??= nowMs + this.#promptMs()
-  }
-
-  expedite(nowMs: number): void {
-    this.#expeditedMs = Math.min(this.#expeditedMs, nowMs + this.#promptMs())
-  }
-
-  skipEmptyRound(nowMs: number): void {
-    if (this.#dueMs > nowMs || this.#peer.round().length > 0) return
-    this.#expeditedMs = Number.POSITIVE_INFINITY
-    this.#scheduleRound(nowMs)
-  }
-
-  /** The reason why a due session cannot start; empty if it can. */
-  obstacle(pauseReason: string, nowMs: number): string {
-    const { id, up, partitions, hints, isRunning, isBlocked } = this.#peer
-    const awaitsHints = this.#awaitsHints(up && pauseReason === '' ? hints : 0, nowMs)
-    if (partitions.length === 0) return 'shares no partition with this node'
-    if (!up) {
-      const down = `${id} is down (for ${Math.round((nowMs - this.#lastUpMs) / 1000)} s)`
-      return hints === 0 ? down : `${down}; ${hints} hints wait for it`
-    }
-    if (this.#peer.incompatibility !== null) return `waiting: ${this.#peer.incompatibility}`
-    if (isRunning) return 'running'
-    if (pauseReason !== '') return pauseReason
-    if (isBlocked) return waitingForSession
-    return awaitsHints ? `waiting: ${hints} hints are delivered first` : ''
-  }
-
-  get readyMs(): number {
-    const allowedMs = Math.max(this.#heldUntilMs, this.#backoff?.untilMs ?? this.#heldUntilMs)
-    if (this.#leftovers.size > 0) return allowedMs
-    return Math.max(allowedMs, Math.min(this.#dueMs, this.#priorityDueMs ?? this.#dueMs))
-  }
-
-  waitReason(nowMs: number): string {
-    const seconds = Math.ceil((this.readyMs - nowMs) / 1000)
-    if (seconds <= 0) return waitingForSession
-    if (this.#backoff === null || this.#backoff.untilMs <= nowMs)
-      return `next round in ${seconds} s`
-    return `waiting: ${this.#backoff.reason}; next try in ${seconds} s`
-  }
-
-  /** Orders urgent peers first, then the most overdue, then the most divergent. */
-  compareTo(other: PeerSchedule, nowMs: number): number {
-    return (
-      Number(other.#isUrgent) - Number(this.#isUrgent) ||
-      Math.min(this.#roundDueMs, nowMs) - Math.min(other.#roundDueMs, nowMs) ||
-      other.#peer.divergence - this.#peer.divergence
-    )
-  }
-
-  session(nowMs: number) {
-    const isWholeRound = this.#dueMs <= nowMs
-    if (isWholeRound) {
-      this.#roundDueMs = this.#dueMs
-      this.#expeditedMs = Number.POSITIVE_INFINITY
-    }
-    const round = isWholeRound ? this.#peer.round() : []
-    const wanted = new Set([...round, ...this.#peer.priority, ...this.#leftovers])
-    const partitions = this.#peer.partitions.filter((id) => wanted.has(id))
-    return { peer: this.#peer.id, partitions, isWholeRound }
-  }
-
-  ended({ nowMs, isWholeRound }: SessionEnd, outcome: SessionOutcome): void {
-    this.#priorityDueMs = null
-    if (outcome.end !== 'done') return this.#backOff(outcome.reason, nowMs)
+  ended({ peer, isWholeRound }: BackgroundSession, outcome: SessionOutcome, nowMs: number): void {
+    const state = this.#states.get(peer)
+    if (state === undefined) return
+    state.dueMs.delete('priority')
+    if (outcome.end !== 'done') return this.#backOff(state, outcome.reason, nowMs)
     let cause = ''
     for (const [partition, { verdict, reason }] of outcome.partitions) {
       if (verdict === 'equal') {
-        this.#leftovers.delete(partition)
-        this.#backoff = null
+        state.leftovers.delete(partition)
+        state.backoff = noBackoff
       } else {
-        this.#leftovers.add(partition)
+        state.leftovers.add(partition)
         cause ||= reason && `: ${reason}`
       }
     }
-    const left = this.#leftovers.size
-    if (left > 0) this.#backOff(`${left} partitions are left over${cause}`, nowMs)
-    if (isWholeRound) this.#scheduleRound(nowMs)
+    const left = state.leftovers.size
+    if (left > 0) this.#backOff(state, `${left} partitions are left over${cause}`, nowMs)
+    if (isWholeRound) this.#scheduleRound(peer, state, nowMs)
   }
 
-  provenByPeer(nowMs: number): void {
-    this.#backoff = null
-    this.#leftovers.clear()
-    this.#scheduleRound(nowMs)
+  /** Records that a session of the peer has covered a whole round. */
+  coveredByPeer(peer: string, nowMs: number): void {
+    const state = this.#states.get(peer)
+    if (state === undefined) return
+    state.backoff = noBackoff
+    state.leftovers.clear()
+    this.#scheduleRound(peer, state, nowMs)
   }
 
-  get #dueMs(): number {
-    return Math.min(this.#roundDueMs, this.#expeditedMs)
+  forget(peer: string): void {
+    this.#states.delete(peer)
   }
 
-  get #isUrgent(): boolean {
-    return this.#hasReturned || this.#peer.priority.length > 0
+  /** Updates the due times by what has changed since the previous step. */
+  #observe({ id, up, stage, isFar, partitions, priority }: PeerFacts, nowMs: number): PeerState {
+    const state: PeerState = this.#states.get(id) ?? {
+      dueMs: new Map([['round', nowMs + this.#options.intervalMs]]),
+      leftovers: new Set(),
+      seen: { up: false, stage, lastUpMs: nowMs },
+      backoff: noBackoff,
+      hintBacklog: null
+    }
+    this.#states.set(id, state)
+    const { dueMs, leftovers, seen } = state
+    const deferMs = this.#deferMs(id)
+    if (stage > seen.stage) bringForward(state, 'round', nowMs + deferMs / stagesPerInterval)
+    if (up && !seen.up) {
+      bringForward(state, 'return', nowMs + this.#promptMs(isFar) + deferMs)
+      state.backoff = noBackoff
+    }
+    state.seen = { up, stage, lastUpMs: up ? nowMs : seen.lastUpMs }
+    for (const partition of leftovers)
+      if (!partitions.includes(partition)) leftovers.delete(partition)
+    if (leftovers.size === 0) dueMs.delete('leftover')
+    else bringForward(state, 'leftover', nowMs)
+    if (priority.length === 0) dueMs.delete('priority')
+    else if (!dueMs.has('priority')) dueMs.set('priority', nowMs + this.#promptMs(isFar))
+    return state
+  }
+
+  /** Why no background session with the peer may start, even if one is due; empty if one may. */
+  #obstacle(peer: PeerFacts, state: PeerState, pauseReason: string, nowMs: number): string {
+    const { id, up, partitions, hints, isRunning, incompatibility } = peer
+    const awaitsHints = this.#awaitsHints(state, up && pauseReason === '' ? hints : 0, nowMs)
+    if (partitions.length === 0) return 'shares no partition with this node'
+    if (!up) {
+      const down = `${id} is down (for ${Math.round((nowMs - state.seen.lastUpMs) / 1000)} s)`
+      return hints === 0 ? down : `${down}; ${hints} hints wait for it`
+    }
+    if (incompatibility !== null) return `waiting: ${incompatibility}`
+    if (isRunning) return 'running'
+    if (pauseReason !== '') return pauseReason
+    return awaitsHints ? `waiting: ${hints} hints are delivered first` : ''
   }
 
   /**
-   * A session waits while the hint backlog shrinks, or it would ship the same writes again. The
-   * wait is safe, because a write is never proven while it is a hint.
+   * A session waits while the hint backlog shrinks, because it would ship the same writes again. The wait is safe,
+   * because a write is never proven while it is a hint.
    */
-  #awaitsHints(hints: number, nowMs: number): boolean {
+  #awaitsHints(state: PeerState, hints: number, nowMs: number): boolean {
     const { intervalMs } = this.#options
     if (hints === 0) {
-      this.#handoff = null
+      state.hintBacklog = null
       return false
     }
-    const startedMs = this.#handoff?.startedMs ?? nowMs
-    if (this.#handoff === null || hints < this.#handoff.fewest) {
-      this.#handoff = { fewest: hints, startedMs, progressMs: nowMs }
+    const startedMs = state.hintBacklog?.startedMs ?? nowMs
+    if (state.hintBacklog === null || hints < state.hintBacklog.fewest) {
+      state.hintBacklog = { fewest: hints, startedMs, progressMs: nowMs }
     }
-    const isStalled = nowMs - this.#handoff.progressMs >= Math.min(hintStallMsMax, intervalMs)
+    const isStalled = nowMs - state.hintBacklog.progressMs >= Math.min(hintStallMsMax, intervalMs)
     return !isStalled && nowMs - startedMs < hintWaitIntervalsMax * intervalMs
   }
 
-  #scheduleRound(nowMs: number): void {
+  /** Returns one entry for each reason. The entry that starts first takes the partitions of the others along. */
+  #entries(peer: PeerFacts, state: PeerState, nowMs: number): QueueEntry[] {
+    const isRoundDue = roundReasons.some((reason) => (state.dueMs.get(reason) ?? Infinity) <= nowMs)
+    const round = isRoundDue ? peer.round() : []
+    const isWholeRound = round.length > 0
+    if (isRoundDue && !isWholeRound) {
+      state.dueMs.delete('updates')
+      this.#scheduleRound(peer.id, state, nowMs)
+    }
+    const wanted = new Set([...round, ...peer.priority, ...state.leftovers])
+    const partitions = [...wanted].sort((a, b) => a - b)
+    // The session also gets the partitions that another session holds, so that they become leftovers.
+    const start = () => {
+      // The round stays due until it succeeds. Rows that arrive from now on need another round.
+      if (isWholeRound && state.dueMs.delete('updates')) bringForward(state, 'round', nowMs)
+      this.#options.start({ peer: peer.id, partitions, isWholeRound })
+    }
+    const holdMs = peer.isFar ? Math.min(farHoldMsMax, this.#options.intervalMs / 10) : 0
+    const earliestMs = Math.max(state.backoff.untilMs, nowMs - peer.upForMs + holdMs)
+    return [...state.dueMs].map(([reason, atMs]) => {
+      return { partitions, peer: peer.id, dueMs: Math.max(atMs, earliestMs), reason, start }
+    })
+  }
+
+  #scheduleRound(peer: string, { dueMs }: PeerState, nowMs: number): void {
     const { intervalMs, random } = this.#options
     const jitter = 1 + (random.fraction() * 2 - 1) * jitterFraction
-    this.#roundDueMs = nowMs + intervalMs * jitter + this.#deferMs
-    this.#hasReturned = false
+    dueMs.set('round', nowMs + intervalMs * jitter + this.#deferMs(peer))
+    dueMs.delete('return')
+  }
+
+  /** The node with the higher id waits this much longer, so that only one node of a pair initiates. */
+  #deferMs(peer: string): number {
+    return this.#options.selfId < peer ? 0 : this.#options.intervalMs / 4
   }
 
   /**
-   * A short delay that batches related events. Peers in other regions wait longer, so that rows
-   * come from a nearby replica if one has them.
+   * A short delay that batches related events. Peers in other regions wait longer, so that rows come from a nearby
+   * replica if one has them.
    */
-  #promptMs(): number {
+  #promptMs(isFar: boolean): number {
     const { intervalMs, random } = this.#options
-    return Math.min(promptMsMax, intervalMs / 10) * (random.fraction() + (this.#peer.isFar ? 1 : 0))
+    return Math.min(promptMsMax, intervalMs / 10) * (random.fraction() + (isFar ? 1 : 0))
   }
 
-  #backOff(reason: string, nowMs: number): void {
+  #backOff(state: PeerState, cause: string, nowMs: number): void {
     const { intervalMs, random } = this.#options
-    const failures = (this.#backoff?.failures ?? 0) + 1
-    const minMs = Math.min(retry.minMs, intervalMs / 2)
-    const maxMs = Math.min(retry.maxMs, intervalMs)
-    const untilMs = nowMs + backoffMs(failures, { minMs, maxMs }, random)
-    this.#backoff = { failures, untilMs, reason }
+    const limits = { minMs: Math.min(1000, intervalMs / 2), maxMs: Math.min(60_000, intervalMs) }
+    const failures = state.backoff.failures + 1
+    state.backoff = { failures, untilMs: nowMs + backoffMs(failures, limits, random), cause }
   }
+}
+
+function bringForward({ dueMs }: PeerState, reason: SessionReason, atMs: number): void {
+  dueMs.set(reason, Math.min(atMs, dueMs.get(reason) ?? atMs))
+}
+
+function describeWait(entries: readonly QueueEntry[], { backoff }: PeerState, nowMs: number) {
+  const seconds = Math.ceil((Math.min(...entries.map(({ dueMs }) => dueMs)) - nowMs) / 1000)
+  if (seconds <= 0) return waitingForSession
+  if (backoff.untilMs <= nowMs) return `next round in ${seconds} s`
+  return `waiting: ${backoff.cause}; next try in ${seconds} s`
 }

@@ -67,10 +67,6 @@ export class SessionTotals {
     return rows
   }
 
-  divergenceFrom(peer: string): number {
-    return this.#peers.get(peer)?.divergence ?? 0
-  }
-
   addOutgoing({ peer, catchesUp }: SessionRequest, outcome: SessionOutcome): void {
     const { rowsSent, rowsReceived } = outcome.counters
     if (!catchesUp)

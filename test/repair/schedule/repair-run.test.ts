@@ -14,6 +14,7 @@ function setUp(partitions: Record<string, number[]>, options: Partial<RepairRunO
     peers: Object.entries(partitions).map(([id, partitions]) => ({ id, partitions })),
     skipped: [],
     keysIn: () => 0,
+    onEnd() {},
     clock: { monotonic: () => time.nowMs, now: () => time.nowMs + 1000 },
     random: new SeededRandom(1),
     ...options
@@ -84,12 +85,11 @@ describe('a repair run', () => {
   it('retries only the busy partitions, after a backoff', () => {
     const { time, run, start, workOf } = setUp({ n2: [0, 1] })
     const session = start('n2')
-    assert.equal(workOf('n2').isDue, false, 'one session per peer')
     session.end(doneOutcome([0], { 1: partitionOutcome('busy', 'n2 is busy') }))
     assert.equal(run.status().reason, 'n2: n2 is busy (1 partitions left)')
-    assert.equal(workOf('n2').isDue, false)
-    time.nowMs = 299
-    assert.equal(workOf('n2').isDue, true)
+    const { dueMs } = workOf('n2')
+    assert.ok(dueMs > 0 && dueMs <= 299, `due at ${dueMs} ms`)
+    time.nowMs = dueMs
     assert.deepEqual([...workOf('n2').remaining], [1])
     start('n2').end(doneOutcome([1]))
     assert.deepEqual([run.status().state, run.status().reason], ['done', ''])
@@ -98,7 +98,7 @@ describe('a repair run', () => {
   it('fails with the reason if a peer stays busy', () => {
     const { time, run, start, workOf } = setUp({ n2: [0] })
     for (; time.nowMs < 1_000_000 && !run.isOver; time.nowMs += 10) {
-      if (workOf('n2').isDue) start('n2').end(failedOutcome('n2 is busy', 'busy'))
+      if (workOf('n2').dueMs <= time.nowMs) start('n2').end(failedOutcome('n2 is busy', 'busy'))
     }
     assert.equal(run.status().state, 'failed')
     assert.match(run.status().reason, /^n2: n2 is busy; gave up after 60 attempts/)

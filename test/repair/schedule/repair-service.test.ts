@@ -111,6 +111,9 @@ function setUp(options: { readonly answer?: Script } = {}) {
     refreshReports: async () => [],
     startSession: (request) => startSession(request, time, begun, options.answer),
     keysIn: () => 0,
+    keysOf: async () => [],
+    onRun() {},
+    onSessionEnd() {},
     createResponder: () => ({
       inProgress: [],
       sessions: 0,

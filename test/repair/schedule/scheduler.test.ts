@@ -1,45 +1,74 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
+  type BackgroundSession,
   type PeerFacts,
-  Scheduler,
-  type SchedulerFacts
+  Scheduler
 } from '../../../repair/schedule/scheduler.ts'
+import { startDueSessions } from '../../../repair/schedule/session-queue.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
 const intervalMs = 60_000
 
-function schedulerOf(selfId = 'n1', seed = 1): Scheduler {
-  return new Scheduler({ selfId, intervalMs, random: new SeededRandom(seed) })
+/** A scheduler and the queue. Each call of `next` is one step, and starts at most one session. */
+function schedulerOf(selfId = 'n1', seed = 1) {
+  const started: BackgroundSession[] = []
+  const random = new SeededRandom(seed)
+  const scheduler = new Scheduler({ selfId, intervalMs, random, start: (one) => started.push(one) })
+  return {
+    next({ nowMs, pauseReason, freeSlots, isFree, peers }: ReturnType<typeof facts>) {
+      const reasons = new Map<string, string>()
+      const queue = peers.flatMap((one) => {
+        const { entries, waitReason } = scheduler.queued(one, pauseReason, nowMs)
+        reasons.set(one.id, waitReason)
+        return entries
+      })
+      const running = { freeSlots, isFree, isRunningWith: () => started.length > 0 }
+      const waitMs = startDueSessions(queue, running, nowMs)
+      return { start: started.pop() ?? null, waitMs, reasons }
+    },
+    ended: (
+      id: string,
+      { nowMs, isWholeRound }: ReturnType<typeof round>,
+      outcome: SessionOutcome
+    ) => scheduler.ended({ peer: id, partitions: [], isWholeRound }, outcome, nowMs),
+    cameUp: (id: string) => scheduler.cameUp(id),
+    expedite: (id: string, nowMs: number) => scheduler.expedite(id, nowMs),
+    coveredByPeer: (id: string, nowMs: number) => scheduler.coveredByPeer(id, nowMs)
+  }
 }
 
 function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
   return {
     id,
     up: true,
+    upForMs: 1e9,
     isFar: false,
     incompatibility: null,
     partitions: [0, 1, 2],
     round: () => facts.partitions ?? [0, 1, 2],
     stage: 0,
     priority: [],
-    divergence: 0,
     isRunning: false,
-    isBlocked: false,
     hints: 0,
     ...facts
   }
 }
 
-function facts(nowMs: number, peers: readonly PeerFacts[], more = {}): SchedulerFacts {
-  return { nowMs, pauseReason: '', freeSlots: 2, peers, ...more }
+function facts(nowMs: number, peers: readonly PeerFacts[], more = {}) {
+  return { nowMs, pauseReason: '', freeSlots: 2, isFree: () => true, peers, ...more }
 }
 
 /** Polls the scheduler until it starts a session. */
-function startOf(scheduler: Scheduler, peers: readonly PeerFacts[], fromMs: number) {
+function startOf(
+  scheduler: ReturnType<typeof schedulerOf>,
+  peers: readonly PeerFacts[],
+  fromMs: number
+) {
   for (let nowMs = fromMs; nowMs < fromMs + 10 * intervalMs; nowMs += 50) {
     const { start } = scheduler.next(facts(nowMs, peers))
     if (start !== null) return { ...start, atMs: nowMs }
@@ -72,9 +101,24 @@ describe('the scheduler', () => {
     const scheduler = schedulerOf()
     scheduler.next(facts(0, [peer('n2', { isFar: true, up: false })]))
     const returnedMs = 3 * intervalMs
-    const start = startOf(scheduler, [peer('n2', { isFar: true })], returnedMs)
-    const waitedMs = (start?.atMs ?? 0) - returnedMs
-    assert.ok(waitedMs > 2000 && waitedMs < 5000, `${waitedMs} ms`)
+    const startAfter = (upForMs: number) =>
+      scheduler.next(facts(returnedMs + upForMs, [peer('n2', { isFar: true, upForMs })])).start
+    assert.equal(startAfter(0), null)
+    assert.equal(startAfter(2999), null)
+    assert.equal(startAfter(3000)?.peer, 'n2')
+  })
+
+  it('passes on rows from another region that arrive during a round, and retries that round', () => {
+    const scheduler = schedulerOf()
+    const first = startOf(scheduler, [peer('n2')], 0)
+    assert.ok(first !== null)
+    scheduler.expedite('n2', first.atMs)
+    scheduler.ended('n2', round(first.atMs), doneOutcome([0, 1, 2]))
+    const second = startOf(scheduler, [peer('n2')], first.atMs)
+    assert.ok(second !== null && second.atMs <= first.atMs + 1050)
+    scheduler.ended('n2', round(second.atMs), failedOutcome('the link was lost'))
+    const third = startOf(scheduler, [peer('n2')], second.atMs)
+    assert.ok(third !== null && third.atMs <= second.atMs + 2000)
   })
 
   it('compares soon with a peer that restarted unnoticed', () => {
@@ -133,7 +177,7 @@ describe('the scheduler', () => {
       const atHigh = startOf(high, [peer('n1')], 0)?.atMs ?? 0
       assert.ok(atLow < atHigh, `${atLow} is not before ${atHigh}`)
       low.ended('n2', round(atLow), doneOutcome([0, 1, 2]))
-      high.responded('n1', round(atLow))
+      high.coveredByPeer('n1', atLow)
       const again = startOf(high, [peer('n1')], atLow)?.atMs ?? 0
       assert.ok((startOf(low, [peer('n2')], atLow)?.atMs ?? 0) < again)
     }
@@ -160,7 +204,7 @@ describe('the scheduler', () => {
 
   it('prefers a peer that has just come up', () => {
     const scheduler = schedulerOf()
-    const all = [peer('n2'), peer('n3', { divergence: 0.9 }), peer('n4', { divergence: 0.5 })]
+    const all = [peer('n2'), peer('n3'), peer('n4')]
     const lateMs = 100 * intervalMs
     scheduler.next(facts(0, [...all, peer('n5', { up: false })]))
     for (const id of ['n2', 'n3', 'n4']) scheduler.ended(id, round(0), doneOutcome([0, 1, 2]))
@@ -216,7 +260,7 @@ describe('the scheduler', () => {
     const lacking = peer('n3', { up: false, hints: 7 })
     const later = scheduler.next(facts(7000, [lacking]))
     assert.equal(later.reasons.get('n3'), 'n3 is down (for 7 s); 7 hints wait for it')
-    const blocked = scheduler.next(facts(5000, [peer('n5', { isBlocked: true })]))
+    const blocked = scheduler.next(facts(5000, [peer('n5')], { isFree: () => false }))
     assert.equal(blocked.start, null)
     assert.equal(blocked.reasons.get('n5'), 'waiting for another session to end')
     const held = scheduler.next(facts(5000, peers, { pauseReason: 'paused by an operator' }))

@@ -1,0 +1,51 @@
+import type { OutgoingSessions } from './outgoing-sessions.ts'
+
+/** The reasons for a session, the most urgent first. */
+const reasons = [
+  'membership', // A membership change waits for this node to receive rows.
+  'operator', // An operator has started a repair.
+  'return', // The peer has come up, possibly with another disk.
+  'priority', // The partitions were damaged, or their hints were lost.
+  'round', // The regular comparison is due.
+  'updates', // This node has rows from another region to pass on.
+  'leftover' // An earlier session did not find the partitions equal.
+] as const
+
+export type SessionReason = (typeof reasons)[number]
+
+/** One entry of the queue: partitions that this node has to compare with a peer. */
+export interface QueueEntry {
+  readonly partitions: readonly number[]
+  readonly peer: string
+  /** Monotonic. */
+  readonly dueMs: number
+  readonly reason: SessionReason
+  /** Starts the session. `free` lists the partitions that are in no other session, and is never empty. */
+  readonly start: (free: readonly number[]) => void
+}
+
+export const waitingForSession = 'waiting for another session to end'
+
+/**
+ * Starts the due entries, by reason and then the most overdue first. Returns the milliseconds until the next entry is
+ * due, or 0 if a session has started. The caller builds the queue anew for each call, so that no entry outlives its
+ * ring, repair or peer.
+ */
+export function startDueSessions(
+  queue: readonly QueueEntry[],
+  running: Pick<OutgoingSessions, 'freeSlots' | 'isRunningWith' | 'isFree'>,
+  nowMs: number
+): number {
+  const rankOf = ({ reason }: QueueEntry) => reasons.indexOf(reason)
+  let waitMs = Number.POSITIVE_INFINITY
+  for (const entry of queue.toSorted((a, b) => rankOf(a) - rankOf(b) || a.dueMs - b.dueMs)) {
+    if (entry.dueMs > nowMs) waitMs = Math.min(waitMs, entry.dueMs - nowMs)
+    else if (running.freeSlots > 0 && !running.isRunningWith(entry.peer)) {
+      const free = entry.partitions.filter((partition) => running.isFree(partition))
+      if (free.length === 0) continue
+      entry.start(free)
+      waitMs = 0
+    }
+  }
+  return waitMs
+}
