@@ -69,8 +69,9 @@ export function runSummary(run: RepairRunStatus): string {
   const compared = `${run.partitions.done} of ${run.partitions.total} partitions compared`
   const found = count(run.differences, 'difference')
   const shipped = `${run.rowsSent} rows sent, ${run.rowsReceived} received`
+  const outcome = run.state === 'done' && run.skipped.length > 0 ? 'incomplete' : run.state
   const lines = [
-    `repair ${run.state}${run.dryRun ? ' (dry run: nothing was shipped)' : ''}: ${compared}, ${found}`,
+    `repair ${outcome}${run.dryRun ? ' (dry run: nothing was shipped)' : ''}: ${compared}, ${found}`,
     `${shipped}, ${showSize(run.dataBytes)} of rows, ${showSize(run.indexBytes)} of index, ${count(run.roundTrips, 'round trip')}, ${seconds.toFixed(1)} s`
   ]
   if (run.skipped.length > 0) lines.push(printable(`not reached: ${run.skipped.join(', ')}`))

@@ -151,7 +151,9 @@ test('the exit code of repair says how it ended', async (t) => {
   const failed = await startNode(t, [{ state: 'failed', reason: 'n3 went away' }])
   assert.equal((await run(['repair', '--node', failed.url])).exitCode, 1)
   const skipping = await startNode(t, [{ skipped: ['n3'] }])
-  assert.equal((await run(['repair', '--node', skipping.url])).exitCode, 3)
+  const { exitCode, stdout } = await run(['repair', '--node', skipping.url])
+  assert.equal(exitCode, 3)
+  assert.match(stdout, /^repair incomplete: .*\nnot reached: n3$/ms)
 })
 
 test('repair pause, status and cancel', async (t) => {
