@@ -31,6 +31,7 @@ x-node: &node
     - ALL
   security_opt:
     - no-new-privileges:true
+  # A node takes half of the limit as its budget, storage.memory. The page cache gets the rest.
   mem_limit: 1g
   pids_limit: 128
   ulimits:

@@ -19,25 +19,20 @@ if (process.pid === 1) {
   }
 }
 
-const args = process.argv.slice(2)
-if (args[0] === 'start' && process.getBuiltinModule('worker_threads').isMainThread) {
-  void import('./node-thread.js').then((thread) => thread.startNodeThread(args))
-} else {
-  // Node.js does not strip types below node_modules, so an installed package runs the bundle.
-  const isInstalled = import.meta.url.includes('/node_modules/')
-  if (!isInstalled) {
-    // The cache spares a checkout from stripping the types again at every start.
-    const cache = `${import.meta.dirname}/../node_modules/.cache/compiled`
-    process.getBuiltinModule('module').enableCompileCache(cache)
-  }
-  import(isInstalled ? '../dist/server/main.js' : '../cli/main.ts').then(
-    (cli) => cli.main(args),
-    (error) => {
-      process.stderr.write(`anneal: the program cannot be loaded: ${error.stack}\n`)
-      if (error.code === 'ERR_MODULE_NOT_FOUND' && !isInstalled) {
-        process.stderr.write('anneal: if the dependencies are not installed, run `npm ci`\n')
-      }
-      process.exitCode = 1
-    }
-  )
+// Node.js does not strip types below node_modules, so an installed package runs the bundle.
+const isInstalled = import.meta.url.includes('/node_modules/')
+if (!isInstalled) {
+  // The cache spares a checkout from stripping the types again at every start.
+  const cache = `${import.meta.dirname}/../node_modules/.cache/compiled`
+  process.getBuiltinModule('module').enableCompileCache(cache)
 }
+import(isInstalled ? '../dist/server/main.js' : '../cli/main.ts').then(
+  (cli) => cli.main(process.argv.slice(2)),
+  (error) => {
+    process.stderr.write(`anneal: the program cannot be loaded: ${error.stack}\n`)
+    if (error.code === 'ERR_MODULE_NOT_FOUND' && !isInstalled) {
+      process.stderr.write('anneal: if the dependencies are not installed, run `npm ci`\n')
+    }
+    process.exitCode = 1
+  }
+)

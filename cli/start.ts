@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
 import type { ConfigFlags } from '../server/config/sources.ts'
+import { configOfThread, runNodeThread } from '../server/process/node-thread.ts'
 import { addCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
 import type { Terminal } from './common/terminal.ts'
@@ -26,24 +27,31 @@ export function registerStart(program: Command, terminal: Terminal): void {
     .option('--region <region>', 'the region of this node')
     .option('--set <path=value>', 'any other setting; may be repeated', appendTo, [])
     .action(async (flags: ConfigFlags) => {
-      const { loadConfig } = await import('../server/config/load-config.ts')
-      const readFile = (path: string): string => readSmallFile(path, 'regularOrPipe')
-      const config = loadConfig({ flags, env: terminal.env, readFile })
-      // Check the ports before the node writes to the data directory.
-      const { node } = config
-      await requireFree(
-        [
-          { ...parseAddress(node.http), purpose: `HTTP of ${node.id}` },
-          { ...parseAddress(node.peer), purpose: `the peers of ${node.id}` }
-        ],
-        'free the port, or choose another address with --http or --peer'
-      )
+      const config = configOfThread()
+      if (config === null) return startThread(flags, terminal)
       const { runNode } = await import('../server/run-node.ts')
       const { registerDashboard } = await import('../dashboard/routes.ts')
       await runNode(config, registerDashboard)
-      // A pending grpc-js connection attempt would keep the process alive for up to half a minute.
+      // A pending grpc-js connection attempt would keep the thread alive for up to half a minute.
       process.exit()
     })
+}
+
+/** Reads the settings and runs the node in a thread of its own, whose heap they size. */
+async function startThread(flags: ConfigFlags, terminal: Terminal): Promise<void> {
+  const { loadConfig } = await import('../server/config/load-config.ts')
+  const readFile = (path: string): string => readSmallFile(path, 'regularOrPipe')
+  const config = loadConfig({ flags, env: terminal.env, readFile })
+  // Check the ports before the node writes to the data directory.
+  const { node } = config
+  await requireFree(
+    [
+      { ...parseAddress(node.http), purpose: `HTTP of ${node.id}` },
+      { ...parseAddress(node.peer), purpose: `the peers of ${node.id}` }
+    ],
+    'free the port, or choose another address with --http or --peer'
+  )
+  process.exitCode = await runNodeThread(config)
 }
 
 function appendTo(written: string, earlier: readonly string[]): readonly string[] {

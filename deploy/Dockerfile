@@ -37,13 +37,11 @@ RUN ln -s /app/node_modules/anneal/bin/anneal.js /usr/local/bin/anneal
 # A new volume inherits the owner of its mount point.
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 
-# V8's heap gets half of the container's memory limit. The database, buffers and threads need the rest.
 # The glibc settings return freed memory to the system sooner, and put large blocks into huge pages (decision 0019).
 ENV NODE_ENV=production \
     MALLOC_ARENA_MAX=2 \
     MALLOC_MMAP_THRESHOLD_=131072 \
     GLIBC_TUNABLES=glibc.malloc.hugetlb=1 \
-    NODE_OPTIONS=--max-old-space-size-percentage=50 \
     ANNEAL_DATA=/var/lib/anneal \
     ANNEAL_HTTP=0.0.0.0:8801 \
     ANNEAL_PEER=0.0.0.0:9801

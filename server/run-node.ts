@@ -7,9 +7,11 @@ import { contextEntriesMax, messageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
+import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { parseAddress } from './config/address.ts'
+import { memoryBudget } from './config/memory-budget.ts'
 import type { Config } from './config/schema.ts'
 import { drainAndStop } from './graceful-shutdown.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
@@ -20,6 +22,7 @@ import { createGrpcTransport } from './peers/grpc/transport.ts'
 import { withAnyPorts } from './process/any-port.ts'
 import { claimDirectory } from './process/directory-format.ts'
 import { lockDirectory } from './process/directory-lock.ts'
+import { reserveBytesMin } from './process/full-disk.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { keepObjectShapes } from './process/object-shapes.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
@@ -31,8 +34,11 @@ import { type UsageProbe, usageProbe } from './process/usage.ts'
 import { Gateway } from './requests/gateway/gateway.ts'
 import { type NodeTls, openTls, reloadTls } from './tls/node-tls.ts'
 
-/** The clients' share of the open-file limit. Peers get a fifth, and the database the rest. */
+/** Shares of the open-file limit. Peers get a fifth, and the rest is for logs and compactions. */
 const clientsShare = 0.6
+const tablesShare = 0.15
+/** Compactions may need this share of the space that is free at the start. */
+const workingShare = 0.1
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 
@@ -81,7 +87,12 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       usage: usageProbe(data),
       eventLoopDelayMs: watchEventLoop()
     }
-    const database = { data, level: config.storage, log, signal: stopping.signal }
+    const database = {
+      data,
+      level: await levelOptionsFor(config, log),
+      log,
+      signal: stopping.signal
+    }
     await runWithDatabase(database, async (opened, onServing) =>
       serve(await resolveAddresses(config), opened, parts, onServing)
     )
@@ -164,6 +175,27 @@ function portsOf(
     readDisk: () => readDisk(config.node.data),
     contextEntriesMax
   }
+}
+
+/** Sizes the database from the memory budget, the free disk space and the open-file limit. */
+async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> {
+  const budget = memoryBudget(config.storage)
+  // Opening the database reports a directory that cannot be read.
+  const { freeBytes } = await readDisk(config.node.data).catch(() => ({ freeBytes: 0 }))
+  const reserveBytes = config.limits.minFreeDiskBytes ?? freeBytes
+  const options = levelOptionsWithin({
+    writeBufferBytes: budget.writeBufferBytes,
+    blockCacheBytes: budget.blockCacheBytes,
+    tableIndexBytes: budget.tableIndexBytes,
+    workingBytes: Math.min(freeBytes * workingShare, Math.max(reserveBytes, reserveBytesMin)),
+    openFiles: connectionsWithin(tablesShare, Number.POSITIVE_INFINITY)
+  })
+  const { writeBufferBytes, tableBytes, maxOpenTables } = options
+  log.info(
+    { memoryBytes: budget.totalBytes, writeBufferBytes, tableBytes, maxOpenTables },
+    'sized the database'
+  )
+  return options
 }
 
 /** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */

@@ -236,7 +236,7 @@ export const configSchema = {
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),
-      'Values are refused below this much free space. Deletes are accepted down to a quarter of it or 64 MiB, whichever is less. Default: 256 MiB, or half of a file system under 512 MiB.'
+      'Values are refused below this much free space. Deletes are accepted down to a quarter of it or of the default, whichever is less. Default: twelve write buffers, at least 256 MiB, and at most half of the file system.'
     )
   },
   tls: {
@@ -284,17 +284,17 @@ export const configSchema = {
     }
   },
   storage: {
-    cacheBytes: setting(bytes(0, tebi), 8 * mebi, "LevelDB's block cache."),
-    rowCacheBytes: setting(bytes(0, 16 * gibi), 48 * mebi, 'The cache of recent rows. 0: none.'),
-    writeBufferBytes: setting(
-      bytes(64 * kibi, gibi),
-      16 * mebi,
-      "LevelDB's memtable. A larger one means fewer compactions and a slower start after a crash."
+    memory: optional(
+      bytes(128 * mebi, tebi),
+      "The budget for the heap, buffers and caches. The page cache is not part of it. Default: half of the container's limit, or an eighth of the machine but at least 512 MiB."
     ),
-    maxOpenTables: setting(
-      integer(64, 1000),
-      64,
-      'Tables of 1 MiB that LevelDB keeps memory-mapped. More speed up random reads of a large store and use more memory.'
+    rowCacheBytes: optional(
+      bytes(0, 2 * gibi),
+      'For fault tests: overrides the share of the row cache. The block cache gets a third as much. 0: no caches.'
+    ),
+    writeBufferBytes: optional(
+      bytes(64 * kibi, gibi),
+      "For fault tests: overrides the share of LevelDB's write buffer, which also sizes its tables."
     )
   },
   log: {

@@ -10,6 +10,7 @@ import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import { HashTrees } from '../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import { memoryBudget } from '../config/memory-budget.ts'
 import { DiskWatch } from '../process/full-disk.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { checkIdentity } from './directory-identity.ts'
@@ -38,13 +39,12 @@ interface Observers {
   readonly marks: PriorityMarks
 }
 
-const pendingBytesMax = 32 * 1024 * 1024
-
 /** Opens the store and its hash trees. Throws `ConfigError` for another node's directory. */
 export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
   const { config } = ports
   const { marks } = observers
   const { partitions } = config.cluster
+  const { rowCacheBytes, stagedBytes: pendingBytesMax } = memoryBudget(config.storage)
   const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
   const reclaim = new SpaceReclaim(ports.database, ports.clock)
   let opened: Store | null = null
@@ -54,7 +54,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     random: ports.random,
     log: ports.log,
     database: stackDatabase(ports.database, {
-      rowCacheBytes: config.storage.rowCacheBytes,
+      rowCacheBytes,
       reclaim,
       room: () => disk?.room ?? null
     }),
@@ -118,6 +118,7 @@ function watchDisk(ports: StoragePorts, reclaim: SpaceReclaim, pendingBytes: () 
     timers,
     log,
     minFreeBytes: config.limits.minFreeDiskBytes,
+    workingBytes: ports.database.workingBytes ?? 0,
     nodeId: config.node.id,
     pendingBytes,
     reclaim: (freeBytes) => reclaim.compactSome(freeBytes)

@@ -9,7 +9,12 @@ export interface DirectoryLock {
   release(): Promise<void>
 }
 
-const smallest = { cacheBytes: 64 * 1024, writeBufferBytes: 64 * 1024, maxOpenTables: 0 }
+const smallest = {
+  cacheBytes: 64 * 1024,
+  writeBufferBytes: 64 * 1024,
+  tableBytes: 0,
+  maxOpenTables: 0
+}
 
 /**
  * Locks a data directory until `release` or the end of the process. Without the lock, a second process would mistake

@@ -14,6 +14,8 @@ interface DiskWatchOptions {
   readonly log: Log
   /** `limits.minFreeDiskBytes`. */
   readonly minFreeBytes: number | null
+  /** The free space that the database's compactions may need at once. */
+  readonly workingBytes: number
   readonly nodeId: string
   /** Bytes that are staged but not yet written. */
   readonly pendingBytes: () => number
@@ -24,12 +26,14 @@ interface DiskWatchOptions {
 const intervalMs = 2000
 /** Hysteresis: keeps writes from flapping when free space is near the limit. */
 const resumeFactor = 1.1
-const mebi = 1024 * 1024
+/** The least free space that is kept for compactions by default. */
+export const reserveBytesMin = 256 * 1024 * 1024
 
-/** The free space that each kind of write needs. LevelDB needs as much room to compact on a small disk as on a large one. */
-function thresholdsOf({ totalBytes }: DiskSpace, minFreeBytes: number | null) {
-  const values = minFreeBytes ?? Math.min(256 * mebi, Math.ceil(totalBytes / 2))
-  const reserve = Math.min(values, 256 * mebi)
+/** The free space that each kind of write needs. */
+function thresholdsOf({ totalBytes }: DiskSpace, { minFreeBytes, workingBytes }: DiskWatchOptions) {
+  const wanted = Math.max(workingBytes, reserveBytesMin)
+  const values = minFreeBytes ?? Math.min(wanted, Math.ceil(totalBytes / 2))
+  const reserve = Math.min(values, wanted)
   return { values, moves: reserve / 2, deletes: reserve / 4, any: reserve / 16 }
 }
 
@@ -143,12 +147,12 @@ export class DiskWatch {
   }
 
   async #measure(): Promise<void> {
-    const { log, read, minFreeBytes } = this.#options
+    const { log, read } = this.#options
     this.#isMeasuring = true
     try {
       const writtenBefore = this.#writtenBytes
       this.#space = await read()
-      this.#needed = thresholdsOf(this.#space, minFreeBytes)
+      this.#needed = thresholdsOf(this.#space, this.#options)
       this.#writtenBytes -= writtenBefore
     } catch (thrown) {
       log.error({ reason: AnnealError.from(thrown).message }, 'cannot measure free disk space')

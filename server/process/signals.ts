@@ -7,14 +7,12 @@ export function stopOnSignals(log: Log): AbortController {
   const { signal } = stopping
   signal.addEventListener('abort', () => log.info({ reason: signal.reason }, 'stopping'))
   const stop = (reason: string) => stopping.abort(reason)
-  // Only the main thread receives signals. `bin/node-thread.js` forwards them.
-  if (parentPort === null) process.on('SIGTERM', stop).on('SIGINT', stop)
-  else parentPort.on('message', (reason) => reason === 'SIGHUP' || stop(reason)).unref()
+  // Only the main thread receives signals. `node-thread.ts` forwards them.
+  parentPort?.on('message', (reason) => reason === 'SIGHUP' || stop(reason)).unref()
   return stopping
 }
 
 /** Calls `reload` on every SIGHUP, which never stops a node. */
 export function onReloadSignal(reload: () => void): void {
-  if (parentPort === null) process.on('SIGHUP', reload)
-  else parentPort.on('message', (signal) => signal === 'SIGHUP' && reload()).unref()
+  parentPort?.on('message', (signal) => signal === 'SIGHUP' && reload()).unref()
 }

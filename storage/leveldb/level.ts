@@ -8,6 +8,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
 import { bytesOf, type Database, isCutShort, sliceBytesMax } from '../rows/database.ts'
 import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
+import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 /** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */
@@ -17,15 +18,8 @@ export interface LevelDb extends Level<Buffer, Buffer> {
 }
 type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 
-export interface LevelOptions {
-  readonly cacheBytes: number
-  readonly writeBufferBytes: number
-  /** Tables are mapped into memory whole. */
-  readonly maxOpenTables: number
-}
-
-/** Half of LevelDB's default. It maps at least 64 tables, so this saves 64 MiB. */
-const tableBytes = 1024 * 1024
+/** Twice LevelDB's default. It halves the index of a table, and the system calls that write one. */
+const blockBytes = 8 * 1024
 // LevelDB reserves these for its log, manifest and lock.
 const openFilesBesideTables = 10
 /** A chained batch costs less per operation than an array, but more to create. */
@@ -52,18 +46,19 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   // Compacting an empty range only flushes the memtable.
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
-  const { writeBufferBytes } = options
+  const { writeBufferBytes, tableBytes } = options
   const compact = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
-    if (Math.max(writeBufferBytes, compactionBytes(level)) > freeBytes) return false
+    if (Math.max(writeBufferBytes, compactionBytes(level, tableBytes)) > freeBytes) return false
     // The flush frees the log, but may add a table to level 0.
     await flush()
-    if (compactionBytes(level) > freeBytes) return false
+    if (compactionBytes(level, tableBytes) > freeBytes) return false
     await level.compactRange(from, to)
     return true
   }
   let compacting = Promise.resolve(true)
   return {
     ...withSyncBarrier(database, () => syncLogs(level.location)),
+    workingBytes: levelZeroTablesMax * writeBufferBytes,
     compact: (range, freeBytes) => {
       compacting = compact(range, freeBytes)
       return compacting
@@ -77,7 +72,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
  * The space that a compaction needs before it frees any: levels 0 and 1 together, or deeper down one table and its
  * overlaps.
  */
-function compactionBytes(level: LevelDb): number {
+function compactionBytes(level: LevelDb, tableBytes: number): number {
   const [newest = 0, first = 0] = levelBytes(level.getProperty('leveldb.stats'))
   return Math.max(newest === 0 ? 0 : newest + first, tablesPerCompaction * tableBytes)
 }
@@ -123,7 +118,8 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
     ...bufferEncodings,
     cacheSize: options.cacheBytes,
     writeBufferSize: options.writeBufferBytes,
-    maxFileSize: tableBytes,
+    maxFileSize: options.tableBytes,
+    blockSize: blockBytes,
     maxOpenFiles: options.maxOpenTables + openFilesBesideTables
   })
   await level.open()

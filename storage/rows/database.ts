@@ -12,6 +12,8 @@ export interface Database {
   slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
   sliceReadable?(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
+  /** The free disk space that compactions may need at once, in bytes. */
+  readonly workingBytes?: number
   /** Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. */
   compact?(range: RowRange, freeBytes: number): Promise<boolean>
   /** Drops cached rows after damage was found. */

@@ -23,7 +23,7 @@ const publish = '$' + '{PUBLISH_ADDRESS:-127.0.0.1}'
 /** Parses the settings of a node. Throws on unknown settings. */
 function configOf(name: string): Config {
   const own = services.at(name, 'environment').record
-  const { NODE_ENV, NODE_OPTIONS, ...fromImage } = imageEnvironment
+  const { NODE_ENV, ...fromImage } = imageEnvironment
   return loadConfig({ flags: {}, env: { ...fromImage, ...own }, readFile: () => 'secret' })
 }
 

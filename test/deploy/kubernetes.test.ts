@@ -40,7 +40,7 @@ function configOf(podName: string, zone: string, patched: readonly YamlNode[] = 
     'metadata.name': podName,
     "metadata.labels['topology.kubernetes.io/zone']": zone
   }
-  const { NODE_ENV, NODE_OPTIONS, ...env } = { ...imageEnvironment }
+  const { NODE_ENV, ...env } = { ...imageEnvironment }
   for (const variable of [...container.at('env').list, ...patched]) {
     const field = variable.at('valueFrom', 'fieldRef', 'fieldPath').value
     const written = typeof field === 'string' ? fields[field] : variable.at('value').text

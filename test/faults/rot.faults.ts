@@ -58,7 +58,6 @@ export const rotScenario: Scenario = {
         'readRepair.mode=off',
         'hints.enabled=false',
         'storage.writeBufferBytes=65536',
-        'storage.cacheBytes=0',
         'storage.rowCacheBytes=0'
       ]
     })

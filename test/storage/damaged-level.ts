@@ -9,6 +9,7 @@ import { keyWithToken, openWorld } from './trees/tree-world.ts'
 export const levelOptions = {
   cacheBytes: 1024 * 1024,
   writeBufferBytes: 8 * 1024 * 1024,
+  tableBytes: 1024 * 1024,
   maxOpenTables: 64
 }
 export const keys = Array.from({ length: 3000 }, (_, i) => keyWithToken(i * 1_400_000, `key ${i}`))

@@ -20,6 +20,7 @@ export async function temporaryLevel(
   const database = await openLevel(directory, {
     cacheBytes: 1024 * 1024,
     writeBufferBytes,
+    tableBytes: 1024 * 1024,
     maxOpenTables: 64
   })
   t.after(async () => {

@@ -104,12 +104,13 @@ spec:
             - name: ANNEAL_HTTP__DRAIN_MS
               value: '15000'
           # No CPU limit: a throttled node misses heartbeats, and its peers consider it down.
+          # A node takes half of the memory limit as its budget, storage.memory. The page cache gets the rest.
           resources:
             requests:
               cpu: 500m
-              memory: 1Gi
+              memory: 2Gi
             limits:
-              memory: 1Gi
+              memory: 2Gi
           # Allows four hours to open the database. Salvaging a damaged one takes about a minute per GB,
           # and starts over if the pod is killed.
           startupProbe:

@@ -4,7 +4,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
 import type { Database } from '../../rows/database.ts'
-import { explainFirstReads, type LevelOptions } from '../level.ts'
+import { explainFirstReads } from '../level.ts'
+import type { LevelOptions } from '../level-options.ts'
 import { DatabaseDirectory } from './database-directory.ts'
 
 /** The database for one start of the node. */

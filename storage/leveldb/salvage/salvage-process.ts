@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../../core/errors.ts'
-import { type LevelOptions, openFiles } from '../level.ts'
+import { openFiles } from '../level.ts'
+import type { LevelOptions } from '../level-options.ts'
 import { readableEntries, type SalvageWay, salvageLevel } from './copy-readable-rows.ts'
 
 // The child process that opens a damaged database, because LevelDB may abort it.

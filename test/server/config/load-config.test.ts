@@ -73,7 +73,7 @@ test('every setting can be given by every one of its variables', () => {
     ['durability', 'os'],
     ['readRepair.mode', 'sync'],
     ['log.level', 'debug'],
-    ['storage.maxOpenTables', '99'],
+    ['storage.memory', '268435456'],
     ['repair.concurrency', '5'],
     ['seeds', '10.0.0.1:1, [::1]:2']
   ])

@@ -13,6 +13,7 @@ test('by default, a disk of any size refuses values while LevelDB still has room
       timers: systemTimers,
       log: createLog({ level: 'silent', pretty: false, node: 'n1' }),
       minFreeBytes: null,
+      workingBytes: 12 * mebi,
       nodeId: 'n1',
       pendingBytes: () => 0,
       reclaim: async () => false

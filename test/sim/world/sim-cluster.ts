@@ -179,6 +179,8 @@ function simConfig(
     `cluster.expectedNodes=${options.expectedNodes ?? options.nodes}`,
     'cluster.secret=simulated',
     'http.auth.open=true',
+    // The default depends on the machine.
+    'storage.memory=1GiB',
     `cluster.partitions=${options.partitions}`
   ]
   const set = [...usual.filter((text) => !names.has(settingOf(text))), ...settings]

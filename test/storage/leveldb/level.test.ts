@@ -19,6 +19,7 @@ import { temporaryLevel } from '../temporary-level.ts'
 const options = {
   cacheBytes: 1024 * 1024,
   writeBufferBytes: 256 * 1024,
+  tableBytes: 1024 * 1024,
   maxOpenTables: 64
 }
 

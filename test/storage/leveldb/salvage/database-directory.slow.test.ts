@@ -9,7 +9,12 @@ import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/database-directory.ts'
 
-const options = { cacheBytes: 1024 * 1024, writeBufferBytes: 256 * 1024, maxOpenTables: 64 }
+const options = {
+  cacheBytes: 1024 * 1024,
+  writeBufferBytes: 256 * 1024,
+  tableBytes: 1024 * 1024,
+  maxOpenTables: 64
+}
 const damage = new AnnealError('internal', 'a file is damaged')
 const never = new AbortController().signal
 const databaseProgram = new URL(

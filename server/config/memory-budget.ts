@@ -1,0 +1,62 @@
+import { totalmem } from 'node:os'
+import type { Config } from './schema.ts'
+
+/** The shares of `storage.memory`, in bytes. docs/internals/storage.md explains them. */
+export interface MemoryBudget {
+  readonly totalBytes: number
+  /** V8's limit for short-lived objects. */
+  readonly youngHeapBytes: number
+  /** V8's limit for all other objects. Buffers are outside the heap. */
+  readonly oldHeapBytes: number
+  /** The bodies and responses of all requests in flight. */
+  readonly requestBytes: number
+  /** Writes that wait for the database. */
+  readonly stagedBytes: number
+  /** One of LevelDB's two memtables. */
+  readonly writeBufferBytes: number
+  readonly rowCacheBytes: number
+  /** LevelDB's cache of blocks that it had to copy or decompress. */
+  readonly blockCacheBytes: number
+  /** The index and filter blocks of open tables. */
+  readonly tableIndexBytes: number
+}
+
+const mebi = 1024 * 1024
+const gibi = 1024 * mebi
+
+/** The program, its threads, the young heap, the hash trees, and memory that malloc has not returned. */
+const fixedBytes = 160 * mebi
+const youngHeapBytes = 48 * mebi
+/** V8 ends a thread that reaches the limit, so a small budget does not lower it further. */
+const oldHeapBytesMin = 192 * mebi
+/** A start after a crash replays up to two write buffers. */
+const writeBufferBytesMax = 256 * mebi
+
+/** Divides `storage.memory` among its consumers. Memory is used only when the load needs it. */
+export function memoryBudget(storage: Config['storage']): MemoryBudget {
+  const totalBytes = storage.memory ?? defaultMemory(totalmem(), process.constrainedMemory())
+  const divisible = Math.max(totalBytes - fixedBytes, totalBytes / 4)
+  const share = (percent: number, bytesMax: number) =>
+    Math.min(Math.floor((divisible * percent) / 100), bytesMax)
+  const rowCacheBytes = storage.rowCacheBytes ?? share(12, 2 * gibi)
+  return {
+    totalBytes,
+    youngHeapBytes,
+    oldHeapBytes: Math.max(share(27, 4 * gibi), oldHeapBytesMin),
+    requestBytes: share(15, gibi),
+    stagedBytes: share(4, 32 * mebi),
+    writeBufferBytes: storage.writeBufferBytes ?? share(15, writeBufferBytesMax),
+    rowCacheBytes,
+    blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
+    tableIndexBytes: share(8, totalBytes)
+  }
+}
+
+/**
+ * The default of `storage.memory`: half of a container's limit, or an eighth of a machine, which other programs may
+ * share. The page cache needs the rest, because it holds the tables. `limitBytes` is 0 if there is no limit.
+ */
+export function defaultMemory(machineBytes: number, limitBytes: number): number {
+  if (limitBytes > 0 && limitBytes < machineBytes) return Math.floor(limitBytes / 2)
+  return Math.floor(Math.max(machineBytes / 8, Math.min(machineBytes / 2, 512 * mebi)))
+}
