@@ -27,6 +27,7 @@ export function summarizeRun(
     serverCpuMicrosPerOp: perOperation(cpuMicros.server),
     generatorCpuMicrosPerOp: perOperation(cpuMicros.generator),
     reconnects: result.reconnects,
+    retries: result.retries,
     errors: result.errors
   }
 }

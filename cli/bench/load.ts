@@ -3,7 +3,7 @@ import { type Durability, prepareBucket, type Watcher, withCluster } from './clu
 import type { NodeProcess } from './cluster/node-process.ts'
 import { readCpuMicros } from './cluster/process-cpu.ts'
 import type { GeneratorPool } from './generator/pool.ts'
-import type { LoadPlan } from './generator/run-load.ts'
+import { LoadControl, type LoadPlan } from './generator/run-load.ts'
 import {
   type RunReport,
   summarizeRun,
@@ -112,12 +112,13 @@ async function measure(
 export async function measureRun(
   generator: GeneratorPool,
   plan: LoadPlan,
-  nodes: readonly NodeProcess[]
+  nodes: readonly NodeProcess[],
+  control = new LoadControl()
 ) {
   const pids = nodes.map(({ pid }) => pid)
   const before = await readCpuMicros(pids)
   const ownBefore = process.cpuUsage()
-  const result = await generator.run(plan)
+  const result = await generator.run(plan, control)
   const { user, system } = process.cpuUsage(ownBefore)
   const after = await readCpuMicros(pids)
   for (const node of nodes) node.assertRunning()

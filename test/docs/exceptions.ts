@@ -22,6 +22,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/tutorial/first-cluster.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench load', why: long },
+  { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench ycsb', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench repair', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench hints', why: long },
   { page: 'docs/how-to/benchmark.md', command: 'npx anneal bench members', why: long },

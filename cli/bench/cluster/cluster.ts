@@ -2,7 +2,9 @@ import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealClient, type BucketProperties } from '../../../client/index.ts'
+import { assert } from '../../../core/assert.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
+import { count } from '../../common/format.ts'
 import type { Access } from '../generator/run-load.ts'
 import { NodeProcess } from './node-process.ts'
 import { waitFor } from './wait.ts'
@@ -12,7 +14,7 @@ const tmpfsType = 0x01021994
 export type Durability = 'fsync' | 'os'
 export type Cluster = readonly [NodeProcess, NodeProcess, NodeProcess]
 
-/** Starts a further node that has the first three as its seeds. */
+/** Starts a further node that has the initial members as its seeds. */
 export type AddNode = (id: string) => Promise<NodeProcess>
 
 export interface ClusterOptions {
@@ -33,13 +35,26 @@ export interface Watcher {
 }
 
 /** Runs `work` on three new nodes on loopback, then stops them and removes their data. */
-export async function withCluster<T>(
+export function withCluster<T>(
   options: ClusterOptions,
-  { progress, signal }: Watcher,
+  watcher: Watcher,
   work: (cluster: Cluster, addNode: AddNode) => Promise<T>
 ): Promise<T> {
+  return withNodes(3, options, watcher, ([first, second, third], addNode) => {
+    assert(first !== undefined && second !== undefined && third !== undefined, 'three nodes run')
+    return work([first, second, third], addNode)
+  })
+}
+
+/** Like `withCluster`, for any number of nodes. Fewer than three nodes each hold every key. */
+export async function withNodes<T>(
+  size: number,
+  options: ClusterOptions,
+  { progress, signal }: Watcher,
+  work: (nodes: readonly NodeProcess[], addNode: AddNode) => Promise<T>
+): Promise<T> {
   const { directory, durability } = options
-  progress(`starting 3 nodes with durability ${durability}`)
+  progress(`starting ${count(size, 'node')} with durability ${durability}`)
   await mkdir(directory, { recursive: true })
   if (durability === 'fsync' && (await statfs(directory)).type === tmpfsType) {
     progress(
@@ -47,21 +62,19 @@ export async function withCluster<T>(
     )
   }
   const data = await mkdtemp(join(directory, 'anneal-bench-'))
-  const addresses = await withAnyPorts(Array(6).fill('127.0.0.1:0'))
+  const addresses = await withAnyPorts(Array(2 * size).fill('127.0.0.1:0'))
   const seeds = addresses.filter((_, index) => index % 2 === 1).join(',')
   const nodes: NodeProcess[] = []
   const create = (id: string, [http = '', peer = '']: readonly string[]) => {
     const flags = { id, data: join(data, id), http, peer, seeds }
     const { program, access } = options
-    const node = new NodeProcess({ program, access, flags, env: environmentOf(options) })
+    const node = new NodeProcess({ program, access, flags, env: environmentOf(size, options) })
     nodes.push(node)
     return node
   }
-  const cluster: Cluster = [
-    create('n1', addresses),
-    create('n2', addresses.slice(2)),
-    create('n3', addresses.slice(4))
-  ]
+  const cluster = Array.from({ length: size }, (_, i) =>
+    create(`n${i + 1}`, addresses.slice(2 * i))
+  )
   const addNode: AddNode = async (id) => {
     const node = create(id, await withAnyPorts(Array(2).fill('127.0.0.1:0')))
     await node.start(signal)
@@ -82,13 +95,20 @@ export async function withCluster<T>(
   }
 }
 
-function environmentOf(options: ClusterOptions): NodeJS.ProcessEnv {
+function environmentOf(size: number, options: ClusterOptions): NodeJS.ProcessEnv {
+  const all = String(size)
+  const fewer = {
+    ANNEAL_REPLICATION__N: all,
+    ANNEAL_REPLICATION__R: all,
+    ANNEAL_REPLICATION__W: all
+  }
   return {
     ANNEAL_LOG__LEVEL: 'warn',
+    ...(size < 3 ? fewer : {}),
     // The user's settings reach the nodes, so that their cost can be measured.
     ...process.env,
     ...options.environment,
-    ANNEAL_CLUSTER__EXPECTED_NODES: '3',
+    ANNEAL_CLUSTER__EXPECTED_NODES: all,
     ANNEAL_DURABILITY: options.durability
   }
 }

@@ -13,13 +13,20 @@ import { registerLoadBench } from './load.ts'
 import { registerRegionsBench } from './regions.ts'
 import { registerRepairBench } from './repair.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
+import { registerYcsbBench } from './ycsb.ts'
 
 export function registerBench(program: Command, terminal: Terminal): void {
   const bench = addCommand(program, 'bench', {
     summary: 'run a benchmark',
-    examples: ['bench load', 'bench repair --keys 100000 --runs 1', 'bench hints']
+    examples: [
+      'bench load',
+      'bench ycsb --keys 100000,1000000',
+      'bench repair --keys 100000 --runs 1',
+      'bench hints'
+    ]
   })
   registerLoadBench(bench, terminal)
+  registerYcsbBench(bench, terminal)
   registerRepairBench(bench, terminal)
   registerHintsBench(bench, terminal)
   registerMembersBench(bench, terminal)

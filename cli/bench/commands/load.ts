@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
@@ -6,7 +6,14 @@ import type { Durability } from '../cluster/cluster.ts'
 import { addErrors } from '../generator/statistics.ts'
 import { type LoadOptions, runLoadBenchmark, type Workload } from '../load.ts'
 import { formatWorkload } from '../load-report.ts'
-import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
+import {
+  addBenchOptions,
+  benchOptions,
+  listOf,
+  parseUrls,
+  runBenchmark,
+  seconds
+} from './run-benchmark.ts'
 
 interface LoadFlags extends Omit<LoadOptions, 'subject'> {
   readonly node?: string[]
@@ -28,7 +35,12 @@ export function registerLoadBench(bench: Command, terminal: Terminal): void {
         .argParser(parseUrls)
         .conflicts(['data', 'durability', 'spread'])
     )
-    .option('--workloads <list>', 'any of put, get, update', parseWorkloads, ['put', 'get'])
+    .option(
+      '--workloads <list>',
+      'any of put, get, update',
+      listOf<Workload>(['put', 'get', 'update']),
+      ['put', 'get']
+    )
     .option('--runs <n>', 'runs of each workload', wholeNumber(1, 100), 3)
     .option('--seconds <n>', 'the length of a run', seconds(0.1), 5)
     .option('--warmup-seconds <n>', 'unmeasured load before the first run', seconds(0), 10)
@@ -48,29 +60,4 @@ function loadOptions({ node, durability, directory, program, ...rest }: LoadFlag
   if (node !== undefined) return { ...rest, subject: { kind: 'running', urls: node } }
   const durabilities: Durability[] = durability === 'both' ? ['fsync', 'os'] : [durability]
   return { ...rest, subject: { kind: 'own', durabilities, directory, program } }
-}
-
-function seconds(min: number): (text: string) => number {
-  return (text) => {
-    const value = Number(text)
-    if (text.trim() !== '' && value >= min && value <= 3600) return value
-    throw new InvalidArgumentError(`It takes a number from ${min} to 3600.`)
-  }
-}
-
-function parseWorkloads(text: string): Workload[] {
-  const workloads: Workload[] = ['put', 'get', 'update']
-  const names = text.split(',').map((name) => name.trim())
-  const unknown = names.filter((name) => !workloads.some((workload) => workload === name))
-  if (unknown.length === 0) return workloads.filter((workload) => names.includes(workload))
-  throw new InvalidArgumentError(`It takes ${workloads.join(', ')}, not: ${unknown.join(', ')}.`)
-}
-
-function parseUrls(text: string): string[] {
-  return text.split(',').map((part) => {
-    const url = URL.parse(part.trim())
-    if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)
-      return url.origin
-    throw new InvalidArgumentError('It takes URLs like http://127.0.0.1:8801, without a path.')
-  })
 }

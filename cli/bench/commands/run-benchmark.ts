@@ -1,5 +1,5 @@
 import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { messageOf } from '../../../core/errors.ts'
 import { valueBytesCeiling } from '../../../core/limits.ts'
 import { CliExit, exitCodes } from '../../common/exit.ts'
@@ -22,16 +22,55 @@ interface Outcome {
 }
 
 /** Adds the options that all benchmarks share. The first durability is the default. */
-export function addBenchOptions(command: Command, durabilities = ['fsync', 'os']): Command {
+export function addBenchOptions(
+  command: Command,
+  durabilities = ['fsync', 'os'],
+  valueBytes = 256
+): Command {
   const durability = new Option('--durability <mode>', 'the durability of writes')
   return command
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
     .addOption(durability.choices(durabilities).default(durabilities[0]))
-    .option('--value-bytes <n>', 'the size of a value', wholeNumber(0, valueBytesCeiling), 256)
+    .option(
+      '--value-bytes <n>',
+      'the size of a value',
+      wholeNumber(0, valueBytesCeiling),
+      valueBytes
+    )
     .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), 64)
     .option('--threads <n>', 'load generator threads', wholeNumber(1, 64), 1)
     .option('--seed <n>', 'the seed for keys and values', wholeNumber(0, 2 ** 31), 1)
     .option('--json', 'print one JSON document')
+}
+
+/** Returns a parser for a time in seconds, from `min` to one hour. */
+export function seconds(min: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text)
+    if (text.trim() !== '' && value >= min && value <= 3600) return value
+    throw new InvalidArgumentError(`It takes a number from ${min} to 3600.`)
+  }
+}
+
+/** Returns a parser for a comma-separated list of these names. The result has them in this order. */
+export function listOf<Name extends string>(allowed: readonly Name[]): (text: string) => Name[] {
+  return (text) => {
+    const names = text.split(',').map((name) => name.trim())
+    const unknown = names.filter((name) => !allowed.some((one) => one === name.toLowerCase()))
+    if (unknown.length === 0)
+      return allowed.filter((one) => names.some((name) => one === name.toLowerCase()))
+    throw new InvalidArgumentError(`It takes ${allowed.join(', ')}, not: ${unknown.join(', ')}.`)
+  }
+}
+
+/** Parses the comma-separated URLs of nodes. */
+export function parseUrls(text: string): string[] {
+  return text.split(',').map((part) => {
+    const url = URL.parse(part.trim())
+    if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)
+      return url.origin
+    throw new InvalidArgumentError('It takes URLs like http://127.0.0.1:8801, without a path.')
+  })
 }
 
 /** Converts the flags of a command into the options of its benchmark. */

@@ -17,6 +17,9 @@ import type { ErrorCounts, Latencies } from './statistics.ts'
 const pollMs = 100
 /** A client gives up after this many failed attempts in a row, about five seconds. */
 const connectAttemptsMax = 50
+/** With `waitsWhenOverloaded`, an operation fails after this many refusals, about a minute. */
+const refusalsMax = 600
+const defaultTimeoutMs = 10_000
 
 /** The credentials for a secured cluster. */
 export interface Access {
@@ -30,6 +33,8 @@ export interface LoadPlan {
   readonly urls: readonly string[]
   /** `put` is blind. `update` reads, then writes with the context. `create` is an update that accepts any or no value. */
   readonly operation: 'put' | 'get' | 'update' | 'create'
+  /** This share of the operations are gets instead, drawn at random. Default: none. */
+  readonly readShare?: number
   readonly bucket: string
   readonly keys: KeySelection
   readonly valueBytes: number
@@ -38,7 +43,7 @@ export interface LoadPlan {
   readonly connections: number
   /** The number of this thread's first connection within the whole run. */
   readonly firstConnection?: number
-  /** No operation starts after this time. Default: no limit. */
+  /** No operation becomes due after this time. Default: no limit. */
   readonly durationMs?: number
   readonly timeoutMs?: number
   /** The rate of all connections together. Default: as fast as the nodes respond. */
@@ -47,6 +52,8 @@ export interface LoadPlan {
   readonly keepsConnections?: boolean
   /** Repeats an operation once through the next node after a 503 or 504. The client would not repeat a put after a 504. */
   readonly triesNextNode?: boolean
+  /** Repeats an operation that was refused with 429 or 503. Its latency includes the waiting. */
+  readonly waitsWhenOverloaded?: boolean
 }
 
 /** Every operation is counted in `sections` or in `errors`. */
@@ -55,7 +62,7 @@ export interface LoadResult {
   sections: Latencies[]
   errors: ErrorCounts
   reconnects: number
-  /** Operations that were repeated because of `triesNextNode`. */
+  /** How often an operation was repeated because of `triesNextNode` or `waitsWhenOverloaded`. */
   retries: number
   /** The time from the first request to the last response. */
   elapsedMs: number
@@ -66,11 +73,22 @@ export class LoadControl {
   readonly memory: SharedArrayBuffer
   readonly #section: Int32Array
   readonly #finished: Int32Array
+  readonly #completed: BigInt64Array
 
-  constructor(memory = new SharedArrayBuffer(8)) {
+  constructor(memory = new SharedArrayBuffer(16)) {
     this.memory = memory
     this.#section = new Int32Array(memory, 0, 1)
     this.#finished = new Int32Array(memory, 4, 1)
+    this.#completed = new BigInt64Array(memory, 8, 1)
+  }
+
+  /** The operations that have succeeded so far, on all threads. */
+  get completed(): number {
+    return Number(Atomics.load(this.#completed, 0))
+  }
+
+  countCompleted(): void {
+    Atomics.add(this.#completed, 0, 1n)
   }
 
   get section(): number {
@@ -98,6 +116,7 @@ interface Client {
   /** Connects to the client's node, or with `offset` to a later one. */
   readonly connect: (offset?: number) => Connection
   readonly nextKey: KeySource
+  readonly random: () => number
   readonly requests: RequestWriter
   connection: Connection
 }
@@ -107,11 +126,17 @@ const kept = new Map<string, Connection>()
 
 /** Runs a plan on this thread. The clock starts once all connections are open. */
 export async function runLoad(plan: LoadPlan, control = new LoadControl()): Promise<LoadResult> {
-  const { urls, keys, firstConnection: first = 0, connections: count, timeoutMs = 10_000 } = plan
+  const {
+    urls,
+    keys,
+    firstConnection: first = 0,
+    connections: count,
+    timeoutMs = defaultTimeoutMs
+  } = plan
   const clients = createKeySources(keys, { first, count }).map((nextKey, index): Client => {
     const urlAt = (offset: number) => new URL(urls[(first + index + offset) % urls.length] ?? '')
     const url = urlAt(0)
-    const seed = seedOf(keys.kind === 'random' ? keys.seed : 0, first + index)
+    const seed = seedOf(keys.kind === 'each' ? 0 : keys.seed, first + index)
     const requests = new RequestWriter(
       url.host,
       plan.bucket,
@@ -123,7 +148,7 @@ export async function runLoad(plan: LoadPlan, control = new LoadControl()): Prom
     const name = `${url} ${first + index}`
     const connection = kept.get(name) ?? connect()
     kept.delete(name)
-    return { name, connect, nextKey, requests, connection }
+    return { name, connect, nextKey, random: createRandom(~seed), requests, connection }
   })
   await Promise.all(clients.map(({ connection }) => connection.ready))
   const run = new LoadRun(plan, control)
@@ -151,15 +176,22 @@ class LoadRun {
 
   /** Runs one operation after another on the client's connection. */
   async drive(client: Client): Promise<void> {
-    const { opsPerSecond } = this.#plan
+    const { opsPerSecond, timeoutMs = defaultTimeoutMs } = this.#plan
     for (;;) {
-      const dueAt = opsPerSecond === undefined ? null : await this.#untilDue(opsPerSecond)
+      const dueAt =
+        opsPerSecond === undefined
+          ? null
+          : this.#startedAt + (this.#scheduled++ * 1000) / opsPerSecond
+      const waitedUntil = dueAt === null ? null : await this.#untilDue(dueAt)
       if (!client.connection.isOpen) await this.#reconnect(client)
-      const key = this.#isOver() || !client.connection.isOpen ? -1 : client.nextKey()
+      const startedAt = waitedUntil ?? performance.now()
+      // An operation that became due in time still runs. Dropping it would hide a pause at the end of the run.
+      const key =
+        this.#isOver(dueAt ?? startedAt) || !client.connection.isOpen ? -1 : client.nextKey()
       if (key < 0) break
-      const startedAt = dueAt ?? performance.now()
       try {
-        await (this.#plan.triesNextNode ? this.#tryTwice(client, key) : this.#operate(client, key))
+        if (this.#isOver() && performance.now() - startedAt > timeoutMs) throw new Error('overdue')
+        await this.#attempt(client, key)
         this.#record(performance.now() - startedAt)
       } catch (error) {
         this.#countError(messageOf(error))
@@ -168,6 +200,25 @@ class LoadRun {
     }
     if (this.#plan.keepsConnections) kept.set(client.name, client.connection)
     else client.connection.close()
+  }
+
+  #attempt(client: Client, key: number): Promise<void> {
+    if (this.#plan.triesNextNode) return this.#tryTwice(client, key)
+    if (this.#plan.waitsWhenOverloaded) return this.#tryUntilAccepted(client, key)
+    return this.#operate(client, key)
+  }
+
+  async #tryUntilAccepted(client: Client, key: number): Promise<void> {
+    for (let refusals = 0; ; refusals++) {
+      try {
+        return await this.#operate(client, key)
+      } catch (error) {
+        if (refusals === refusalsMax || !['429', '503'].includes(messageOf(error))) throw error
+      }
+      this.result.retries++
+      await sleep(pollMs)
+      if (!client.connection.isOpen) await this.#reconnect(client)
+    }
   }
 
   async #tryTwice(client: Client, key: number): Promise<void> {
@@ -182,8 +233,9 @@ class LoadRun {
     await this.#operate({ ...client, connection }, key).finally(() => connection.close())
   }
 
-  async #operate({ connection, requests }: Client, key: number): Promise<void> {
-    const { operation, valueBytes } = this.#plan
+  async #operate({ connection, requests, random }: Client, key: number): Promise<void> {
+    const { readShare = 0, valueBytes } = this.#plan
+    const operation = random() < readShare ? 'get' : this.#plan.operation
     let context = ''
     if (operation !== 'put') {
       const read = await connection.send(requests.get(key))
@@ -202,11 +254,10 @@ class LoadRun {
   }
 
   /**
-   * Waits for the next slot and returns the time from which latency counts. An overdue operation counts from when it was
+   * Waits until an operation is due, and returns the time from which latency counts. An overdue operation counts from when it was
    * due; otherwise a server pause would hide the operations that it delayed (coordinated omission).
    */
-  async #untilDue(opsPerSecond: number): Promise<number> {
-    const dueAt = this.#startedAt + (this.#scheduled++ * 1000) / opsPerSecond
+  async #untilDue(dueAt: number): Promise<number> {
     let now = performance.now()
     if (dueAt <= now) return dueAt
     while (now < dueAt && !this.#isOver()) {
@@ -228,15 +279,16 @@ class LoadRun {
     }
   }
 
-  #isOver(): boolean {
+  #isOver(at = performance.now()): boolean {
     const { durationMs = Number.POSITIVE_INFINITY } = this.#plan
-    return this.#control.isFinished || performance.now() - this.#startedAt >= durationMs
+    return this.#control.isFinished || at - this.#startedAt >= durationMs
   }
 
   #record(latencyMs: number): void {
     const { section } = this.#control
     this.result.sections[section] ??= createHistogram()
     this.result.sections[section].record(Math.max(1, Math.round(latencyMs * 1000)))
+    this.#control.countCompleted()
   }
 
   #countError(name: string): void {

@@ -57,3 +57,22 @@ test('each key of a range is handed out once, in whatever order the connections 
     )
   )
 })
+
+test('Zipfian keys are drawn in proportion to their rank to the power of -0.99', () => {
+  const draws = 50_000
+  fc.assert(
+    fc.property(seeds, fc.integer({ min: 1, max: 300 }), (seed, count) => {
+      const [source] = createKeySources({ kind: 'zipfian', count, seed }, { first: 0, count: 1 })
+      const drawn = Map.groupBy(take(source, draws), (key) => key)
+      const weights = Array.from({ length: count }, (_, key) => (key + 1) ** -0.99)
+      const total = weights.reduce((sum, weight) => sum + weight)
+      assert.ok(drawn.keys().every((key) => key in weights))
+      for (const [key, weight] of weights.entries()) {
+        const expected = (draws * weight) / total
+        // The variance is below the mean. This allows eight deviations.
+        assert.ok(Math.abs((drawn.get(key)?.length ?? 0) - expected) < 8 * Math.sqrt(expected))
+      }
+    }),
+    { numRuns: 10 }
+  )
+})
