@@ -1,4 +1,5 @@
 import type { Clock } from '../../core/ports.ts'
+import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { Ledger } from './ledger.ts'
@@ -128,15 +129,15 @@ export class RoundPlanner {
   }
 
   /**
-   * A region's gateway is one of its replicas that are up, by rotation over the partitions. One with a full disk is the
-   * last choice, because it would keep the values from its whole region.
+   * A region's gateway is its counterpart among the replicas, with the partition as the salt. A replica with a full disk
+   * is the last choice, because it would keep the values from its whole region.
    */
   #isGateway(id: string, partition: number, assumesUp: boolean): boolean {
     const { selfId, ring, isUp, hasRoom, regionOf } = this.#options
-    const isCandidate = (other: string) =>
-      regionOf(other) === regionOf(id) && (assumesUp || other === selfId || isUp(other))
-    const up = ring().replicas(partition).filter(isCandidate)
-    const candidates = up.some(hasRoom) ? up.filter(hasRoom) : up
-    return candidates.toSorted()[partition % candidates.length] === id
+    const region = ring()
+      .replicas(partition)
+      .filter((other) => regionOf(other) === regionOf(id))
+    const countsAsUp = (other: string) => assumesUp || other === selfId || isUp(other)
+    return counterpart(region, partition, countsAsUp, hasRoom) === id
   }
 }

@@ -3,6 +3,7 @@ import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { counterpart } from '../../ring/counterpart.ts'
 import {
   aboutMax,
   decodeHintedDots,
@@ -168,14 +169,16 @@ export class ReportGossip {
     this.start()
   }
 
-  /** Among the nodes that are up, the nth of each region is a partner of the nth of every other region. */
+  /** The nodes of this region that are up, and the counterpart in each other region. The salt is this node's place in its own. */
   #partners(): Set<string> {
     const { selfId, members, isUp, regionOf } = this.#options
-    const regions = Map.groupBy([selfId, ...members().others.filter(isUp)].sort(), regionOf)
+    const regions = Map.groupBy([selfId, ...members().others].sort(), regionOf)
     const near = regions.get(regionOf(selfId)) ?? []
-    const place = near.indexOf(selfId)
-    const far = [...regions.values()].flatMap((ids) => ids[place % ids.length] ?? [])
-    return new Set([...near, ...far])
+    regions.delete(regionOf(selfId))
+    const far = [...regions.values()].flatMap(
+      (ids) => counterpart(ids, near.indexOf(selfId), isUp) ?? []
+    )
+    return new Set([...near.filter(isUp), ...far])
   }
 
   /** The members whose last contact is too old. */

@@ -1,4 +1,5 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { NodeCondition } from './codec/frames.ts'
 import { digestsFor, gossipIfDifferent } from './metadata-gossip.ts'
@@ -143,9 +144,11 @@ function watchedPeers(cluster: ClusterState, sortedIds: readonly string[]) {
   const byRegion = Map.groupBy(sortedIds, cluster.regionOf)
   const near = byRegion.get(region) ?? []
   byRegion.delete(region)
-  const isFirst = near.every((id) => id > selfId)
+  // Only responsive peers are listed.
+  const firstOf = (ids: readonly string[]) => counterpart(ids, 0, () => true)
+  const isFirst = firstOf([selfId, ...near]) === selfId
   return {
     successor: near.find((id) => id > selfId) ?? near[0],
-    otherRegions: isFirst ? [...byRegion.values()].map(([first]) => first) : []
+    otherRegions: isFirst ? [...byRegion.values()].map(firstOf) : []
   }
 }

@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, Clock, Timers } from '../../../core/ports.ts'
+import { counterpart } from '../../../ring/counterpart.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
@@ -72,8 +73,7 @@ export class Relays {
   #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
-  #preferred: { readonly ring: Ring; readonly byRegion: ReadonlyMap<string, string[]> } | null =
-    null
+  #members: ReturnType<typeof membersOf> | null = null
 
   constructor(options: RelaysOptions) {
     this.#options = options
@@ -110,7 +110,7 @@ export class Relays {
     const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
     for (const [region, group] of Map.groupBy(far, ({ node }) => cluster.regionOf(node))) {
       const crossing = { ...shipment, ring, batchMs, open: new Set(group) }
-      this.#cross(crossing, group, this.#preferredIn(region))
+      this.#cross(crossing, group, this.#currentMembers.byRegion.get(region) ?? [])
     }
   }
 
@@ -122,8 +122,8 @@ export class Relays {
     return wasQuiet ? 0 : this.#batchMs
   }
 
-  #cross(crossing: Crossing, receivers: readonly Receiver[], preferred: readonly string[]): void {
-    const relay = this.#chooseRelay(receivers, preferred)
+  #cross(crossing: Crossing, receivers: readonly Receiver[], candidates: readonly string[]): void {
+    const relay = this.#chooseRelay(receivers, candidates)
     if (relay === undefined) {
       for (const receiver of receivers) this.#sendDirectly(crossing, receiver)
     } else this.#sendThrough(crossing, relay, receivers)
@@ -138,10 +138,11 @@ export class Relays {
       isTakenOver = true
       this.#avoid(relay)
       // Only receivers take over, so the attempts come to an end.
+      const others = receivers.filter(({ node }) => node !== relay)
       this.#cross(
         crossing,
-        receivers.filter(({ node }) => node !== relay),
-        []
+        others,
+        others.map(({ node }) => node)
       )
     }
     const lateMs = peers.roundTripTo(relay).boundMs + object.length / peerBytesPerMsMin
@@ -200,35 +201,32 @@ export class Relays {
     })
   }
 
-  #chooseRelay(receivers: readonly Receiver[], preferred: readonly string[]): string | undefined {
+  /**
+   * The salt is this node's place in its region, and the relay need not be a receiver. So the objects of this node share
+   * one link to each region, which makes the batches large. In regions of equal size, all nodes relay equally much.
+   */
+  #chooseRelay(receivers: readonly Receiver[], candidates: readonly string[]): string | undefined {
     const { peers, clock } = this.#options
     if (receivers.length < 2 || receivers.length > receiversMax) return undefined
     // During a change, a new replica may also be a fallback. A relay takes each node once.
     if (new Set(receivers.map(({ node }) => node)).size < receivers.length) return undefined
-    const candidates = [...preferred, ...receivers.map(({ node }) => node)]
-    const isAvoided = (id: string) =>
-      (this.#avoided.get(id) ?? 0) > clock.monotonic() || peers.isStopping(id)
-    return (
-      candidates.find((id) => peers.isUp(id) && !isAvoided(id)) ??
-      candidates.find((id) => peers.isUp(id))
-    )
+    const isPreferred = (id: string) =>
+      (this.#avoided.get(id) ?? 0) <= clock.monotonic() && !peers.isStopping(id)
+    return counterpart(candidates, this.#currentMembers.place, (id) => peers.isUp(id), isPreferred)
   }
 
-  /**
-   * The nth node of a region prefers the nth node of every other region, even if that is no receiver. So its objects
-   * share one link to each region, which makes the batches large. In regions of equal size, all nodes relay equally much.
-   */
-  #preferredIn(region: string): readonly string[] {
+  get #currentMembers() {
     const { cluster, selfId } = this.#options
-    const { ring } = cluster
-    if (this.#preferred?.ring !== ring) {
-      const byRegion = Map.groupBy(ring.memberIds, cluster.regionOf)
-      const own = Math.max(0, ...byRegion.values().map((ids) => ids.indexOf(selfId)))
-      for (const ids of byRegion.values()) ids.push(...ids.splice(0, own % ids.length))
-      this.#preferred = { ring, byRegion }
-    }
-    return this.#preferred.byRegion.get(region) ?? []
+    if (this.#members?.ring !== cluster.ring) this.#members = membersOf(cluster, selfId)
+    return this.#members
   }
+}
+
+/** The members of the ring by region, and the place of this node among those of its own. */
+function membersOf({ ring, regionOf }: RelaysOptions['cluster'], selfId: string) {
+  const byRegion = Map.groupBy(ring.memberIds, regionOf)
+  const place = Math.max(0, ...byRegion.values().map((ids) => ids.indexOf(selfId)))
+  return { ring, byRegion, place }
 }
 
 /** The first outcome stands. A relay that was taken over may still answer. */
