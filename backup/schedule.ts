@@ -1,7 +1,7 @@
 import { messageOf } from '../core/errors.ts'
 import type { Clock, Log, TimerHandle, Timers } from '../core/ports.ts'
 
-/** `latest` counts every complete backup, `scheduled` only those that the schedule started. */
+/** `latest` counts every complete backup, `scheduled` only the backups that the schedule started. */
 export type BackupSeries = 'latest' | 'scheduled'
 
 /** When each node began its last complete backup. All nodes share these times. */

@@ -5,8 +5,8 @@ export interface MemberStatus {
   readonly zone: string
   readonly region: string
   readonly state: string
-  /** The node is in no layout and waits for a join. Older releases omit the field. */
-  readonly waiting?: boolean
+  /** The node is in no layout and is waiting to join. */
+  readonly waiting: boolean
   /** Whether the answering node considers the member up. */
   readonly up: boolean
 }
@@ -143,8 +143,8 @@ export interface RepairRunStatus extends RepairCounts {
   readonly reason: string | null
   /** Counts (partition, peer) pairs. */
   readonly partitions: { readonly done: number; readonly total: number }
-  /** The estimated share of the work that is done, from 0 to 1. Release 0.2 omits it. */
-  readonly progress?: number
+  /** The estimated share of the work that is done, from 0 to 1. */
+  readonly progress: number
   /** The pairs that are being compared now. */
   readonly underWay: number
   /** Members that could not be reached. */

@@ -38,7 +38,7 @@ export const linkRequestsInFlightMax = 4096
 /** Rows that an iterator reads before it is closed. */
 export const sliceRowsMax = 256
 
-/** The total size of a key's values beyond which a write that adds to them is refused. */
+/** The most bytes that the siblings of one key may have together. */
 export const objectBytesMax = 64 * mebi
 
 /** A key always has room for this many values of the maximum size. */
@@ -86,8 +86,8 @@ export const metaEntriesMax = 32
 /** All `X-Meta-*` headers of a value, including names, separators and line ends. */
 export const metaBytesMax = 2 * kibi
 
-/** The same in a row. Release 0.1 allowed 4 KiB, and a non-ASCII character takes two bytes. */
-export const storedMetaBytesMax = 8 * kibi
+/** The most bytes that those headers take in a row, where a non-ASCII byte is stored as two. */
+export const storedMetaBytesMax = 2 * metaBytesMax
 
 /** Operations in one batch request. */
 export const batchOperationsMax = 1000

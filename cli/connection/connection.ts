@@ -82,7 +82,7 @@ export class Connection {
    * may be unreachable from here, or lead to another server, although the member is up. The result is then null.
    */
   async reach(member: Member, clusterId: string | null): Promise<string | null> {
-    // An older release does not name its cluster.
+    // A node that belongs to no cluster yet names none.
     const isMember = ({ node, clusterIds }: Reached) =>
       node === member.id &&
       (clusterId === null || clusterIds.length === 0 || clusterIds.includes(clusterId))

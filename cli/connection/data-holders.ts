@@ -44,10 +44,7 @@ export async function askDataHolders<T>(
   const replies = await Promise.all(
     cluster.members.filter(({ state }) => state !== 'removed').map(askOne)
   )
-  // Older releases call a waiting node `joining`.
-  return replies.filter(
-    ({ member, failure }) => failure === null || !(member.waiting ?? member.state === 'joining')
-  )
+  return replies.filter(({ member, failure }) => failure === null || !member.waiting)
 }
 
 function whyNotReached({ id, http, up }: MemberStatus): string {

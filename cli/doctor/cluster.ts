@@ -19,8 +19,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   ],
   identity: [
     'identity',
-    ({ cluster, id }) =>
-      `${cluster}, ${id === null ? 'without an id until all members are upgraded' : `id ${id}`}`
+    ({ cluster, id }) => `${cluster}, ${id === null ? 'not founded yet' : `id ${id}`}`
   ],
   versions: ['versions', ({ members }) => `${members.find((m) => m.version)?.version} everywhere`],
   clocks: ['clocks', () => 'equal to within two seconds'],
@@ -57,16 +56,13 @@ export async function checkCluster(client: AnnealClient) {
       thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
     return { checks: [machineCheck('reachability', 'fail', thrown.message, advice)], report: null }
   }
-  // A node of an earlier release has not looked at the rest.
-  const isWhole = report.replicas.partitions > 0
-  const all = Object.entries(checks).flatMap(([kind, [name, ok]]): Check[] => {
+  const all = Object.entries(checks).map(([kind, [name, ok]]): Check => {
     const found = report.findings.filter((each) => each.kind === kind)
-    if (found.length === 0 && !isWhole) return []
     const has = (severity: Finding['severity']) => found.some((each) => each.severity === severity)
     const outcome = grade({ warn: has('warning'), fail: has('problem') })
     const text = found.map((each) => each.text).join('; ') || ok(report)
     const advice = new Set(found.flatMap((each) => each.advice || []))
-    return [clusterCheck(name, outcome, text, [...advice].join('; '))]
+    return clusterCheck(name, outcome, text, [...advice].join('; '))
   })
   return { checks: all, report }
 }

@@ -41,7 +41,10 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
     }
     if (attempt === attemptsMax) {
       const advice = `see ${nodeCommand('status', invocation.options)}`
-      throw new CliExit(exitCodes.failed, `no commit held in ${attemptsMax} attempts; ${advice}`)
+      throw new CliExit(
+        exitCodes.failed,
+        `concurrent changes superseded this one ${attemptsMax} times; ${advice}`
+      )
     }
     const hasCommitted = await tryCommit(invocation, request, topology)
     if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))

@@ -36,7 +36,7 @@ export function showWarnings(warnings: readonly string[], paint: Paint): string 
 export function showProgress(change: RunningChange): string {
   const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [
-    ...(progress === undefined ? [] : [`${Math.floor(progress * 100)} % in all`]),
+    ...(progress === undefined ? [] : [`${Math.floor(progress * 100)} % overall`]),
     ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
     `${count(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]
@@ -46,7 +46,7 @@ export function showProgress(change: RunningChange): string {
 
 export function showWaits({ waitingFor }: RunningChange): string[] {
   return waitingFor.map(({ node, partitions, reason }) => {
-    const extent = partitions === 0 ? '' : ` (${count(partitions, 'partition')})`
-    return printable(`waiting for ${node}${extent}: ${reason}`)
+    const extent = partitions === 0 ? '' : ` in ${count(partitions, 'partition')}`
+    return printable(`waiting for ${node}${extent}: ${node} ${reason}`)
   })
 }

@@ -40,8 +40,7 @@ export class RepairProgress {
     const [first] = this.#samples
     const elapsedMs = nowMs - (first?.atMs ?? nowMs)
     const rowsPerSecond = elapsedMs === 0 ? 0 : ((rows - (first?.rows ?? 0)) / elapsedMs) * 1000
-    const { done, total } = run.partitions
-    return { fraction: run.progress ?? (total === 0 ? 1 : done / total), rowsPerSecond }
+    return { fraction: run.progress, rowsPerSecond }
   }
 }
 

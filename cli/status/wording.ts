@@ -13,9 +13,10 @@ const outcomeTones = new Map<string, Parameters<Paint>[0]>([
   ['raised', 'bad']
 ])
 
+/** Ends a message of a node with a full stop. The message may start with a node id, which keeps its case. */
 export function sentence(text: string): string {
   return printable(`${text}.`).replace(
-    /^(all|no|one|two|three|four|five) /,
+    /^(all|no|the|there) /,
     (word) => word.charAt(0).toUpperCase() + word.slice(1)
   )
 }
@@ -63,7 +64,7 @@ export function activityLines({
     ...(change ? [`running: ${showSteps(change.changes)}, ${showProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
     ...entropy.map(({ summary }) => `entropy: ${summary}`),
-    ...waits.map(({ what, waitsFor }) => `waiting: ${what}, for ${waitsFor}`)
+    ...waits.map(({ summary }) => sentence(summary))
   ].map(printable)
 }
 

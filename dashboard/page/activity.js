@@ -30,7 +30,7 @@ byId('cancel-repair').addEventListener('click', () => {
 byId('cancel-change').addEventListener('click', () =>
   confirm({
     title: 'Cancel the change?',
-    text: 'The cluster returns to the members that it had before. Rows that have moved go back. A dead node whose removal has passed the fill phase stays removed.',
+    text: 'The cluster returns to the members that it had before. Rows that have moved go back. A dead node whose removal has passed the filling phase stays removed.',
     go: 'Cancel the change',
     run: async () => {
       const { layout } = await call('POST', '/admin/topology/cancel')
@@ -62,18 +62,13 @@ export function showActivity({ summary: { repairs, change, waits }, state }) {
         )
       : null
   )
-  show(
-    'waits',
-    ...waits.map(({ what, waitsFor }) =>
-      element('li', {}, bold('Waiting: '), ...withCode(`${what}, for ${waitsFor}.`))
-    )
-  )
+  show('waits', ...waits.map(({ summary }) => element('li', {}, ...withCode(sentence(summary)))))
 }
 
 /** @type {(fraction: number, etaSeconds: number | null, label: string) => Element[]} */
 function progress(fraction, etaSeconds, label) {
   const left =
-    etaSeconds === null ? 'time left not known' : `about ${duration(Math.max(1, etaSeconds))} left`
+    etaSeconds === null ? 'time left unknown' : `about ${duration(Math.max(1, etaSeconds))} left`
   return [
     progressBar(fraction, 1, label),
     paragraph(bold(`${Math.floor(fraction * 100)} %`), `, ${left}`)
@@ -115,7 +110,7 @@ function changeItem(change, nowMs) {
   return element(
     'div',
     { class: 'work' },
-    paragraph(bold(`Changing the members: ${describeSteps(change.changes)}`)),
+    paragraph(bold(`Membership change: ${describeSteps(change.changes)}`)),
     element('ol', {}, ...steps),
     ...progress(change.progress, etaSeconds, 'Progress of the change'),
     note(`${phases[phase][1]} ${details}.`)

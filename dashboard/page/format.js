@@ -39,7 +39,7 @@ export function age(time, nowMs) {
  * @param {string} text
  */
 export function sentence(text) {
-  const words = /^(all|no|one|two|three|four|five|the|a|stored|mixed|ring|between|within) /
+  const words = /^(all|no|the|there|a|stored|mixed|ring|between|within) /
   return `${text.replace(words, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`
 }
 

@@ -18,7 +18,7 @@ const times = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyl
 export function showHistory({ history }) {
   const changes = history.filter(({ kind }) => kind === 'members')
   show('history', tableOf(history, 'No repair, membership change, backup or alarm yet.'))
-  show('changes', tableOf(changes, 'The members have not changed yet.'))
+  show('changes', tableOf(changes, 'There has been no membership change yet.'))
 }
 
 /** @type {(history: Snapshot['history'], none: string) => Element} */

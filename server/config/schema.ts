@@ -84,10 +84,14 @@ export const configSchema = {
   },
   seeds: setting(addressList, [], 'Peer addresses for finding the cluster. May include this node.'),
   cluster: {
-    name: setting(name, 'anneal', 'Nodes with different cluster names refuse each other.'),
+    name: setting(
+      name,
+      'anneal',
+      'The name of the cluster. Nodes with different cluster names refuse each other.'
+    ),
     secret: optional(
       secret,
-      'Nodes with different secrets refuse each other. Without one, only loopback addresses are allowed.'
+      'The secret that all nodes share. Nodes with different secrets refuse each other. Without a secret, only loopback addresses are allowed.'
     ),
     previousSecret: optional(
       secret,
@@ -102,7 +106,7 @@ export const configSchema = {
     partitions: setting(
       partitionCount,
       256,
-      'Equal token ranges. Fixed when a cluster is founded.'
+      'The number of equal partitions of the ring. It is fixed when a cluster is founded.'
     ),
     heartbeatMs: setting(
       durationMs(100, 60_000),
@@ -112,7 +116,7 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The nodes found a cluster once this many empty ones have met and all their seeds answer. 0: a node whose seeds name no other founds a cluster of one, and any other waits for `anneal init` or a join.'
+      'The number of initial members. The cluster is founded once this many empty nodes have met and all their seeds answer. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
     ),
     autoJoin: setting(
       flag,
@@ -133,7 +137,7 @@ export const configSchema = {
     regionBatchMs: setting(
       durationMs(0, lingerMsMax),
       500,
-      'How long a write may wait in all to share messages on its way to another region, if its quorum does not need that region.'
+      'The longest time that a write is delayed so that it can cross to another region in a batch. A write is not delayed if its quorum needs that region.'
     ),
     regionCompression: setting(flag, true, 'Compress messages to other regions.')
   },
@@ -144,11 +148,15 @@ export const configSchema = {
   ),
   hints: {
     enabled: setting(flag, true, 'Keep writes for unreachable replicas and deliver them later.'),
-    maxBytesPerTarget: setting(bytes(0, tebi), 256 * mebi, 'The hint limit for each target node.'),
+    maxBytesPerTarget: setting(
+      bytes(0, tebi),
+      256 * mebi,
+      'The most bytes of hints that this node keeps for one other node.'
+    ),
     maxAgeMs: setting(
       durationMs(0, yearMs),
       3 * hourMs,
-      'An older hint is sent to a majority of the replicas instead. Anti-entropy then repairs its target.'
+      'How long a hint waits for its target. An older hint is sent to a majority of the replicas instead, and anti-entropy repairs the target.'
     )
   },
   readRepair: {
@@ -171,7 +179,7 @@ export const configSchema = {
       60_000,
       'The time between two rounds with one peer. Partitions without changes are compared once in 15 intervals.'
     ),
-    concurrency: setting(integer(1, 64), 2, 'Concurrent anti-entropy sessions.'),
+    concurrency: setting(integer(1, 64), 2, 'The most anti-entropy sessions that run at once.'),
     maxBytesPerSecond: setting(bytes(kibi, tebi), 16 * mebi, 'The repair bandwidth of this node.'),
     maxBytesPerSecondAcrossRegions: setting(
       bytes(kibi, tebi),
@@ -181,7 +189,7 @@ export const configSchema = {
     latencyTargetMs: setting(
       durationMs(1),
       50,
-      'The foreground p99 above which repair slows down and then pauses.'
+      'The target for the p99 latency of client requests. Above it, repair slows down and then pauses.'
     ),
     scrubRowsPerSecond: setting(
       integer(0, 1_000_000),
@@ -193,13 +201,13 @@ export const configSchema = {
     graceMs: setting(
       durationMs(0, 10 * yearMs),
       24 * hourMs,
-      'A tombstone is collected only after this age, and once every replica is proven to have it.'
+      'The minimum age of a tombstone before it is collected. Every replica must also be proven to have it.'
     )
   },
   backup: {
     target: optional(
       backupTarget,
-      'Turns on scheduled backups to this target. Of the nodes with this setting, one runs each backup.'
+      'The target of scheduled backups. Setting it turns them on. If several nodes have it, only one runs each backup.'
     ),
     intervalMs: setting(
       durationMs(1000),
@@ -208,8 +216,8 @@ export const configSchema = {
     ),
     at: setting(timeOfDay, '02:00', 'The time of day, in UTC, that the interval is aligned to.'),
     keep: optional(keepRule, 'The backups that a scheduled backup keeps. Default: all.'),
-    verify: setting(flag, true, 'A scheduled backup is read back whole before it counts as good.'),
-    key: optional(backupKey, 'Encrypts backups, unless the command gives another key.')
+    verify: setting(flag, true, 'Read each scheduled backup back before it counts as good.'),
+    key: optional(backupKey, 'The key that encrypts backups, unless the command gives another one.')
   },
   limits: {
     maxValueBytes: setting(bytes(1, valueBytesCeiling), mebi, 'The largest value.'),
@@ -217,12 +225,12 @@ export const configSchema = {
     maxSiblings: setting(
       integer(1, siblingsCeiling),
       64,
-      'Siblings per key. Further writes get 409.'
+      'The most siblings of one key. A write that would add another gets 409.'
     ),
     maxInFlightRequests: setting(
       integer(1, 1_000_000),
       1024,
-      'Concurrent data requests. More get 503, unless their client is within its fair share.'
+      'The most data requests in progress. A further request gets 503, unless its client is within its fair share.'
     ),
     maxInFlightBytes: setting(
       bytes(kibi, tebi),
@@ -232,7 +240,7 @@ export const configSchema = {
     maxConnections: setting(
       integer(1, 1_000_000),
       20_000,
-      'Open HTTP connections. A further one displaces an idle one.'
+      'The most open HTTP connections. At the limit, a new connection replaces an idle one.'
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),

@@ -173,8 +173,8 @@ function describeWorkLeft(
 }
 
 const stateWords = {
-  announced: 'announced: new replicas are being filled',
-  inForce: 'in force: requests need a quorum in the old and the new layout',
-  complete: 'complete: former replicas hand over their rows',
+  announced: 'in its filling phase: the new replicas receive their data',
+  inForce: 'in its joint phase: requests need a quorum in the old and the new layout',
+  complete: 'in its handover phase: the former replicas hand over their rows',
   settled: 'settled'
 }

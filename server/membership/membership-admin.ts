@@ -167,7 +167,7 @@ export class MembershipAdmin {
     const { cluster, peers } = this.#parts
     await this.#gossip()
     const refuse = (problem: string) => {
-      throw new AnnealError('not_ready', `cannot change the members: ${problem}`)
+      throw new AnnealError('not_ready', `cannot start a membership change: ${problem}`)
     }
     if (cluster.id === null) refuse('this node belongs to no cluster; `anneal init` founds one')
     if (cluster.self?.state === 'removed') refuse(removedNotice)

@@ -75,7 +75,9 @@ const change = Type.Object({
   bytesMoved: Type.Integer(),
   progress: Type.Number({ description: 'The finished share of all phases, from 0 to 1' }),
   etaSeconds: nullable(
-    Type.Number({ description: 'Until the end of the last phase; null while the change is stuck' })
+    Type.Number({
+      description: 'The time until the last phase ends; null while the change is stuck'
+    })
   ),
   waitingFor: Type.Array(
     Type.Object({

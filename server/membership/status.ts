@@ -8,9 +8,9 @@ import { type Answers, type MembershipParts, rowsIn } from './progress.ts'
 import { progressOf, secondsLeft } from './time-left.ts'
 
 const work = {
-  filling: 'is being filled',
-  joint: 'catches up with the old replicas',
-  handover: 'hands over its rows'
+  filling: 'is receiving its data',
+  joint: 'is catching up with the old replicas',
+  handover: 'is handing over its rows'
 }
 
 /** Describes the members and their changes. `membershipSchema` describes the fields. */

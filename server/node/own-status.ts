@@ -48,7 +48,9 @@ export class OwnStatus {
         oldestSeconds: each.oldestSeconds ?? 0
       }))
     }
-    const repairs = this.#repairs.running(state === 'paused' ? `less load: ${reason}` : '')
+    const repairs = this.#repairs.running(
+      state === 'paused' ? `the node is too busy (${reason})` : ''
+    )
     return {
       facts: this.#facts,
       ledger: { peers: this.#repairs.ledger(this.#node.cluster.ring) },

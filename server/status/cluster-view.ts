@@ -17,8 +17,7 @@ export interface NodeStatus {
   readonly facts: NodeFacts
   readonly ledger: { readonly peers: readonly PeerLedger[] }
   readonly keys: { readonly counts: readonly number[] }
-  /** Null from a node of an earlier release, whose ledger and keys are empty too. */
-  readonly figures: NodeFigures | null
+  readonly figures: NodeFigures
   readonly repairs: readonly RunningRepair[]
 }
 

@@ -60,9 +60,9 @@ const finding = Type.Object({
 
 const repair = Type.Object({
   id: nullable(text('For /admin/repair/{id} on its node; null for background repair')),
-  node: text('The node that runs it'),
+  node: text('The node that runs the repair'),
   kind: text('incremental, full, dry run or background'),
-  peers: ids('The nodes that it compares with'),
+  peers: ids('The peers of the repair'),
   startedAt: dateTime,
   partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
   progress: share('The estimated share of the work that is done'),
@@ -75,13 +75,19 @@ const repair = Type.Object({
 const entropy = Type.Object({
   regions: ids('Two regions, or the same one twice'),
   backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
-  divergingPerSecond: Type.Number({ description: 'Over the last half minute' }),
+  divergingPerSecond: Type.Number({ description: 'The average of the last 30 seconds' }),
   convergingPerSecond: Type.Number(),
-  etaSeconds: figure('At these rates; null if the backlog does not shrink, or a member is down'),
+  etaSeconds: figure(
+    'The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member is down'
+  ),
   summary: Type.String()
 })
 
-const wait = Type.Object({ what: Type.String(), waitsFor: Type.String() })
+const wait = Type.Object({
+  what: Type.String(),
+  waitsFor: Type.String(),
+  summary: Type.String({ description: 'The other two fields as a sentence' })
+})
 
 const node = Type.Object({
   id: Type.String(),
@@ -92,24 +98,33 @@ const node = Type.Object({
   membership: Type.String(),
   waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
   state: text('ready, starting, stopping, down, or silent if it runs but has not answered'),
-  downAsSeenBy: ids('The members that cannot reach it'),
+  downAsSeenBy: ids('The members that cannot reach this node'),
   version: nullable(Type.String()),
   epoch: nullable(Type.String()),
   uptimeSeconds: figure('null, like the other figures, if the node has not answered'),
   partitionsOwned: Type.Integer(),
   partitionsHeld: Type.Integer(),
-  keys: figure('With tombstones; null while the node recounts them after a crash'),
+  keys: figure(
+    'The number of keys, including tombstones; null while the node recounts them after a crash'
+  ),
   dataBytes: figure('The size of its data directory'),
-  diskFreeBytes: figure('On the disk of its data directory'),
+  diskFreeBytes: figure('The free space on the disk of its data directory'),
   diskBytes: figure('The size of that disk'),
-  certificateSeconds: figure('Until a certificate or a CA on its path expires; null without TLS'),
+  certificateSeconds: figure(
+    'The time until its certificate or a CA on the path expires; null without TLS'
+  ),
   memoryBytes: figure('Resident'),
   cpu: figure('In cores'),
   requestsPerSecond: figure('Data requests of clients'),
-  hints: nullable(Type.Object({ count: count('Kept for other nodes'), bytes: Type.Integer() })),
+  hints: nullable(
+    Type.Object({
+      count: count('The hints that this node keeps for other nodes'),
+      bytes: Type.Integer()
+    })
+  ),
   repair: nullable(
     Type.Object({
-      state: text('Of background repair: running, slowed or paused'),
+      state: text('The state of background repair: running, slowed or paused'),
       reason: nullable(Type.String()),
       isPaused: Type.Boolean({ description: 'By an operator' }),
       oldestEqualSeconds: figure('null: some of its partitions were never verified'),
@@ -145,7 +160,7 @@ export const overviewSchema = Type.Object(
     nodes: Type.Array(node),
     history: Type.Array(event, { description: 'The newest first' })
   },
-  { description: 'The whole cluster, as its members describe it. Every node gives the same' }
+  { description: 'The whole cluster, as its members describe it. Every node gives the same answer' }
 )
 
 export const copyStates = [
@@ -163,7 +178,10 @@ export const mapSchema = Type.Object({
   nodes: Type.Array(
     Type.Object({
       id: Type.String(),
-      partitions: Type.Array(Type.Integer(), { description: 'The next lists have one entry each' }),
+      partitions: Type.Array(Type.Integer(), {
+        description:
+          'The partitions of this node. `states` and `verifiedAt` have one entry for each'
+      }),
       states: Type.Array(Type.Enum(copyStates)),
       verifiedAt: Type.Array(count('Unix time at which it last equalled another replica; 0: never'))
     })

@@ -30,8 +30,8 @@ test('empty nodes serve nothing until `anneal init`, which succeeds only once', 
   assert.match(status.stdout.toString(), /anneal init/)
   assert.equal(status.exitCode, 3)
 
-  const init = await runAnneal(['init', '--node', second])
-  assert.equal(init.stdout.toString(), 'founded a cluster of n1, n2\n')
+  const init = await runAnneal(['init', '--json', '--node', second])
+  assert.deepEqual(JSON.parse(init.stdout.toString()), { members: ['n1', 'n2'] })
   await Promise.all(nodes.map((node) => node.waitReady()))
   assert.equal((await put(second, '/kv/b/k?w=all', 'x')).status, 204)
   assert.equal((await fetch(`${first}/admin/init`, { method: 'POST' })).status, 409)

@@ -76,7 +76,7 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
   })
 
   test('the change names the node that it waits for, and can be cancelled', async () => {
-    await untilText(page, '#waits', /the membership change, for n4, which is down/)
+    await untilText(page, '#waits', /The membership change is waiting for n4, which is down/)
     assert.equal(await page.locator('#map .tile:last-child .down').count(), 12)
     await press('Cancel the change…')
     await press('Cancel the change')

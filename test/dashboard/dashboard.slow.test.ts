@@ -130,7 +130,11 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     const victim = cluster.node(3)
     await victim.end('SIGKILL')
     await page.click('#overview-tab')
-    await untilText(page, '#health', /Degraded One copy of every key is missing.*n3 is down/)
+    await untilText(
+      page,
+      '#health',
+      /Degraded n3 is down\. Every key still has two of its three copies/
+    )
     assert.equal(await page.locator('#map .down').count(), 32)
     for (let i = 0; i < 40; i++) {
       const answer = await send(cluster.node(1).url, 'PUT', keyPath(bucket, `k${i}`), { body: 'x' })

@@ -42,7 +42,7 @@ test('the entropy budget follows a cut between two regions, from every node', as
   const [shrinking] = await entropyOn('n4')
   assert.match(
     shrinking?.summary ?? '',
-    /^between eu and us: at least \d+ rows behind; .* equal in \d+ /
+    /^between eu and us, the replicas are at least \d+ rows behind, and will be equal in \d+ .* converge$/
   )
   const sinceMs = sim.time.nowMs
   await cluster.until(

@@ -47,19 +47,8 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   return meta.length > 1 ? meta.sort(([a], [b]) => (a < b ? -1 : 1)) : meta
 }
 
-/** Release 0.1 accepted more metadata than fits a response. `X-Omitted-Meta` counts the rest. */
 export function addMetaHeaders(headers: FlatHeaders, meta: Meta): void {
-  let bytes = 0
-  let omitted = 0
-  for (const [name, text] of meta) {
-    const line = lineBytes(prefix + name, text)
-    if (bytes + line > metaBytesMax) omitted++
-    else {
-      bytes += line
-      headers.push(prefix + name, text)
-    }
-  }
-  if (omitted > 0) headers.push('x-omitted-meta', String(omitted))
+  for (const [name, text] of meta) headers.push(prefix + name, text)
 }
 
 /** The size of a header line, including `: ` and CRLF. */

@@ -13,7 +13,7 @@ const querystring = Type.Object({
 /** These let a client check an address before it sends a token or data. */
 const headers = {
   'X-Cluster-Id': text('The id of the cluster; absent while the node belongs to none'),
-  'X-Ring-Epoch': text('Changes with the members')
+  'X-Ring-Epoch': text('The ring epoch, which changes with the membership')
 }
 const liveness = operation('health', 'Liveness probe', {
   200: { ...plain('The process is running'), headers }

@@ -36,7 +36,7 @@ export const statusSchema = Type.Object({
   }),
   cluster: Type.Object({
     name: Type.String(),
-    id: nullable(text('Generated when the cluster was founded; null while a member runs 0.1')),
+    id: nullable(text('The random id of the cluster; null while the node belongs to none')),
     epoch: text('Identifies the ring; equal on nodes that know the same members'),
     partitions: Type.Integer(),
     members: Type.Array(member),

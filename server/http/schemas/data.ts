@@ -79,8 +79,7 @@ const oneValue = {
     ...keyHeaders,
     ...expires,
     'Last-Modified': text('When the value was written'),
-    'X-Meta-*': text('The metadata that was written with the value'),
-    'X-Omitted-Meta': text('The number of X-Meta headers that did not fit, if any')
+    'X-Meta-*': text('The metadata that was written with the value')
   },
   content: { '*/*': { schema: bytes } }
 }

@@ -134,7 +134,8 @@ export class KeyScan {
     // Hints come first, so a hint that is delivered in between is found on its replica.
     const { hints, allRows } = await this.#askHintHolders(scan, quorum, request)
     const rows = allRows ?? (await this.#askQuorum(scan, quorum, request))
-    if (cluster.ring !== ring) throw new AnnealError('not_ready', 'the members have changed; retry')
+    if (cluster.ring !== ring)
+      throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
     const { byRow, next } = alignSlices([...hints, ...rows])
     const keys: ListedKey[] = []
     let hasRead = false

@@ -18,7 +18,7 @@ export function startedTooLate(node: string): AnnealError {
 }
 
 export function ringChanged(node: string): AnnealError {
-  const message = `the members changed before node ${node} started the write: nothing was written; retry`
+  const message = `the membership changed before node ${node} started the write: nothing was written; retry`
   return new AnnealError('not_ready', message, { stored: false })
 }
 

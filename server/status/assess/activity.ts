@@ -29,28 +29,33 @@ export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
   )
 }
 
+/** Lists the work that is held up, and what it is waiting for. */
 export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['waits'] {
   const { answered, down, isUp } = liveness
   const waits: Overview['waits'] = []
+  const add = (what: string, waitsFor: string, verb = 'is') =>
+    waits.push({ what, waitsFor, summary: `${what} ${verb} waiting for ${waitsFor}` })
   for (const [target, { count, holders }] of hintsByTarget(liveness)) {
     const waitsFor = isUp(target) ? `delivery to ${target}` : `${target} to come back`
-    waits.push({ what: `${amount(count, 'hint')} on ${names(holders)}`, waitsFor })
+    add(`${amount(count, 'hint')} on ${names(holders)}`, waitsFor, count === 1 ? 'is' : 'are')
   }
   for (const { id, answer } of answered) {
     for (const { kind, reason } of answer.repairs) {
-      if (reason !== '') waits.push({ what: `the ${repairName(kind)} on ${id}`, waitsFor: reason })
+      if (reason === '') continue
+      const what = `the ${repairName(kind)} on ${id}`
+      waits.push({ what, waitsFor: reason, summary: `${what} is held up: ${reason}` })
     }
   }
   for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
     const nodes = names(group.map(({ node }) => node).sort())
     const waitsFor = `${nodes}, ${group.length > 1 ? 'each of ' : ''}which ${reason}`
-    waits.push({ what: 'the membership change', waitsFor })
+    add('the membership change', waitsFor)
   }
   const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
   const awaited = [...new Set([...down, ...unreported])].sort()
   if (change !== null || awaited.length > 0) {
-    const waitsFor = change === null ? names(awaited) : 'the end of the change'
-    waits.push({ what: 'the collection of new tombstones', waitsFor })
+    const waitsFor = change === null ? names(awaited) : 'the membership change to end'
+    add('the collection of new tombstones', waitsFor)
   }
   return waits
 }

@@ -13,7 +13,13 @@ export interface Availability {
   readonly advice: string
 }
 
-const numberWords = ['no', 'one', 'two', 'three', 'four', 'five']
+/** The replicas of one partition. */
+interface Copies {
+  readonly running: number
+  readonly total: number
+}
+
+const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine']
 
 /** Decides, by the rules of the coordinators, which partitions still reach their default quorums. */
 export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
@@ -22,23 +28,23 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const behind = new Map(answered.map(({ id, answer }) => [id, new Set(answer.facts.behind)]))
   const full = members
     .filter(({ answer, isReachable, acceptsWrites }) =>
-      answer?.figures ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
+      answer ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
     )
     .map(({ id }) => id)
   const canWrite = (id: string) => isUp(id) && !full.includes(id)
   const isMet = quorumCheck(view, liveness)
   const failing = { r: 0, w: 0 }
-  const missing: number[] = []
+  const copies: Copies[] = []
   for (let partition = 0; partition < ring.partitions; partition++) {
     const replicas = ring.replicas(partition)
     const canRead = (id: string) => isUp(id) && behind.get(id)?.has(partition) !== true
     // Fallbacks have only the latest writes, so a read needs a replica too.
     if (!replicas.some(canRead) || !isMet('r', partition, canRead)) failing.r++
     if (replicas.length === 0 || !isMet('w', partition, canWrite)) failing.w++
-    missing.push(replicas.filter((id) => !isUp(id)).length)
+    copies.push({ running: replicas.filter(isUp).length, total: replicas.length })
   }
   const [unreadable, unwritable] = [failing.r / ring.partitions, failing.w / ring.partitions]
-  const copiesMissing = missing.reduce((most, each) => Math.max(most, each), 0)
+  const copiesMissing = Math.max(0, ...copies.map(({ running, total }) => total - running))
   const lagging = [...behind].flatMap(([id, partitions]) => (partitions.size > 0 ? id : []))
   const causes = [
     down.length > 0 && namesThat(down, 'is down', 'are down'),
@@ -46,8 +52,8 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
     unreadable > 0 && lagging.length > 0 && namesThat(lagging, 'is catching up', 'are catching up'),
     view.shortage !== null && 'there are too few members'
   ].filter(Boolean)
-  const effect = describeLoss(unreadable, unwritable) ?? describeCopies(copiesMissing, missing)
-  const text = causes.length === 0 ? effect : `${effect}: ${causes.join(', and ')}`
+  const effect = describeLoss(unreadable, unwritable) ?? describeCopies(copiesMissing, copies)
+  const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalised(effect)}`
   const advice = adviceFor(down, unwritable > 0 ? full : [], unreadable > 0 ? lagging : [])
   return { unreadable, unwritable, copiesMissing, text, advice }
 }
@@ -99,9 +105,14 @@ function describeLoss(unreadable: number, unwritable: number): string | null {
   return `${cannot(unreadable, 'read')}, and ${cannot(unwritable, 'written')}`
 }
 
-function describeCopies(most: number, missing: readonly number[]): string {
-  if (most === 0) return 'all data can be read and written'
-  const keys = missing.every((each) => each === most) ? 'every key' : 'some keys'
-  const copies = most === 1 ? `copy of ${keys} is` : `copies of ${keys} are`
-  return `${numberWords[most] ?? most} ${copies} missing, nothing is unavailable`
+function describeCopies(copiesMissing: number, copies: readonly Copies[]): string {
+  if (copiesMissing === 0) return 'all data can be read and written'
+  const worst = copies.reduce((a, b) => (b.running < a.running ? b : a))
+  const bound = copies.every(({ running }) => running === worst.running) ? '' : 'at least '
+  const word = (number: number) => numberWords[number] ?? number
+  return `every key still has ${bound}${word(worst.running)} of its ${word(worst.total)} copies`
+}
+
+function capitalised(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
 }

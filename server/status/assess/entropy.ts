@@ -23,7 +23,7 @@ export function entropyOf(
   )
   if (isRepairing || differing > 0) return []
   const entries = answered.flatMap(({ region: own, answer }) =>
-    (answer.figures?.entropy ?? []).map((entry) => ({
+    answer.figures.entropy.map((entry) => ({
       ...entry,
       regions: [own, entry.region].sort()
     }))
@@ -48,9 +48,9 @@ export function entropyOf(
       const rates =
         regions[0] === regions[1]
           ? ''
-          : `${figures.divergingPerSecond} a second diverge and ${figures.convergingPerSecond} converge; `
+          : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
       // A write whose hint was dropped is not counted.
-      const summary = `${placeOf(regions)}at least ${amount(backlog, 'row')} behind; ${rates}${outlook}`
+      const summary = `${placeOf(regions)}the replicas are at least ${amount(backlog, 'row')} behind, and ${outlook}${rates}`
       return [{ regions, ...figures, etaSeconds, summary }]
     })
 }
@@ -59,20 +59,20 @@ export function entropyOf(
 function outlookOf(figures: Figures, absent: readonly string[]) {
   const shrinking = figures.convergingPerSecond - figures.divergingPerSecond
   if (absent.length > 0) {
-    return { etaSeconds: null, outlook: `waiting for ${names(absent)} to come back` }
+    return { etaSeconds: null, outlook: `are waiting for ${names(absent)} to come back` }
   }
   if (shrinking > 0) {
     const etaSeconds = Math.ceil(figures.backlog / shrinking)
-    return { etaSeconds, outlook: `equal in ${roughDuration(etaSeconds)}` }
+    return { etaSeconds, outlook: `will be equal in ${roughDuration(etaSeconds)}` }
   }
   const growth = Math.round(-shrinking)
   return {
     etaSeconds: null,
-    outlook: growth > 0 ? `growing by ${growth} a second` : 'not shrinking'
+    outlook: growth > 0 ? `the backlog grows by ${growth} a second` : 'the backlog is not shrinking'
   }
 }
 
 function placeOf([a = '', b = '']: readonly string[]): string {
-  if (a !== b) return `between ${a || 'no region'} and ${b}: `
-  return a === '' ? '' : `within ${a}: `
+  if (a !== b) return `between ${a || 'no region'} and ${b}, `
+  return a === '' ? '' : `within ${a}, `
 }

@@ -21,9 +21,11 @@ export function finding(
 /** The findings about the nodes and their machines. */
 export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   const { answered } = liveness
-  const measured = answered.flatMap(({ id, answer: { figures, facts } }) =>
-    figures === null ? [] : [{ id, figures, refusal: facts.diskRefusal }]
-  )
+  const measured = answered.map(({ id, answer: { figures, facts } }) => ({
+    id,
+    figures,
+    refusal: facts.diskRefusal
+  }))
   return [
     ...reachability(view, liveness),
     ...view.members.filter(hasAnswered).flatMap(ownProblems),
@@ -65,7 +67,7 @@ function ownProblems({ id, waiting, state, answer: { facts } }: Answered): Findi
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   if (facts.unreadiness !== '') {
-    const text = `${id} is ${state === 'removed' ? 'no member and is ' : ''}not ready: ${facts.unreadiness}`
+    const text = `${id} is ${state === 'removed' ? 'not a member and is ' : ''}not ready: ${facts.unreadiness}`
     found.push(finding(severity, 'reachability', text, `check the log of ${id}`))
   }
   for (const text of facts.strangers) {
@@ -112,7 +114,7 @@ function membership({ members, change }: ClusterView, { isUp }: Liveness): Findi
   }
   const awaited = change?.waitingFor.map(({ node }) => node).filter((id) => !isUp(id)) ?? []
   if (awaited.length > 0) {
-    const text = `the membership change waits for ${names(awaited)}`
+    const text = `the membership change is waiting for ${names(awaited)}`
     const advice =
       'start the node; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
     found.push(finding('warning', 'members', text, advice))
@@ -130,7 +132,7 @@ function versions({ members }: ClusterView): Finding[] {
 /** Blames the clock that is farthest from the median. */
 function clocks(answered: readonly Answered[]): Finding[] {
   const probes = answered
-    .flatMap(({ id, answer }) => (answer.figures === null ? [] : [{ id, ...answer.clock }]))
+    .map(({ id, answer }) => ({ id, ...answer.clock }))
     .sort((a, b) => a.offsetMs - b.offsetMs)
   const [slowest, median, fastest] = [probes[0], probes[probes.length >> 1], probes.at(-1)]
   if (slowest === undefined || median === undefined || fastest === undefined) return []

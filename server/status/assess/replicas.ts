@@ -80,7 +80,7 @@ export function lackingIn(map: PartitionMap) {
 /** The hints of all nodes. */
 export function hintsByTarget({ answered }: Liveness) {
   const all = answered.flatMap(({ id, answer }) =>
-    (answer.figures?.hints ?? []).map((hints) => ({ ...hints, holder: id }))
+    answer.figures.hints.map((hints) => ({ ...hints, holder: id }))
   )
   const targets = [...Map.groupBy(all, ({ target }) => target)].sort(([a], [b]) => (a < b ? -1 : 1))
   return new Map(
@@ -136,7 +136,7 @@ function overdue(
   oldestMs: number
 ): Finding[] {
   const { answered, members, isUp } = liveness
-  const isKnown = members.every(({ id, answer }) => !isUp(id) || answer?.figures)
+  const isKnown = members.every(({ id, answer }) => !isUp(id) || answer !== null)
   if (!hasAskedAll || !isKnown) return []
   const changedMs = pastChanges.map(({ finishedMs }) => finishedMs ?? nowMs)
   const sinceMs = Math.max(...changedMs, ...answered.map(({ answer }) => answer.facts.startedMs))
@@ -177,7 +177,7 @@ function overdueHints(liveness: Liveness): Finding[] {
   const advice =
     'POST /admin/hints/flush retries now; the log of the target shows why it refuses them'
   return liveness.answered.flatMap(({ id, answer: { figures, facts } }) =>
-    (figures?.hints ?? [])
+    figures.hints
       .filter(
         ({ target, oldestSeconds }) =>
           oldestSeconds > limitSeconds && liveness.isUp(target) && !facts.down.includes(target)

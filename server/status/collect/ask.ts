@@ -1,6 +1,6 @@
 import type { Request, Response } from '../../peers/codec/frames.ts'
 
-/** Sends a request to a peer. Resolves with null if there is no response, or if the peer's release lacks the request. */
+/** Sends a request to a peer. Resolves with null if there is no response. */
 export type Ask = (peer: string, request: Request) => Promise<Response | null>
 
 /** The latest time that `Date` can show. */

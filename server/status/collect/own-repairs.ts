@@ -106,7 +106,7 @@ function describeRun(selfId: string, run: RunStatus, sessions: readonly Session[
     progress: run.progress,
     etaSeconds: run.etaSeconds ?? 0,
     ...trafficOf(run.counters),
-    reason: sessions.length > 0 ? '' : run.reason.replace(/^waiting for /, ''),
+    reason: sessions.length > 0 ? '' : run.reason,
     sessions: sessions.map((session) => partitionsOf(selfId, session))
   }
 }

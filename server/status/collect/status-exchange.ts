@@ -27,7 +27,7 @@ export function statusReply(
     ...(!hasFacts && { facts }),
     ...(!hasLedger && { ledger }),
     ...(!hasKeys && { keys }),
-    ...(figures && { figures }),
+    figures,
     repairs
   }
 }

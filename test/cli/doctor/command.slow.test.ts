@@ -31,7 +31,7 @@ test('doctor finds full disks, disabled repair and a killed node in a real clust
   assert.equal(sound.of('versions').outcome, 'ok')
   assert.equal(sound.of('disks').outcome, 'fail')
   assert.match(sound.of('disks').finding, /n1 .* free.*n2 .* free.*n3 .* free/)
-  assert.match(sound.of('availability').finding, /no key can be written: .* have full disks/)
+  assert.match(sound.of('availability').finding, /have full disks\. No key can be written/)
   assert.equal(sound.of('repair').outcome, 'warn')
   assert.match(sound.of('repair').finding, /n1.*disabled/)
   assert.equal(sound.of('repair age').outcome, 'warn')

@@ -98,7 +98,7 @@ test('status shows the progress, what the change waits for, and the history', as
   const { exitCode, stdout } = await runNode(t, 'status', script)
   assert.equal(exitCode, 0)
   assert.match(stdout, /\nfilling: 3 of 12 partitions; 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/)
-  assert.match(stdout, /\nwaiting for n4 \(9 partitions\): down/)
+  assert.match(stdout, /\nwaiting for n4 in 9 partitions: n4 down/)
   assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +1m 5s +7 +cancelled +join n4\n/)
   assert.ok(!stdout.includes('\u001b'))
 })

@@ -29,6 +29,7 @@ const finished: RepairRunStatus = {
   state: 'done',
   reason: null,
   partitions: { done: 16, total: 16 },
+  progress: 1,
   underWay: 0,
   skipped: [],
   startedAt: '2026-01-01T00:00:00.000Z',
@@ -108,7 +109,7 @@ test('repair waits for the end, and prints JSON only with --json', async (t) => 
 })
 
 test('repair shows a bar on a terminal, with rate and time left, and a summary at the end', async (t) => {
-  const half = { ...running, partitions: { done: 8, total: 16 }, underWay: 8 }
+  const half = { ...running, partitions: { done: 8, total: 16 }, progress: 0.5, underWay: 8 }
   const node = await startNode(t, [half, {}])
   const { exitCode, stdout } = await run(['repair', '--node', node.url], { isInteractive: true })
   assert.equal(exitCode, 0)
@@ -132,11 +133,10 @@ test('repair draws no bar with NO_COLOR or --json', async (t) => {
   assert.deepEqual(JSON.parse(json.stdout), finished)
 })
 
-test("the progress is the node's estimate, or the share of the partitions", () => {
+test("the progress is the node's estimate, not the share of the partitions", () => {
   const run: RepairRunStatus = { ...finished, ...running, partitions: { done: 8, total: 16 } }
   const lineOf = (one: RepairRunStatus) => progressLine(one, new RepairProgress().observe(one, 0))
   assert.match(lineOf({ ...run, progress: 0.125 }), /^ 12 % {2}1m 30s left/)
-  assert.match(lineOf(run), /^ 50 %/)
 })
 
 test('repair --watch prints progress on stderr', async (t) => {

@@ -87,8 +87,8 @@ test('status shows a repair of another node, a change, and what waits', async (t
     stdout,
     /running: incremental repair on n3 with n1 and n2: 25 %, 1m 30s left, 1,000 diff/
   )
-  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % in all, 1m 30s left, /)
-  assert.match(stdout, /waiting: the membership change, for n3, which is busy/)
+  assert.match(stdout, /running: join n4, filling: 3 of 12 partitions; 15 % overall, 1m 30s left, /)
+  assert.match(stdout, /\nThe membership change is waiting for n3, which is busy\.\n/)
 })
 
 test('status shows a waiting node and mixed versions, and neither is a fault', async (t) => {

@@ -182,7 +182,7 @@ test('a full disk stops the filling, and the status names it', async () => {
   await cluster.sim.time.advance(60_000)
   assert.match(
     (await cluster.status()).change?.waitingFor[0]?.reason ?? '',
-    /is being filled; .*disk/
+    /is receiving its data; .*disk/
   )
   disk.freeBytes = 2 ** 40
   await cluster.settled()

@@ -38,35 +38,35 @@ for (const { founders, sloppy, dead, state, summary } of [
     sloppy: true,
     dead: ['n3'],
     state: 'degraded',
-    summary: /^one copy of every key is missing, nothing is unavailable: n3 is down$/
+    summary: /^n3 is down\. Every key still has two of its three copies$/
   },
   {
     founders: 3,
     sloppy: true,
     dead: ['n2', 'n3'],
     state: 'unavailable',
-    summary: /^no key can be read or written: n2 and n3 are down$/
+    summary: /^n2 and n3 are down\. No key can be read or written$/
   },
   {
     founders: 5,
     sloppy: true,
     dead: ['n2', 'n3'],
     state: 'degraded',
-    summary: /^two copies of some keys are missing, nothing is unavailable: n2 and n3 are down$/
+    summary: /^n2 and n3 are down\. Every key still has at least one of its three copies$/
   },
   {
     founders: 5,
     sloppy: true,
     dead: ['n2', 'n3', 'n5'],
     state: 'unavailable',
-    summary: /^\d+ % of the keys cannot be read: n2, n3 and n5 are down$/
+    summary: /^n2, n3 and n5 are down\. \d+ % of the keys cannot be read$/
   },
   {
     founders: 5,
     sloppy: false,
     dead: ['n2', 'n3'],
     state: 'unavailable',
-    summary: /^\d+ % of the keys cannot be read or written: n2 and n3 are down$/
+    summary: /^n2 and n3 are down\. \d+ % of the keys cannot be read or written$/
   }
 ]) {
   test(`${dead.length} of ${founders} dead, sloppy ${sloppy}: the health is what clients meet`, async () => {

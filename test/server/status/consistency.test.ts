@@ -35,9 +35,18 @@ test('the rows that a repair finds are shown neither as the backlog nor as new d
   assert.deepEqual(entropy, [])
   const summaryOf = (figures: ReturnType<typeof behind>) =>
     overviewOf({ figures }, {}).entropy[0]?.summary
-  assert.equal(summaryOf(behind(1, 32.1, 32)), 'at least 1 row behind; not shrinking')
-  assert.equal(summaryOf(behind(800, 52, 32)), 'at least 800 rows behind; growing by 20 a second')
-  assert.equal(summaryOf(behind(800, 0, 40)), 'at least 800 rows behind; equal in 20 s')
+  assert.equal(
+    summaryOf(behind(1, 32.1, 32)),
+    'the replicas are at least 1 row behind, and the backlog is not shrinking'
+  )
+  assert.equal(
+    summaryOf(behind(800, 52, 32)),
+    'the replicas are at least 800 rows behind, and the backlog grows by 20 a second'
+  )
+  assert.equal(
+    summaryOf(behind(800, 0, 40)),
+    'the replicas are at least 800 rows behind, and will be equal in 20 s'
+  )
 })
 
 test('a dry run is no reason why a difference stays', () => {
@@ -59,7 +68,10 @@ test('the sender of a repair is not blamed for a partition whose receipt is not 
 test('a backlog has no trend and no end while a member is down', () => {
   for (const figures of [behind(40, 3, 0), behind(40, 0, 270)]) {
     const [entropy] = overviewOf({ figures }, {}, { isDown: true }).entropy
-    assert.equal(entropy?.summary, 'at least 40 rows behind; waiting for n3 to come back')
+    assert.equal(
+      entropy?.summary,
+      'the replicas are at least 40 rows behind, and are waiting for n3 to come back'
+    )
     assert.equal(entropy?.etaSeconds, null)
   }
 })

@@ -88,7 +88,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'a removed node',
     [{ member: { state: 'removed' }, facts: { unreadiness: 'removed' } }, {}],
     'degraded',
-    /n1 is no member and is not ready/
+    /n1 is not a member and is not ready/
   ],
   [
     'two epochs',
@@ -125,7 +125,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'all disks full',
     three({ facts: { diskRefusal: 'full' } }),
     'unavailable',
-    /no key can be written: n1, n2 and n3 have full disks/,
+    /n1, n2 and n3 have full disks\. No key can be written/,
     /disks/
   ],
   [
@@ -146,7 +146,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'a new disk and a dead node',
     [{}, { facts: { behind: [0] } }, down],
     'unavailable',
-    /25 % of the keys cannot be read: n3 is down, and n2 is catching up/,
+    /n3 is down, and n2 is catching up\. 25 % of the keys cannot be read/,
     /n3 is down/,
     /n2 answers no reads of 1 partition /
   ],
