@@ -15,6 +15,7 @@ import type {
 import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import { DataClient } from './data-client.ts'
 import type { Call } from './http-caller.ts'
+import type { ChangePlan, ChangeRequest, ChangeStep, TopologyStatus } from './membership-types.ts'
 import { call, callLimits, segment, withQuery } from './requests.ts'
 import type {
   CreatedToken,
@@ -23,7 +24,6 @@ import type {
   TokenInfo,
   TokenOptions
 } from './token-types.ts'
-import type { ChangePlan, ChangeRequest, ChangeStep, TopologyStatus } from './topology-types.ts'
 import type { BucketProperties, CallOptions, NamedBucket } from './types.ts'
 
 /**

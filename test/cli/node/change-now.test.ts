@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { filling, joinN4, past, problem, runNode, topology } from './fake-topology.ts'
+import { filling, joinN4, past, problem, runNode, topology } from './fake-membership.ts'
 
 const stage = 'POST stage {"join":["n4"]}'
 const commit = 'POST commit {"digest":"d1","force":false}'

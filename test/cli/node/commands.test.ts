@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deadAddress } from '../fake-node.ts'
 import { run } from '../fake-terminal.ts'
-import { filling, joinN4, past, plan, problem, runNode, topology } from './fake-topology.ts'
+import { filling, joinN4, past, plan, problem, runNode, topology } from './fake-membership.ts'
 
 const warnings = ['only 2 zones for 3 replicas']
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startDescribedCluster } from '../described-cluster.ts'
 import { run } from '../fake-terminal.ts'
-import { filling } from '../node/fake-topology.ts'
+import { filling } from '../node/fake-membership.ts'
 
 const down = { isDown: true }
 const entry = { id: '1', node: 'n2', detail: '', startedMs: Date.now() - 3_600_000, finishedMs: 1 }
