@@ -15,7 +15,7 @@ import type {
 import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import { DataClient } from './data-client.ts'
 import type { Call } from './http-caller.ts'
-import type { ChangePlan, ChangeRequest, ChangeStep, TopologyStatus } from './membership-types.ts'
+import type { ChangePlan, ChangeRequest, ChangeStep, MembershipStatus } from './membership-types.ts'
 import { call, callLimits, segment, withQuery } from './requests.ts'
 import type {
   CreatedToken,
@@ -113,7 +113,7 @@ export class AnnealClient extends DataClient {
   }
 
   /** Returns the members, the staged steps, the running change and the history. */
-  async topology(): Promise<TopologyStatus> {
+  async membership(): Promise<MembershipStatus> {
     return this.caller.json(call('GET', '/admin/topology'), 'layout', 'members', 'change')
   }
 

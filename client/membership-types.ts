@@ -27,7 +27,7 @@ export interface ChangeStep {
   readonly force?: boolean
 }
 
-export interface TopologyMember {
+export interface RingMember {
   readonly id: string
   readonly state: 'joining' | 'normal' | 'leaving'
   /** The node is in no layout and waits for a join. */
@@ -73,13 +73,13 @@ export interface PastChange {
   readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
 }
 
-export interface TopologyStatus {
+export interface MembershipStatus {
   /** The number of the newest layout; 0 until the first change. */
   readonly layout: number
   readonly state: 'settled' | 'filling' | 'joint'
   /** Copies of each key in the newest layout, over all regions. */
   readonly replicas: number
-  readonly members: readonly TopologyMember[]
+  readonly members: readonly RingMember[]
   readonly staged: readonly ChangeStep[]
   /** Null once the change has ended. In its handover phase, `state` is settled already. */
   readonly change: RunningChange | null

@@ -72,7 +72,13 @@ export class DashboardState {
       const described = await overview.collect()
       // These parts change at different times, and only a part that has changed is sent.
       const { nodes, history, ...summary } = described.overview
-      const events = { summary, nodes, history, map: described.map, topology: topology.describe() }
+      const events = {
+        summary,
+        nodes,
+        history,
+        map: described.map,
+        membership: topology.describe()
+      }
       this.#collected = new Map(
         Object.entries(events).map(([name, data]) => [name, JSON.stringify(data)])
       )

@@ -10,7 +10,7 @@ export const eventSchemas = {
   nodes,
   history,
   map: mapSchema,
-  topology: Type.Omit(membershipSchema, ['change', 'history']),
+  membership: Type.Omit(membershipSchema, ['change', 'history']),
   state: Type.Object({
     at: count('Unix time in milliseconds'),
     node: text('The node that sends the events'),
@@ -22,8 +22,8 @@ export const eventSchemas = {
 /** The latest data of every event. */
 export type Snapshot = { [Name in keyof typeof eventSchemas]: Static<(typeof eventSchemas)[Name]> }
 export type StateEvent = Snapshot['state']
-export type Topology = Snapshot['topology']
-export type Step = Topology['staged'][number]
+export type Membership = Snapshot['membership']
+export type Step = Membership['staged'][number]
 export type Plan = Static<typeof planSchema>
 
 export const eventResponses: Responses = {

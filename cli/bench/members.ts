@@ -119,7 +119,7 @@ async function change(run: Run, name: string, request: ChangeRequest): Promise<M
   await client.commitChange(plan.digest)
   let fillSeconds = 0
   for (;;) {
-    const { state, change, history } = await client.topology()
+    const { state, change, history } = await client.membership()
     const seconds = (performance.now() - startedAt) / 1000
     if (state !== 'filling') fillSeconds ||= seconds
     if (change === null) {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ChangeRequest, TopologyStatus } from '../../client/index.ts'
+import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
@@ -21,22 +21,22 @@ const backoffMs = 200
  * commit the steps of another, or supersede its change. So each round starts from what the cluster reports.
  */
 export async function changeNow(invocation: Now, request: ChangeRequest): Promise<void> {
-  const first = await invocation.client.topology()
+  const first = await invocation.client.membership()
   if (first.members.every(({ waiting }) => waiting)) {
     throw new CliExit(
       exitCodes.degraded,
       'the node knows no member yet; retry, or ask another node'
     )
   }
-  let topology = first
+  let membership = first
   for (let attempt = 0; ; attempt++) {
-    topology = await watchMembership(
+    membership = await watchMembership(
       invocation,
-      topology,
+      membership,
       (now) => !isCommitted(request, now) || isFinished(request, now)
     )
-    if (isCommitted(request, topology)) break
-    if (isCancelledSince(first.layout, topology)) {
+    if (isCommitted(request, membership)) break
+    if (isCancelledSince(first.layout, membership)) {
       throw new CliExit(exitCodes.failed, 'the change was cancelled')
     }
     if (attempt === attemptsMax) {
@@ -46,15 +46,15 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
         `concurrent changes superseded this one ${attemptsMax} times; ${advice}`
       )
     }
-    const hasCommitted = await tryCommit(invocation, request, topology)
+    const hasCommitted = await tryCommit(invocation, request, membership)
     if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))
-    topology = await readMembership(invocation)
+    membership = await readMembership(invocation)
   }
-  await invocation.print(topology, () => outcome(request, first, topology))
+  await invocation.print(membership, () => outcome(request, first, membership))
 }
 
 /** Returns false if the attempt should be repeated. */
-async function tryCommit(invocation: Now, request: ChangeRequest, before: TopologyStatus) {
+async function tryCommit(invocation: Now, request: ChangeRequest, before: MembershipStatus) {
   try {
     await invocation.client.stageChange(withoutDeparted(request, before))
     return await commitStaged(invocation, before)
@@ -67,12 +67,12 @@ async function tryCommit(invocation: Now, request: ChangeRequest, before: Topolo
   }
 }
 
-function withoutDeparted(request: ChangeRequest, topology: TopologyStatus): ChangeRequest {
+function withoutDeparted(request: ChangeRequest, membership: MembershipStatus): ChangeRequest {
   if (request.leave === undefined) return request
-  return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, topology)) }
+  return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, membership)) }
 }
 
-async function commitStaged({ client, options, terminal }: Now, before: TopologyStatus) {
+async function commitStaged({ client, options, terminal }: Now, before: MembershipStatus) {
   const plan = await client.planChange()
   if (plan.changes.length === 0) return false
   try {
@@ -89,7 +89,11 @@ async function commitStaged({ client, options, terminal }: Now, before: Topology
   }
 }
 
-function outcome({ leave }: ChangeRequest, first: TopologyStatus, last: TopologyStatus): string {
+function outcome(
+  { leave }: ChangeRequest,
+  first: MembershipStatus,
+  last: MembershipStatus
+): string {
   if (leave === undefined) {
     const members = count(last.members.filter(({ waiting }) => !waiting).length, 'member')
     return `done: layout ${last.layout} is settled, with ${members}\n`

@@ -1,16 +1,16 @@
-import type { ChangeRequest, TopologyStatus } from '../../client/index.ts'
+import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
 
 /** Whether the newest layout has all requested steps, no matter which command committed them. */
-export function isCommitted(request: ChangeRequest, topology: TopologyStatus): boolean {
+export function isCommitted(request: ChangeRequest, membership: MembershipStatus): boolean {
   const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas } = request
-  const staying = topology.members.filter(({ waiting, state }) => !waiting && state !== 'leaving')
+  const staying = membership.members.filter(({ waiting, state }) => !waiting && state !== 'leaving')
   const find = (id: string) => staying.find((member) => member.id === id)
   const stays = (id: string) => find(id) !== undefined
   const regions = new Set(staying.map(({ region }) => region)).size
   return (
     join.every(stays) &&
     !leave.some(stays) &&
-    remove.every((id) => !stays(id) && wasRemoved(id, topology)) &&
+    remove.every((id) => !stays(id) && wasRemoved(id, membership)) &&
     Object.entries(replace).every(([old, by]) => !stays(old) && stays(by)) &&
     Object.entries(set).every(([id, { zone, weight }]) => {
       const member = find(id)
@@ -21,12 +21,12 @@ export function isCommitted(request: ChangeRequest, topology: TopologyStatus): b
       )
     }) &&
     (replicas === undefined ||
-      replicas === (regions > 1 ? replicasPerRegion(topology) : topology.replicas))
+      replicas === (regions > 1 ? replicasPerRegion(membership) : membership.replicas))
   )
 }
 
 /** The status adds up the replicas of all regions, so only the history has the number that was asked for. */
-function replicasPerRegion({ history }: TopologyStatus): number | undefined {
+function replicasPerRegion({ history }: MembershipStatus): number | undefined {
   return history
     .filter(({ outcome }) => outcome === 'running' || outcome === 'completed')
     .flatMap(({ changes }) => changes)
@@ -34,7 +34,7 @@ function replicasPerRegion({ history }: TopologyStatus): number | undefined {
 }
 
 /** A member that leaves looks like one that is being removed, so the history decides. */
-function wasRemoved(id: string, { history }: TopologyStatus): boolean {
+function wasRemoved(id: string, { history }: MembershipStatus): boolean {
   return history.some(
     ({ outcome, changes }) =>
       outcome !== 'cancelled' &&
@@ -43,13 +43,13 @@ function wasRemoved(id: string, { history }: TopologyStatus): boolean {
 }
 
 /** Whether a committed request is carried out. A node that leaves need not wait for the rest of the change. */
-export function isFinished({ leave }: ChangeRequest, topology: TopologyStatus): boolean {
-  if (leave === undefined) return topology.change === null
-  return !topology.members.some(({ id, waiting }) => !waiting && leave.includes(id))
+export function isFinished({ leave }: ChangeRequest, membership: MembershipStatus): boolean {
+  if (leave === undefined) return membership.change === null
+  return !membership.members.some(({ id, waiting }) => !waiting && leave.includes(id))
 }
 
 /** Whether a cancel was committed after this layout. */
-export function isCancelledSince(layout: number, { history }: TopologyStatus): boolean {
+export function isCancelledSince(layout: number, { history }: MembershipStatus): boolean {
   return history.some(
     (past) => past.layout > layout && past.changes.some(({ action }) => action === 'cancel')
   )

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { PastChange, TopologyMember, TopologyStatus } from '../../client/index.ts'
+import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { count, printable, showDuration, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
@@ -15,17 +15,21 @@ export function registerNodeStatus(node: Command, terminal: Terminal): void {
   }).option('--watch', 'wait until the running change has ended')
   clusterAction<{ watch?: boolean }>(command, terminal, async (invocation) => {
     const { client, options, print } = invocation
-    const topology = await watchMembership(
+    const membership = await watchMembership(
       invocation,
-      await client.topology(),
+      await client.membership(),
       ({ change }) => change === null || !options.watch
     )
-    await print(topology, (paint) => formatMembership(topology, options, paint))
+    await print(membership, (paint) => formatMembership(membership, options, paint))
   })
 }
 
-function formatMembership(topology: TopologyStatus, options: Invocation['options'], paint: Paint) {
-  const { layout, state, replicas, members, change, history } = topology
+function formatMembership(
+  membership: MembershipStatus,
+  options: Invocation['options'],
+  paint: Paint
+) {
+  const { layout, state, replicas, members, change, history } = membership
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = count(members.filter(({ waiting }) => !waiting).length, 'member')
   const sections = [
@@ -34,7 +38,7 @@ function formatMembership(topology: TopologyStatus, options: Invocation['options
     change === null
       ? []
       : [`change: ${showSteps(change.changes)}`, showProgress(change), ...showWaits(change), ''],
-    nextSteps(topology, options),
+    nextSteps(membership, options),
     history.length === 0 ? [] : [historyTable(history)]
   ]
   return sections
@@ -43,7 +47,7 @@ function formatMembership(topology: TopologyStatus, options: Invocation['options
     .join('\n')
 }
 
-function memberTable(members: readonly TopologyMember[], paint: Paint): string {
+function memberTable(members: readonly RingMember[], paint: Paint): string {
   const rows = members.map(({ id, state, waiting, up, region, zone, weight, share }) => [
     printable(id),
     waiting ? 'waiting to join' : printable(state),
@@ -55,7 +59,10 @@ function memberTable(members: readonly TopologyMember[], paint: Paint): string {
   return table(['node', 'state', 'seen', 'zone', 'weight', 'share'], rows)
 }
 
-function nextSteps({ members, staged }: TopologyStatus, options: Invocation['options']): string[] {
+function nextSteps(
+  { members, staged }: MembershipStatus,
+  options: Invocation['options']
+): string[] {
   const named = new Set(staged.flatMap(({ node, by }) => [node, by]))
   const ids = members
     .filter(({ id, waiting, up }) => waiting && up && !named.has(id))

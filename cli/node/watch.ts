@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { AnnealClientError, type TopologyStatus } from '../../client/index.ts'
+import { AnnealClientError, type MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { isStyled } from '../common/terminal.ts'
@@ -21,36 +21,36 @@ export function isTransient(thrown: unknown): thrown is AnnealClientError {
   return thrown.code === 'unreachable' || [429, 502, 503, 504].includes(thrown.status)
 }
 
-/** Polls the topology and shows the progress of its change until `isOver`. Returns the last status. */
+/** Polls the membership and shows the progress of its change until `isOver`. Returns the last status. */
 export async function watchMembership(
   invocation: Invocation,
-  first: TopologyStatus,
-  isOver: (topology: TopologyStatus) => boolean
-): Promise<TopologyStatus> {
+  first: MembershipStatus,
+  isOver: (membership: MembershipStatus) => boolean
+): Promise<MembershipStatus> {
   const show = progressDisplay(invocation)
-  let topology = first
+  let membership = first
   try {
-    for (let ms = pauseMs.first; !isOver(topology); ms = Math.min(2 * ms, pauseMs.max)) {
-      const { change } = topology
+    for (let ms = pauseMs.first; !isOver(membership); ms = Math.min(2 * ms, pauseMs.max)) {
+      const { change } = membership
       if (change !== null) show([showProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
-      topology = await readMembership(invocation, (line) => show([line], 'outage'))
+      membership = await readMembership(invocation, (line) => show([line], 'outage'))
     }
-    return topology
+    return membership
   } finally {
     show([])
   }
 }
 
-/** Reads the topology, and retries while the node does not answer. */
+/** Reads the membership, and retries while the node does not answer. */
 export async function readMembership(
   { client }: Invocation,
   onOutage: (line: string) => void = () => {}
-): Promise<TopologyStatus> {
+): Promise<MembershipStatus> {
   const deadlineMs = performance.now() + outageMsMax
   for (let ms = pauseMs.first; ; ms = Math.min(2 * ms, pauseMs.max)) {
     try {
-      return await client.topology()
+      return await client.membership()
     } catch (thrown) {
       if (!isTransient(thrown) || performance.now() > deadlineMs) throw thrown
       onOutage(`${printable(thrown.message)}; retrying`)

@@ -5,7 +5,7 @@ import { readEvents } from './event-stream.js'
 
 const silentMs = 5000
 const retryMs = 1500
-const eventNames = ['summary', 'nodes', 'history', 'map', 'topology', 'state']
+const eventNames = ['summary', 'nodes', 'history', 'map', 'membership', 'state']
 
 /**
  * Follows the node's events and shows whether the page is live. Reopens a lost or silent

@@ -73,14 +73,14 @@ async function commit({ digest, warnings }) {
 }
 
 /** @type {(plan: Plan, snapshot: Snapshot) => string} */
-function describePlan({ changes, moves, etaSeconds }, { summary, topology }) {
+function describePlan({ changes, moves, etaSeconds }, { summary, membership }) {
   const rows = moves.reduce((sum, move) => sum + move.rows, 0)
   const bytes = moves.reduce((sum, move) => sum + move.bytes, 0)
   const time = duration(Math.max(1, etaSeconds))
   const work = rows
     ? `Copies ${plural(rows, 'row')} (${size(bytes)}) in about ${time}.`
     : 'Copies no rows.'
-  const isDown = (/** @type {string} */ id) => topology.members.some((m) => m.id === id && !m.up)
+  const isDown = (/** @type {string} */ id) => membership.members.some((m) => m.id === id && !m.up)
   const dead = changes.flatMap(({ action, node = '' }) =>
     action === 'remove' || (action === 'replace' && isDown(node)) ? node : []
   )

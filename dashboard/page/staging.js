@@ -1,6 +1,6 @@
 /**
- * @import { Snapshot, Step, Topology } from '../event-schemas.ts'
- * @typedef {Topology['members'][number]} Member
+ * @import { Snapshot, Step, Membership } from '../event-schemas.ts'
+ * @typedef {Membership['members'][number]} Member
  */
 
 import { call, messageOf } from './actions.js'
@@ -83,8 +83,8 @@ async function attempt(work) {
 function draw() {
   const action = actions[entered('action')]
   if (latest === null || action === undefined) return
-  const { members, replicas } = latest.topology
-  const staged = performance.now() < answered.untilMs ? answered.staged : latest.topology.staged
+  const { members, replicas } = latest.membership
+  const staged = performance.now() < answered.untilMs ? answered.staged : latest.membership.staged
   const waiting = members.filter(isWaiting)
   const names = waiting.map(({ id, zone, up }) => {
     const details = list(zone && `zone ${zone}`, !up && 'down')

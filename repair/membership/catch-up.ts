@@ -32,7 +32,7 @@ class Findings {
   readonly failed = new Set<string>()
 }
 
-const runName = 'topology'
+const runName = 'membership'
 /** Few, because a session locks its partitions on both nodes, and a restart repeats the whole session. */
 const fillsPerSession = 16
 const retry = { minMs: 100, maxMs: 3000 }

@@ -4,7 +4,7 @@ import { startCluster } from './fake-cluster.ts'
 import { deadAddress, sendJson, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 
-test('hints and quarantine ignore an unreachable joining member', async (t) => {
+test('hints and quarantine ignore an unreachable node that is waiting to join', async (t) => {
   const cluster = await startCluster(t, [{}], [deadAddress], 'joining')
   const { exitCode, stdout } = await run(['hints', '--node', cluster.urls[0] ?? ''])
   assert.deepEqual([exitCode, stdout], [0, 'no hints: no node keeps writes for another\n'])

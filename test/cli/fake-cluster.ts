@@ -33,6 +33,7 @@ export async function startCluster(
       zone: '',
       region: '',
       state: absentState,
+      waiting: absentState === 'joining',
       up: false
     })),
     { id: 'old', http: 'x:1', peer: 'x:1', zone: '', region: '', state: 'removed', up: false }

@@ -39,7 +39,7 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
   })
 
   const press = (name: string) => page.getByRole('button', { name, exact: true }).press('Enter')
-  const topology = async () =>
+  const membership = async () =>
     jsonOf<{ layout: number }>(await send(cluster.node(1).url, 'GET', '/admin/topology'))
 
   async function stageJoin(): Promise<void> {
@@ -70,7 +70,7 @@ describe('a node joins through the dashboard', { skip: noBrowser }, () => {
     await untilText(page, '.plan .problem', /n4 would get partitions, but does not answer/)
     await press('Commit anyway')
     await page.locator('#acknowledged:focus').waitFor()
-    assert.equal((await topology()).layout, 0)
+    assert.equal((await membership()).layout, 0)
     await page.keyboard.press('Space')
     await press('Commit anyway')
   })

@@ -60,10 +60,10 @@ test('a stream starts with all events, and they match their schemas', async () =
     'nodes',
     'history',
     'map',
-    'topology',
+    'membership',
     'state'
   ])
-  assert.equal(seen.filter((name) => name === 'topology').length, 1, 'it has not changed')
+  assert.equal(seen.filter((name) => name === 'membership').length, 1, 'it has not changed')
 })
 
 test('any node counts the keys of all buckets, and the requests at all nodes', async () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
 import { sendJson, startFakeNode } from '../cli/fake-node.ts'
-import { topology } from '../cli/node/fake-membership.ts'
+import { membership } from '../cli/node/fake-membership.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { ServerProcess } from '../support/server-process.ts'
 import { tryCommand } from './container-command.ts'
@@ -26,7 +26,9 @@ test('a pod leaves only if its StatefulSet no longer includes it', { skip }, asy
     ['forbidden', 403, 'fails']
   ]
   for (const [name, answer, expected] of cases) {
-    const node = await startFakeNode(t, (_, response) => sendJson(response, 200, topology('gone')))
+    const node = await startFakeNode(t, (_, response) =>
+      sendJson(response, 200, membership('gone'))
+    )
     api.answer = answer
     const { code, stderr } = await api.preStop('anneal-4', node.url)
     assert.deepEqual(
@@ -64,7 +66,7 @@ test('scaled pods join, leave together and join again, and no key is lost', { sk
   const client = new AnnealClient({ nodes: [first.url], timeoutMs: 60_000 })
   const settlesWith = (size: number) =>
     first.until(`has ${size} members`, async () => {
-      const { members, change } = await client.topology()
+      const { members, change } = await client.membership()
       return change === null && members.filter(({ waiting }) => !waiting).length === size
     })
   await Promise.all(founders.map((pod) => pod.start()))

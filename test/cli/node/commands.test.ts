@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deadAddress } from '../fake-node.ts'
 import { run } from '../fake-terminal.ts'
-import { filling, joinN4, past, plan, problem, runNode, topology } from './fake-membership.ts'
+import { filling, joinN4, membership, past, plan, problem, runNode } from './fake-membership.ts'
 
 const warnings = ['only 2 zones for 3 replicas']
 
@@ -83,18 +83,20 @@ test('discard and cancel say what they did', async (t) => {
 })
 
 test('status shows a waiting node with the command that joins it, until that is staged', async (t) => {
-  const { stdout } = await runNode(t, 'status', { topology: [topology('waiting')] })
+  const { stdout } = await runNode(t, 'status', { membership: [membership('waiting')] })
   assert.match(stdout, /^layout 0: settled, 3 members, 3 replicas/)
   assert.match(stdout, /\nn4 +waiting to join +up /)
   assert.match(stdout, /`anneal node join n4`/)
-  const staged = await runNode(t, 'status', { topology: [topology('waiting', { staged: joinN4 })] })
+  const staged = await runNode(t, 'status', {
+    membership: [membership('waiting', { staged: joinN4 })]
+  })
   assert.match(staged.stdout, /\n\nstaged: join n4\nnext: `anneal node plan`\n$/)
 })
 
 test('status shows the progress, what the change waits for, and the history', async (t) => {
   const change = { ...filling, waitingFor: [{ node: 'n4', partitions: 9, reason: 'down\u001b' }] }
   const history = [past(1, 'cancelled'), past(2, 'running')]
-  const script = { topology: [topology('joining', { state: 'filling', change, history })] }
+  const script = { membership: [membership('joining', { state: 'filling', change, history })] }
   const { exitCode, stdout } = await runNode(t, 'status', script)
   assert.equal(exitCode, 0)
   assert.match(stdout, /\nfilling: 3 of 12 partitions; 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/)
@@ -105,21 +107,21 @@ test('status shows the progress, what the change waits for, and the history', as
 
 test('status --watch outlasts the handover and a node that briefly does not answer', async (t) => {
   const states = [
-    topology('joining', { state: 'filling', change: filling }),
+    membership('joining', { state: 'filling', change: filling }),
     null,
     problem(503, 'not_ready'),
-    topology('normal', { change: { ...filling, phase: 'handover' } }),
-    topology('normal')
+    membership('normal', { change: { ...filling, phase: 'handover' } }),
+    membership('normal')
   ]
   const { exitCode, stdout, stderr } = await runNode(t, 'status --watch --json', {
-    topology: states
+    membership: states
   })
-  assert.deepEqual([exitCode, JSON.parse(stdout)], [0, topology('normal')])
+  assert.deepEqual([exitCode, JSON.parse(stdout)], [0, membership('normal')])
   assert.match(stderr, /^filling: 3 of 12.*\n.*retrying\nhandover: /)
 })
 
 test('status --watch redraws its progress on a terminal', async (t) => {
-  const script = { topology: [topology('joining', { change: filling }), topology('normal')] }
+  const script = { membership: [membership('joining', { change: filling }), membership('normal')] }
   const { stdout, stderr } = await runNode(t, 'status --watch', script, { isInteractive: true })
   assert.equal(stderr, '')
   assert.ok(stdout.includes('(2.0 KiB)\n\u001b[A\u001b[Klayout 0: '), stdout)

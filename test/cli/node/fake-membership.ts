@@ -2,10 +2,10 @@ import type { TestContext } from 'node:test'
 import type {
   ChangePlan,
   ChangeStep,
+  MembershipStatus,
   PastChange,
-  RunningChange,
-  TopologyMember,
-  TopologyStatus
+  RingMember,
+  RunningChange
 } from '../../../client/index.ts'
 import { sendJson, startFakeNode } from '../fake-node.ts'
 import { run, type Surroundings } from '../fake-terminal.ts'
@@ -52,12 +52,12 @@ export function past(layout: number, outcome: PastChange['outcome'], changes = j
   return { layout, changes, started, finished, rowsMoved: 7, bytesMoved: 70, outcome }
 }
 
-/** Returns a topology of n1 to n3, and of n4 in this state. */
-export function topology(
-  n4: TopologyMember['state'] | 'waiting' | 'gone',
-  more: Partial<TopologyStatus> = {}
-): TopologyStatus {
-  const member = (id: string, state: TopologyMember['state'], waiting = false) => {
+/** Returns a membership of n1 to n3, and of n4 in this state. */
+export function membership(
+  n4: RingMember['state'] | 'waiting' | 'gone',
+  more: Partial<MembershipStatus> = {}
+): MembershipStatus {
+  const member = (id: string, state: RingMember['state'], waiting = false) => {
     return { id, state, waiting, up: true, zone: 'a', region: '', weight: 1, share: 0.25 }
   }
   const members = ['n1', 'n2', 'n3'].map((id) => member(id, 'normal'))
@@ -82,7 +82,7 @@ export function problem(status: number, code: string, more: object = {}): object
 
 /** The answers of each route, in order; the last one repeats. Null drops the connection. */
 type Script = Partial<
-  Record<'topology' | 'stage' | 'plan' | 'commit' | 'cancel', readonly (object | null)[]>
+  Record<'membership' | 'stage' | 'plan' | 'commit' | 'cancel', readonly (object | null)[]>
 >
 
 /** Runs `anneal node` against a node that follows the script. `writes` lists the requests other than GET. */
@@ -96,7 +96,7 @@ export async function runNode(
   const answers = new Map(
     Object.entries({ ...defaults, ...script }).map(([route, list]) => [route, [...list]])
   )
-  const routeOf = (url: string) => url.slice(url.lastIndexOf('/') + 1)
+  const routeOf = (url: string) => url.replace(/^\/admin\/topology\/?/, '') || 'membership'
   const node = await startFakeNode(t, ({ url }, response) => {
     const list = answers.get(routeOf(url)) ?? []
     const answer = list.length > 1 ? list.shift() : list[0]

@@ -43,17 +43,17 @@ test('status says what the health means, and lists the members and the history',
 test('status and doctor say the same about two dead nodes, within one screen', async (t) => {
   const old = { facts: { startedMs: 1e12 } }
   const node = await startDescribedCluster(t, [old, down, down])
-  const summary = 'o key can be read or written: n2 and n3 are down'
+  const summary = 'n2 and n3 are down\\. No key can be read or written'
   const status = await run(['status', '--node', node.url])
   assert.equal(status.exitCode, 3)
-  assert.match(status.stdout, new RegExp(`^cluster c: unavailable, .*\nN${summary}`))
+  assert.match(status.stdout, new RegExp(`^cluster c: unavailable, .*\n${summary}`))
   const lines = status.stdout.split('\n')
   assert.ok(lines.length <= 24, status.stdout)
   for (const row of lines.filter((line) => /^(node|n\d) /.test(line)))
     assert.ok(row.length <= 80, row)
   const doctor = await run(['doctor', '--node', node.url])
   assert.equal(doctor.exitCode, 3)
-  assert.match(doctor.stdout, new RegExp(`\nfail +availability +n${summary}\n`))
+  assert.match(doctor.stdout, new RegExp(`\nfail +availability +${summary}\n`))
 })
 
 test('status --json is one document with the same facts', async (t) => {

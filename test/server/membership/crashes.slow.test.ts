@@ -67,7 +67,10 @@ test('changes end by themselves although nodes are killed in the middle, and los
     t.diagnostic(`killing ${victim.id} after ${Math.round(delayMs)} ms`)
     await victim.end('SIGKILL')
     await victim.start()
-    await first.until('has ended the change', async () => (await admin.topology()).change === null)
+    await first.until(
+      'has ended the change',
+      async () => (await admin.membership()).change === null
+    )
   }
   clients.isRunning = false
   await writing
@@ -80,7 +83,7 @@ test('changes end by themselves although nodes are killed in the middle, and los
   for (const [path, value] of clients.confirmed) {
     assert.deepEqual(valuesOf(await get(first.url, path)), value === null ? [] : [value], path)
   }
-  const { history } = await admin.topology()
+  const { history } = await admin.membership()
   assert.deepEqual(
     history.map(({ outcome }) => outcome),
     Array(kills).fill('completed')

@@ -101,15 +101,15 @@ describe('nodes of different releases', () => {
 
   test('include unknown fields of a greeting in their proofs', () => {
     const both = { protocolVersion: 3, latestProtocolVersion: 4 }
-    const news = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
+    const added = [{ no: 99, wireType: 2, data: Buffer.of(2, 0x68, 0x69) }] as const
     const dialer = new DialerHandshake(node('a', 1, both))
-    dialer.greeting.$unknown = [...news]
+    dialer.greeting.$unknown = [...added]
     const { send } = new AcceptorHandshake(node('b', 2, both)).receive(dialer.start())
     assert.equal(dialer.receive(send ?? Buffer.alloc(0)).kind, 'continue')
 
     const addOnTheWay = (message: Uint8Array) => {
       const step = decodeHandshake(message)
-      if (step.step === 'hello') step.greeting.$unknown = [...news]
+      if (step.step === 'hello') step.greeting.$unknown = [...added]
       return encodeHandshake(step)
     }
     const cheated = meet(node('a', 1, both), node('b', 2, both), addOnTheWay).dialer

@@ -77,9 +77,9 @@ class Stalled implements Connection {
   /** Sends an unknown request between two known ones. */
   askForNews(): void {
     const known = () => encodeFrame({ id: this.#nextId++, epoch: '', body: request })
-    const [before, news, after] = [known(), known(), known()]
+    const [before, added, after] = [known(), known(), known()]
     // This field number needs one more byte.
-    const unknown = { ...news, field: 1000, bytes: news.bytes + 1 }
+    const unknown = { ...added, field: 1000, bytes: added.bytes + 1 }
     this.#acceptor.onMessage(encodeLinkMessage([before, unknown, after]))
   }
 

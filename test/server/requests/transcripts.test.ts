@@ -137,10 +137,10 @@ class Story {
     const partition = partitionOf(key.token, this.#cluster.partitions)
     const { peers, cluster } = this.#node(to)
     if (cluster.ring.replicas(partition).includes(from)) return null
-    const news = body.hints.find(
+    const held = body.hints.find(
       ({ target }) => target !== to && !peers.hintHolders(target, partition).includes(from)
     )
-    return news === undefined ? null : `ping: I hold hints for ${news.target}`
+    return held === undefined ? null : `ping: I hold hints for ${held.target}`
   }
 }
 

@@ -197,7 +197,7 @@ test('a limited token sees neither backups nor amounts of data in the status or 
   let events = ''
   for await (const chunk of stream.body ?? []) {
     events += Buffer.from(chunk)
-    if (events.includes('event: topology')) break
+    if (events.includes('event: membership')) break
   }
   assert.doesNotMatch(events, /payroll/)
   assert.doesNotMatch(events, amounts)
