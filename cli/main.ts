@@ -27,7 +27,7 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     const exit = exitFor(thrown)
     // Commander has written its message already.
     const isReported = thrown instanceof CommanderError || exit.message === ''
-    // What a node prints ends up in its log.
+    // The output of a node ends up in its log, so secrets are removed.
     if (!isReported)
       terminal.err(`anneal: ${args[0] === 'start' ? redact(exit.message) : exit.message}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
@@ -38,7 +38,10 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
   }
 }
 
-/** Node.js replaces invalid bytes in arguments with U+FFFD, which would make different keys equal. */
+/**
+ * Rejects arguments that are not UTF-8. Node.js replaces invalid bytes with U+FFFD, which would make different keys
+ * equal.
+ */
 function requireUtf8(args: readonly string[]): void {
   if (!args.some((arg) => arg.includes('\ufffd'))) return
   throw new CliExit(

@@ -5,7 +5,10 @@ import type { Terminal } from './common/terminal.ts'
 
 type Register = (program: Command, terminal: Terminal) => void
 
-/** The commands, in the order of the help. Each is loaded on demand, because loading all takes longer than most run. */
+/**
+ * The commands, in the order of the help. Each is loaded on demand, because loading all of them takes longer than most
+ * commands run.
+ */
 const commands: Readonly<Record<string, () => Promise<Register>>> = {
   demo: async () => (await import('./demo/demo.ts')).registerDemo,
   start: async () => (await import('./start.ts')).registerStart,
@@ -86,7 +89,10 @@ function registerHelp(program: Command): void {
     })
 }
 
-/** Names the valid subcommands. If the parent has an action, Commander treats an unknown one as an argument. */
+/**
+ * Makes an unknown subcommand fail with a list of the valid ones. Commander would treat it as an argument of the
+ * parent.
+ */
 function refuseUnknownSubcommands(command: Command): void {
   const names = command.commands.map((one) => one.name())
   if (names.length === 0 || command.registeredArguments.length > 0) return

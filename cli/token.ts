@@ -45,13 +45,13 @@ export function registerToken(program: Command, terminal: Terminal): void {
   clusterAction(revoking, terminal, revoke)
 }
 
-/** An empty pattern usually comes from an unset variable. */
+/** Collects a `--bucket` option. It rejects an empty pattern, which usually comes from an unset variable. */
 function addPattern(pattern: string, earlier: readonly string[] = []): string[] {
   if (pattern === '') throw new InvalidArgumentError('It takes a bucket name or a pattern.')
   return [...earlier, pattern]
 }
 
-/** Only the token goes to stdout, so that a script can capture it. */
+/** Creates a token. Only the token goes to stdout, so that a script can capture it. */
 async function create(invocation: Invocation<CreateOptions>, name: string): Promise<void> {
   const { client, options, terminal, print } = invocation
   const { role, bucket: buckets, expires } = options
@@ -72,7 +72,7 @@ async function list({ client, options, print }: Invocation<{ readonly all?: bool
 }
 
 async function revoke({ client, terminal, print }: Invocation, name: string): Promise<void> {
-  // A whole token names itself by its id. Its secret must not get into a URL.
+  // If the user passes a whole token, only its id is sent. The secret must not get into a URL.
   const revocation = await client.revokeToken(name.replace(/^([0-9a-f]{16})\.[\w-]{43}$/, '$1'))
   const lines = revocation.tokens.map((token) => `revoked ${token.name} (${token.id})\n`)
   await print(revocation, () => lines.join(''))

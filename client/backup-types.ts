@@ -1,9 +1,9 @@
-/** A target and the secrets for it. What is left out comes from the node's settings and environment. */
+/** A backup target and its credentials. Omitted fields come from the node's settings and environment. */
 export interface BackupAccess {
   /** An absolute path on the node, or `s3://bucket/prefix`. */
   readonly target?: string
   readonly key?: string
-  /** Reads backups that were made without a key, although there is one. Not for `create`. */
+  /** Allows reading unencrypted backups although a key is set. It does not apply to `create`. */
   readonly unencrypted?: boolean
   readonly s3?: {
     readonly accessKeyId: string
@@ -87,7 +87,7 @@ export interface BackupListing {
     readonly rows: number
     readonly bytes: number
     readonly addedBytes: number
-    /** False if the backup may lack acknowledged writes, which `missingNodes` hold. */
+    /** False if the backup may lack acknowledged writes. `missingNodes` lists the nodes that may hold them. */
     readonly complete: boolean
     readonly missingNodes: readonly string[]
     readonly badPacks: readonly string[]

@@ -88,7 +88,7 @@ export class AnnealClient extends DataClient {
     return this.caller.json(request, 'token', 'unreached')
   }
 
-  /** Returns the tokens without their secrets, and the revoked ones only with `all`. */
+  /** Returns the tokens without their secrets. Revoked tokens are included only with `all`. */
   async tokens(
     options: { readonly all?: boolean | undefined } = {}
   ): Promise<readonly TokenInfo[]> {
@@ -165,7 +165,7 @@ export class AnnealClient extends DataClient {
     return this.caller.field(call('GET', '/admin/backups'), 'jobs')
   }
 
-  /** Asks a job to stop. Its state changes when it has. */
+  /** Asks a job to stop. Its `state` changes once it has stopped. */
   async cancelBackupJob(id: string): Promise<BackupJob> {
     const path = `/admin/backups/${encodeURIComponent(id)}`
     return this.caller.json(call('DELETE', path), 'id', 'state')

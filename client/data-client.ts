@@ -48,7 +48,7 @@ export interface AnnealClientOptions {
   readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
 }
 
-/** The calls that read and write keys. `AnnealClient` adds those of an operator. */
+/** A client that only reads and writes keys. `AnnealClient` adds the calls for operators. */
 export class DataClient {
   protected readonly caller: HttpCaller
   readonly #updates = new Updates(this)
@@ -197,7 +197,7 @@ function operationAsJson(operation: BatchOperation): object {
 
 interface BatchResultJson extends Partial<SiblingJson> {
   readonly status: number
-  /** A count in the error `too_many_siblings`. */
+  /** The siblings of the key. In the error `too_many_siblings`, the field holds their number instead. */
   readonly siblings?: readonly SiblingJson[] | number
 }
 
@@ -212,7 +212,9 @@ function written(answer: Answer): WriteResult {
   return { context: contextOf(answer), etag: etagOf(headers), expires: expiryOf(headers) }
 }
 
-/** A node always sends a context for an existing key, so a response without one is an error. */
+/**
+ * Returns the causal context of a response. A node always sends one for an existing key, so its absence is an error.
+ */
 function contextOf(answer: Answer): string {
   const context = answer.headers.get('causal-context')
   if (context !== undefined) return context

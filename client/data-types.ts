@@ -24,15 +24,15 @@ type Found =
 /** A merge function for `update`. It may be used any number of times. */
 type Change = (values: Values) => { readonly value: Uint8Array; readonly contentType: string }
 
-/** An item is the sum of what its actor has added. */
+/** The stored format of a counter. Each item is the sum of what one actor has added. */
 const counterFormat: Format<number> = {
   name: 'counter',
   isItem: (item): item is number => Number.isSafeInteger(item)
 }
 
-/** A whole number. Every addition counts once. */
+/** A counter that holds a whole number. Every addition counts exactly once. */
 export const counter = {
-  /** `amount` may be negative. */
+  /** Adds a whole number, which may be negative. */
   add(amount: number): Change {
     check(Number.isSafeInteger(amount), `a counter adds whole numbers, not ${String(amount)}`)
     return change(counterFormat, (store) => {
@@ -68,7 +68,7 @@ export const set = {
   },
   /** Replaces the siblings with one value, and changes nothing else. */
   merge: change(setFormat, () => {}),
-  /** The elements are sorted. */
+  /** Returns the elements in sorted order. */
   read(found: Found): Set<string> {
     return new Set(itemsOf(setFormat, found).sort())
   }
@@ -125,7 +125,7 @@ function itemsOf<Item>(format: Format<Item>, found: Found): Item[] {
   return new DotStore(format, values).entries.map(({ item }) => item)
 }
 
-/** JavaScript callers have no type checks. */
+/** Checks that all elements are strings, because JavaScript callers have no type checks. */
 function stringSet(texts: readonly string[]): ReadonlySet<string> {
   check(
     texts.every((text) => typeof text === 'string'),

@@ -53,8 +53,9 @@ export class DotStore<Item> {
   }
 
   /**
-   * Returns an actor that may add to this state: one of this process whose last dot the state has seen, or a new one.
-   * Otherwise: the actor writes dot 5, a stale read shows 4, the actor uses 5 again, and a merge drops one of the two.
+   * Returns an actor that may add to this state: an actor of this process whose last dot the state has seen, or else a
+   * new one. Any other actor could reuse a dot: it writes dot 5, a stale read shows 4, it uses 5 again, and a merge
+   * drops one of the two writes.
    */
   ownActor(): string {
     for (const [id, { seen }] of this.#actors) if (ownActors.get(id) === seen) return id
@@ -71,7 +72,7 @@ export class DotStore<Item> {
     if (ownActors.size > ownActorsMax) ownActors.delete(ownActors.keys().next().value ?? '')
   }
 
-  /** Equal states have equal bytes. */
+  /** Encodes the state canonically, so that equal states have equal bytes. */
   encode(): Uint8Array {
     return new TextEncoder().encode(
       JSON.stringify({ type: typeOf(this.#format), actors: this.#toJson() })
@@ -111,7 +112,7 @@ function parse<Item>(format: Format<Item>, bytes: Uint8Array): readonly ActorJso
       )
     if (type === typeOf(format) && actors.every(isValid)) return actors
   } catch {
-    // Reported below.
+    // The error is thrown below.
   }
   const detail = `the key holds a value that is not a ${format.name}: ${JSON.stringify(text.slice(0, 64))}; use another key, or delete this one`
   throw AnnealClientError.misused(detail, { code: 'wrong_type', title: 'Wrong type' })

@@ -53,7 +53,7 @@ export class Answer {
       const parsed: unknown = JSON.parse(this.text())
       if (isObject<T>(parsed) && fields.every((field) => field in parsed)) return parsed
     } catch {
-      // Reported below.
+      // The error is thrown below.
     }
     throw AnnealClientError.unexpected(this.node, this.status, this.text().slice(0, 200))
   }
@@ -71,7 +71,7 @@ export class HttpCaller {
   #nodes: readonly string[]
   readonly #timeoutMs: number
   readonly #send: Transport
-  /** For a node that is given as `host:port`. */
+  /** The URL scheme of a node that is given as `host:port`. */
   readonly #scheme: string
   readonly #moreNodes: MoreNodes | undefined
   readonly #authorize: Authorize
@@ -153,7 +153,10 @@ export class HttpCaller {
     throw AnnealClientError.fromAnswer(node, answer.status, answer.text())
   }
 
-  /** Outlasts the server's timeout, so that the server's error reaches the caller. */
+  /**
+   * Returns the time limit of a whole call. It outlasts the server's timeout, so that the server's error reaches the
+   * caller.
+   */
   #totalTimeoutMs({ serverTimeoutMs }: Call): number {
     if (serverTimeoutMs === undefined) return this.#timeoutMs
     return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
@@ -180,7 +183,10 @@ export class HttpCaller {
   }
 }
 
-/** Leaves time for another node, but lets the server use its whole timeout if that fits. */
+/**
+ * Returns the time limit of one attempt. It leaves time for another node, but lets the server use its whole timeout if
+ * that fits.
+ */
 function attemptTimeoutMs(leftMs: number, { serverTimeoutMs = serverDefaultMs }: Call): number {
   const answeredMs = serverTimeoutMs + transitMs
   return answeredMs < leftMs ? Math.max(leftMs / 2, answeredMs) : leftMs / 2
@@ -195,12 +201,18 @@ function isUnavailable({ code, status }: AnnealClientError): boolean {
   return codes.includes(code) || (code === 'unexplained' && status === 503)
 }
 
-/** An abort counts against the node, because callers often use a signal as a shorter timeout. */
+/**
+ * Whether the caller aborted a request that was already sent. That counts against the node, because callers often use a
+ * signal as a shorter timeout.
+ */
 function wasAborted({ code, sent }: AnnealClientError): boolean {
   return code === 'aborted' && sent
 }
 
-/** A bare 503 proves nothing: a proxy may send it after the node has applied the write. */
+/**
+ * Whether a failed write certainly had no effect. A bare 503 does not prove that: a proxy may send it after the node
+ * has applied the write.
+ */
 function wasNotApplied({ code, status, sent, problem }: AnnealClientError): boolean {
   const wasRefused = !clientCodes.has(code) && status >= 400 && status < 500 && status !== 429
   return !sent || wasRefused || code === 'not_ready' || problem['stored'] === false

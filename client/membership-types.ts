@@ -37,7 +37,7 @@ export interface RingMember {
   readonly zone: string
   readonly region: string
   readonly weight: number
-  /** Its fraction of all copies, from 0 to 1. */
+  /** The member's fraction of all copies, from 0 to 1. */
   readonly share: number
 }
 
@@ -53,7 +53,7 @@ export interface RunningChange {
   }
   readonly rowsMoved: number
   readonly bytesMoved: number
-  /** Both cover all phases. */
+  /** The completed fraction of the whole change, from 0 to 1. Like `etaSeconds`, it covers all three phases. */
   readonly progress?: number
   readonly etaSeconds: number | null
   readonly waitingFor: readonly {
@@ -81,7 +81,7 @@ export interface MembershipStatus {
   readonly replicas: number
   readonly members: readonly RingMember[]
   readonly staged: readonly ChangeStep[]
-  /** Null once the change has ended. In its handover phase, `state` is settled already. */
+  /** The running change, or null. During its handover phase, `state` is already `settled`. */
   readonly change: RunningChange | null
   /** The latest changes, the oldest first. */
   readonly history: readonly PastChange[]
@@ -95,7 +95,7 @@ export interface ChangePlan {
   /** The nodes that count as dead. They hand nothing over, and their ids can never return. */
   readonly removed: readonly string[]
   readonly moves: readonly {
-    /** Null if no replica of these partitions is left. */
+    /** The node that sends the rows. Null if no replica of these partitions is left. */
     readonly from: string | null
     readonly to: string
     readonly partitions: number
@@ -122,6 +122,6 @@ export interface ChangePlan {
     readonly after: readonly string[]
   }[]
   readonly etaSeconds: number
-  /** Dangers. A commit needs `force` if there is one. */
+  /** The dangers of the change. If there are any, the commit needs `force`. */
   readonly warnings: readonly string[]
 }

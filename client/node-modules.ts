@@ -1,4 +1,7 @@
-/** The package has no dependencies and must load in a browser, so it names what it needs of Node.js itself. */
+/**
+ * Declares the parts of Node.js that the client uses. The package has no dependencies and must load in a browser, so it
+ * cannot import them.
+ */
 
 export type Environment = Readonly<Record<string, string | undefined>>
 
@@ -37,10 +40,10 @@ const nodeProcess: NodeProcess | undefined = Reflect.get(globalThis, 'process')
 
 export const environment: Environment = nodeProcess?.env ?? {}
 
-/** False in a browser, and in Node.js before 20.16 and 22.3. */
+/** Whether the modules of Node.js can be loaded. False in a browser, and in Node.js before 20.16 and 22.3. */
 export const hasNodeModules = nodeProcess?.getBuiltinModule !== undefined
 
-/** Throws TypeError unless `hasNodeModules`. */
+/** Loads a module of Node.js. Throws TypeError unless `hasNodeModules` is true. */
 export function nodeModule<Name extends keyof NodeModules>(name: Name): NodeModules[Name] {
   const found = nodeProcess?.getBuiltinModule?.(name)
   if (found !== undefined) return found

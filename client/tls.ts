@@ -16,7 +16,7 @@ export function tlsFromEnvironment(env = environment): TlsOptions {
   const read = (variable: string): string | undefined => {
     const path = env[variable]
     if (!path) return undefined
-    // The error of reading it would quote the text, which may be a key.
+    // The error for a missing file would quote the text, which may be a private key.
     if (path.includes('-----')) throw new TypeError(`${variable} takes a path, not PEM text`)
     return explained(`${variable} cannot be read`, () => readTextFile(path))
   }

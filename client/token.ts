@@ -49,7 +49,10 @@ function readToken(path: string): string {
   return checked(text.trim().split('\n', 1).join(), `the file ${path} (ANNEAL_TOKEN_FILE)`)
 }
 
-/** The error of a malformed header would quote the token. */
+/**
+ * Returns the token, or throws TypeError if it is malformed. Without this check, the error for an invalid header would
+ * quote the token.
+ */
 function checked(token: string, source: string): string {
   if (/^[!-~]+$/.test(token.trim())) return token.trim()
   throw new TypeError(`${source} does not hold a token, which is ASCII text without spaces`)

@@ -1,7 +1,7 @@
 import { hasNodeModules, type Incoming, nodeModule } from './node-modules.ts'
 import { agentFor, type TlsOptions } from './tls.ts'
 
-/** By lower-case name, with one character for each byte. */
+/** Headers by their lower-case names. A value has one character for each byte. */
 export type HeaderMap = ReadonlyMap<string, string>
 
 export interface HttpRequest {
@@ -21,8 +21,8 @@ export interface HttpResponse {
 export type Transport = (url: string, request?: HttpRequest) => Promise<HttpResponse>
 
 /**
- * Throws TypeError if the certificates are unusable. Node.js uses its HTTP modules, because its `fetch` takes no
- * certificates and needs a tenth of a second to load.
+ * Returns the transport for this platform. In Node.js it uses the HTTP modules, because `fetch` there takes no
+ * certificates and needs a tenth of a second to load. Throws TypeError if the certificates are unusable.
  */
 export function transportFor(tls: TlsOptions): Transport {
   const agent = agentFor(tls)

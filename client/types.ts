@@ -5,9 +5,9 @@ export interface ValueInfo {
   readonly meta: ReadonlyMap<string, string>
   /** Identifies this version. It has no quotes, unlike the header. */
   readonly etag: string
-  /** ISO 8601, in whole seconds for a single value; empty if unknown. */
+  /** The time of the write in ISO 8601, or empty if it is unknown. A single value has only whole seconds. */
   readonly lastModified: string
-  /** When the value expires, in ISO 8601, whole seconds for a single value; null: never. */
+  /** The time of expiry in ISO 8601, or null if the value never expires. A single value has only whole seconds. */
   readonly expires: string | null
 }
 
@@ -24,7 +24,7 @@ export type GetResult =
   | { readonly kind: 'siblings'; readonly siblings: readonly Sibling[]; readonly context: string }
   | MissingResult
 
-/** As GetResult, without the values. */
+/** The result of `head`. It is like GetResult, without the values. */
 export type HeadResult =
   | ({ readonly kind: 'value'; readonly context: string } & ValueInfo)
   | { readonly kind: 'siblings'; readonly context: string }
@@ -92,7 +92,7 @@ export type BatchOperation =
       readonly key: string
       readonly value: Uint8Array | string
       readonly contentType?: string | undefined
-      /** As `ttlSeconds` of a put. */
+      /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
       readonly ttl?: number | undefined
       readonly context?: string | null | undefined
     }
@@ -112,16 +112,16 @@ export interface SetOperation {
   readonly siblings: readonly NewSibling[]
   /** If the key has a value: `replace` it (the default), `keep` it, or `add` the siblings that it lacks. */
   readonly ifPresent?: 'replace' | 'keep' | 'add' | undefined
-  /** With `add`: the key lacks a sibling until it has its value this many times. Default: 1. */
+  /** With `add`, the sibling is added unless the key already has its value this many times. Default: 1. */
   readonly copies?: number | undefined
 }
 
-/** A `Sibling` of a read is a valid NewSibling. */
+/** One value of a `set` operation. A `Sibling` from a read can be passed unchanged. */
 export interface NewSibling extends Pick<PutOptions, 'contentType' | 'meta'> {
   readonly value: Uint8Array | string
-  /** ISO 8601; null: never. Default: the bucket's `ttl`. */
+  /** The time of expiry in ISO 8601, or null for never. Default: the bucket's `ttl`. */
   readonly expires?: string | null | undefined
-  /** ISO 8601. An `lww` bucket gets only the latest sibling. */
+  /** The time of the original write in ISO 8601. An `lww` bucket stores only the latest sibling. */
   readonly lastModified?: string | undefined
 }
 
@@ -133,7 +133,7 @@ export interface BatchResult extends Partial<Sibling> {
   readonly status: number
   readonly context?: string | null
   readonly siblings?: readonly Sibling[]
-  /** Of a set. `expired`: all its siblings had expired. */
+  /** The outcome of a `set` operation. `expired` means that all its siblings had expired. */
   readonly outcome?: 'written' | 'kept' | 'expired'
   /** The number of versions that a set wrote. */
   readonly written?: number

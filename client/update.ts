@@ -1,4 +1,4 @@
-/** Read, merge, write, and try again. Decision 0038 explains the rules. */
+/** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
 import { AnnealClientError } from './client-error.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
@@ -15,7 +15,7 @@ export type Merged =
  */
 export type Merge = (values: readonly Sibling[]) => Merged | Promise<Merged>
 
-/** `context` applies to the read. */
+/** The options of `update`. `context` applies to its read. */
 export interface UpdateOptions extends ReadOptions, Omit<PutOptions, 'ifMatch' | 'ifNoneMatch'> {
   /** No further attempt starts after this time. Default: 10 seconds. */
   readonly retryForMs?: number | undefined
@@ -38,7 +38,10 @@ const retryForMsDefault = 10_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
 
-/** Runs the updates of one client. Those of one key take turns, so that they do not become each other's siblings. */
+/**
+ * Runs the updates of one client. Updates of the same key run in order, so that they do not become each other's
+ * siblings.
+ */
 export class Updates {
   readonly #keys: Keys
   readonly #lastByKey = new Map<string, Promise<unknown>>()
@@ -75,8 +78,9 @@ interface Update {
 }
 
 /**
- * A failed write is sent again with the same bytes and context, which at worst leaves two equal siblings. Merging again
- * would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the next write stores 7.
+ * Runs one update. A failed write is sent again with the same bytes and context, which at worst leaves two equal
+ * siblings. Merging again would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the next
+ * write stores 7.
  */
 async function update(
   keys: Keys,
@@ -122,7 +126,7 @@ function writeOf(merged: Merged, options: PutOptions): Write {
   return { ...options, contentType, meta, value: bytesOf(merged.value) }
 }
 
-/** Ends early on an abort, which the next call reports. */
+/** Waits before a retry. An abort ends the wait early, and the next call reports it. */
 function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
     const end = () => {

@@ -12,7 +12,7 @@ export function bytesOf(value: Uint8Array | string): Uint8Array {
   throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kind}`)
 }
 
-/** A call with many more arguments overflows the stack. */
+/** The most arguments that are spread into one call. Many more would overflow the stack. */
 const argumentsMax = 8192
 
 export function toBase64(bytes: Uint8Array): string {

@@ -1,6 +1,6 @@
 import { DecodeError } from './errors.ts'
 
-/** The order of keys in the database. */
+/** Compares byte strings in the order in which the database sorts its keys. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return Buffer.compare(a, b)
 }
@@ -88,14 +88,14 @@ export class ByteWriter {
     return this
   }
 
-  /** Big-endian, so that the bytes sort like the numbers. */
+  /** Writes six bytes in big-endian order, so that the bytes sort like the numbers. */
   uint48(value: number): this {
     this.#grow(6)
     this.#length = this.#buffer.writeUIntBE(value, this.#length, 6)
     return this
   }
 
-  /** An unsigned integer below 2^53. */
+  /** Writes an unsigned integer below 2^53. */
   varint(value: number): this {
     this.#grow(varintRoom)
     let rest = value
@@ -129,7 +129,7 @@ export class ByteWriter {
     return this
   }
 
-  /** A length-prefixed UTF-8 string. */
+  /** Writes a string as UTF-8, after its length. */
   string(value: string): this {
     const length = Buffer.byteLength(value)
     this.varint(length)
@@ -208,7 +208,7 @@ export class ByteReader {
     throw new DecodeError('a number of more than 10 bytes')
   }
 
-  /** Returns a view, not a copy. */
+  /** Reads bytes. The result is a view of the input, not a copy. */
   bytes(length: number): Buffer {
     const at = this.#take(length)
     if (length === 0) return noBytes
@@ -253,7 +253,7 @@ export class ByteReader {
     return text
   }
 
-  /** Rejects trailing bytes. */
+  /** Checks that the whole input has been read. */
   finish(): void {
     if (this.#offset !== this.#end) {
       throw new DecodeError(`${this.#end - this.#offset} bytes too many`)

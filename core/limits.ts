@@ -5,7 +5,7 @@ import { assert } from './assert.ts'
 const kibi = 1024
 const mebi = 1024 * kibi
 
-/** A larger value is a "large value" and has its own row. */
+/** The largest value that is stored in the row of its key. A larger one is a "large value" and has a row of its own. */
 export const inlineValueBytesMax = 4 * kibi
 
 /** Hard ceiling for `limits.maxValueBytes`. */
@@ -17,25 +17,25 @@ export const keyBytesCeiling = 16 * kibi
 /** Hard ceiling for `limits.maxSiblings`. */
 export const siblingsCeiling = 1024
 
-/** A message larger than this goes over the bulk channel. */
+/** The largest message on the small channel. A larger one goes over the bulk channel. */
 export const smallMessageBytesMax = 64 * kibi
 
-/** The frames of one tick share a message up to this size. */
+/** The most bytes of frames that are batched into one message. */
 export const batchBytesMax = 256 * kibi
 
 /** The most frames in one message. An empty frame has two bytes, but takes far more memory once it is decoded. */
 export const batchFramesMax = 8192
 
-/** How long a frame may wait for others. Anti-entropy takes an older difference for a lost write. */
+/** How long a frame may wait to be batched. Anti-entropy treats an older difference as a lost write. */
 export const lingerMsMax = 1000
 
 /** The largest peer message, in both directions. */
 export const messageBytesMax = 256 * mebi
 
-/** A link refuses further requests as `overloaded`. */
+/** The most unanswered requests on one link. The link refuses further ones as `overloaded`. */
 export const linkRequestsInFlightMax = 4096
 
-/** Rows that an iterator reads before it is closed. */
+/** The most rows that an iterator reads before it is closed. */
 export const sliceRowsMax = 256
 
 /** The most bytes that the siblings of one key may have together. */
@@ -51,22 +51,22 @@ export const leavesPerNode = 4
 /** Leaves that share a dirty mark. Each mark costs a row, and one slice recounts them all. */
 export const leavesPerMark = 16
 
-/** Includes removed members. */
+/** The most members of a cluster, including removed ones. */
 export const membersMax = 1024
 
-/** Replicas of a key, in total or in one region. */
+/** The most replicas of a key, in total or in one region. */
 export const replicasMax = 16
 
-/** Membership changes that have not ended. */
+/** The most membership changes that may be unfinished at once. */
 export const layoutsMax = 128
 
-/** Buckets with their own properties. */
+/** The most buckets that have properties of their own. */
 export const bucketsMax = 16_384
 
-/** Includes buckets that were reset to the defaults. */
+/** The most bucket records, including the records of buckets that were reset to the defaults. */
 export const bucketRecordsMax = 4 * bucketsMax
 
-/** Access tokens, including revoked and expired ones. */
+/** The most access tokens, including revoked and expired ones. */
 export const tokensMax = 16_384
 
 /**
@@ -77,31 +77,31 @@ export const metadataMembersMax = 16 * membersMax
 export const metadataBucketsMax = 4 * bucketRecordsMax
 export const metadataTokensMax = 4 * tokensMax
 
-/** The status line and headers of a response. Common proxies answer 502 above this size. */
+/** The most bytes in the status line and headers of a response. Common proxies answer 502 above this size. */
 export const answerHeadBytesMax = 4 * kibi
 
 export const contentTypeBytesMax = 256
 export const metaEntriesMax = 32
 
-/** All `X-Meta-*` headers of a value, including names, separators and line ends. */
+/** The most bytes in the `X-Meta-*` headers of a value, including names, separators and line ends. */
 export const metaBytesMax = 2 * kibi
 
 /** The most bytes that those headers take in a row, where a non-ASCII byte is stored as two. */
 export const storedMetaBytesMax = 2 * metaBytesMax
 
-/** Operations in one batch request. */
+/** The most operations in one batch request. */
 export const batchOperationsMax = 1000
 
-/** A longer version vector is damaged or forged. */
+/** The most entries of a version vector. A longer one is damaged or forged. */
 export const vectorEntriesMax = 65536
 
-/** A client receives only the heads of a longer context. */
+/** The most entries of a context that is sent to a client. Of a longer context, the client receives only the heads. */
 export const contextEntriesMax = 36
 
 /** The length of a `Causal-Context` with that many entries. */
 export const contextCharactersMax = 1060
 
-/** All other headers, with a node id and a request id of 64 characters each. */
+/** The most bytes in all other response headers, given a node id and a request id of 64 characters each. */
 const otherAnswerBytesMax = 700
 
 /** The slowest transfer rate that timeouts allow for. */

@@ -1,6 +1,6 @@
 import type { TimerHandle, Timers } from './ports.ts'
 
-/** A shorter delay is work in progress, and no poll. */
+/** The shortest delay that counts as a poll. A timer with a shorter delay belongs to work in progress. */
 const pollMsMin = 500
 const idlePollMs = 10_000
 

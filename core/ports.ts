@@ -1,4 +1,4 @@
-/** A node's access to time, randomness and the network. The simulator substitutes its own. */
+/** The ports through which a node gets time, randomness and the network. The simulator substitutes its own. */
 
 export interface Clock {
   /** Wall-clock time in milliseconds since 1970; may jump in both directions. */

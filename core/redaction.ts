@@ -1,16 +1,22 @@
 export const redacted = '[redacted]'
 
-/** A shorter secret would also match ordinary words. */
+/** The shortest secret that is redacted. A shorter one would also match ordinary words. */
 const secretCharactersMin = 8
 /** The secrets of this process, the longest first. One list serves all logs, because they share the output. */
 const secrets: string[] = []
 
 const privateKey = /-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]*/g
-/** A secret key of S3 may contain slashes, but a port and a path are no password. */
+/**
+ * Matches the credentials in a URL. A secret key of S3 may contain slashes, but a port followed by a path must not
+ * match.
+ */
 const urlCredentials = /(?<=:\/\/)(?:[^\s@:/]*:(?!\d+\/)[^\s@]{1,200}|[^\s@/]+)(?=@)/g
 const secretParameter =
   /(?<=[?&;][\w-]{0,32}(?:secret|token|password|signature|credential|key)[\w-]{0,16}=)[^\s&"]+/gi
-/** The secret of an access token has 43 random characters of base64url. A digest has no capital letters. */
+/**
+ * Matches words that may be the secret of an access token, which has 43 random characters of base64url. A hexadecimal
+ * digest differs from such a secret by having no capital letters.
+ */
 const longWord = /[\w-]{43,}/g
 const accessToken = /(?<=[0-9a-f]{16}\.)[\w-]{20,}/g
 
@@ -38,7 +44,10 @@ export function redact(text: string): string {
     .replace(longWord, (word) => (/[a-z]/.test(word) && /[A-Z]/.test(word) ? redacted : word))
 }
 
-/** A setting that names the file of a secret may hold the secret itself by mistake, so only a clear path is shown. */
+/**
+ * Formats the path of a secret's file for a message. The setting may hold the secret itself by mistake, so a text that
+ * is not clearly a path is cut short.
+ */
 export function shownSecretFile(path: string): string {
   const isClear = path.length < 16 || /^\.{0,2}\/[^+=]*$/.test(path)
   return isClear ? path : `the file ${path.slice(0, 4)}…`

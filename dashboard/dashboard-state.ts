@@ -3,11 +3,11 @@ import type { EventTexts } from './event-feed.ts'
 import type { StateEvent } from './event-schemas.ts'
 
 /**
- * Asking a node takes over a millisecond of CPU, so a large cluster is described less often: a hundred nodes every 24
- * seconds. That keeps this node below 1 % of a core.
+ * The terms of the refresh interval. Asking one node takes over a millisecond of CPU, so a large cluster is described
+ * less often: a hundred nodes every 24 seconds. That keeps this node below 1 % of a core.
  */
 const refreshMs = { perNode: 250, nodesFree: 5, perPartition: 1, max: 60_000 }
-/** An update shortens the wait to this share. */
+/** When this node's own state changes, the wait for the next refresh shrinks to this fraction. */
 const updateShare = 0.1
 
 /** Turns the cluster's overview into the dashboard's events. */
@@ -42,7 +42,10 @@ export class DashboardState {
     return Math.min(max, perNode * nodes + perPartition * ring.partitions)
   }
 
-  /** What this node knows without asking. It changes with a failure, an alarm and an operator's action. */
+  /**
+   * Summarises the state that this node knows without asking its peers. The text changes after a failure, an alarm or
+   * an operator's action.
+   */
   #readUpdates(): string {
     const { cluster, peers, history, repair } = this.#node
     const up = cluster.others.filter(({ id }) => peers.isUp(id)).length

@@ -51,7 +51,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
   registerPageRoutes(app)
 }
 
-/** Returns the JSON of an event as a client sees it that is limited to some buckets. */
+/** Returns the JSON of an event for a client whose access token is limited to some buckets. */
 function limitedEvent(name: string, data: string): string {
   if (name === 'nodes' || name === 'history')
     return JSON.stringify(limitedView[name](JSON.parse(data)))

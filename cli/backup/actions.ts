@@ -87,7 +87,10 @@ export async function cancel({ client, print }: Invocation): Promise<void> {
   await print({ cancelled }, () => `cancelled ${count(cancelled.length, 'job')}\n`)
 }
 
-/** Backups must be readable when the cluster is gone. */
+/**
+ * Runs a backup command on a node, or in this process if no node answers. Backups must stay readable when the cluster
+ * is gone.
+ */
 async function onNodeOrHere<T>(
   { options, terminal }: Invocation<Flags>,
   { target, ...secrets }: BackupAccess,
@@ -119,9 +122,9 @@ function accessOf(
   { options, terminal }: Invocation<Flags>,
   target: string | undefined
 ): BackupAccess {
-  // It usually comes from an unset variable, and would mean the working directory.
+  // An empty target usually comes from an unset variable, and would mean the working directory.
   if (target === '') throw new CliExit(exitCodes.usage, 'the target is empty')
-  // Ignoring the variable would write a plain backup for a user who has set it here.
+  // A user who has set the variable expects encryption. Ignoring it would write a plain backup.
   const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
   const isUrl = target !== undefined && /^\w+:\//.test(target)
   const credentials = isUrl ? s3AccessOf(terminal.env) : null
@@ -139,7 +142,7 @@ function readFile(path: string): string {
   return readSmallFile(path, 'regularOrPipe')
 }
 
-/** Like a node's secret, the key does not include the newline that editors and `echo` append. */
+/** Reads the backup key from a file, without the newline that editors and `echo` append. */
 function readKey(file: string): string {
   try {
     return readFile(file).replace(/\r?\n$/, '')

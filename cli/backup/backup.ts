@@ -20,7 +20,7 @@ export function registerBackup(program: Command, terminal: Terminal): void {
       'backup restore s3://backups/shop --bucket carts'
     ]
   })
-  // A directory target must not move to another machine unnoticed.
+  // These commands never fail over, because a directory target would then be on another machine.
   const scope = { isForOneNode: true }
   clusterAction(createCommand(backup), terminal, create, scope)
   clusterAction(listCommand(backup), terminal, list, scope)

@@ -17,7 +17,7 @@ export function progressLine(job: BackupJob): string {
   return printable(parts.join('  '))
 }
 
-/** The reason of a failure goes to stderr instead. */
+/** Formats the result of a job. The reason for a failure is not included, because it goes to stderr. */
 export function showOutcome(job: BackupJob, isDryRun: boolean, paint: Paint): string {
   const removed = job.removed.length > 0 ? [`deleted: ${job.removed.join(', ')}`] : []
   const details = [...removed, ...job.notes].map((line) => `${printable(line)}\n`).join('')

@@ -77,7 +77,7 @@ function subjectOf(written: string, { dir, host, client, renew }: CreateOptions)
   return { name, hosts: client ? [] : (before ?? [...new Set([name, ...given, ...loopback])]) }
 }
 
-/** The hosts of an earlier certificate; null if there is none to read. */
+/** Returns the hosts that an existing certificate names, or null if it cannot be read. */
 function hostsIn(path: string): string[] | null {
   try {
     const names = new X509Certificate(readPem(path)).subjectAltName ?? ''
@@ -111,7 +111,7 @@ function pathsOf(dir: string, name: string): KeyPair {
   return { cert: join(dir, `${name}.crt`), key: join(dir, `${name}.key`) }
 }
 
-/** Renames the files into place, so that a running node never reads half of one. */
+/** Writes a certificate and its key. They are renamed into place, so that a running node never reads half a file. */
 async function writePair(paths: KeyPair, { cert, key }: KeyPair): Promise<void> {
   const suffix = `.${process.pid}.new`
   await writeFile(paths.key + suffix, key, { mode: 0o600, flag: 'wx', flush: true })

@@ -36,7 +36,7 @@ interface ClusterOptions {
 /** The context of a command that talks to a cluster. */
 export interface Invocation<Options = object> {
   readonly client: AnnealClient
-  /** Reaches single members. */
+  /** The connection for calls to one particular member. */
   readonly connection: Connection
   readonly options: Options & ClusterOptions
   readonly terminal: Terminal
@@ -44,7 +44,10 @@ export interface Invocation<Options = object> {
   print(document: unknown, text: (paint: Paint) => string): Promise<void>
 }
 
-/** Adds `--node` and `--json` to a command and sets its action. A command for one node never turns to a learned one. */
+/**
+ * Adds `--node` and `--json` to a command and sets its action. With `isForOneNode`, the command uses only the given
+ * addresses and never a remembered member.
+ */
 export function clusterAction<Options>(
   command: Command,
   terminal: Terminal,
@@ -85,7 +88,10 @@ export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'
   return (node ?? (env['ANNEAL_NODE'] || fallback)).split(',').map((url) => url.trim())
 }
 
-/** Throws CliExit unless the files that ANNEAL_CACERT and the like name can be used. Every client then reads them. */
+/**
+ * Checks the files that ANNEAL_CACERT, ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY name. Throws CliExit if one is
+ * unusable.
+ */
 function checkTlsVariables({ env }: Terminal): void {
   try {
     agentFor(tlsFromEnvironment(env))

@@ -33,7 +33,7 @@ export function exitFor(thrown: unknown): CliExit {
   return new CliExit(exitCodes.failed, unexpected)
 }
 
-/** Commander also throws for --help and --version, with exit code 0. */
+/** Converts an error of Commander, which also throws for --help and --version, with exit code 0. */
 function commanderExit({ exitCode, message }: CommanderError): CliExit {
   if (exitCode === 0) return new CliExit(exitCodes.ok)
   return new CliExit(exitCodes.usage, message.replace(/^error: /, ''))

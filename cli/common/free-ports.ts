@@ -4,7 +4,7 @@ import { type Address, formatAddress } from '../../server/config/address.ts'
 import { CliExit, exitCodes } from './exit.ts'
 
 interface PlannedAddress extends Address {
-  /** For the error message, such as `HTTP of n1`. */
+  /** What the address is needed for, such as `HTTP of n1`. The error message quotes it. */
   readonly purpose: string
 }
 

@@ -16,7 +16,7 @@ export const defaultNode = 'http://127.0.0.1:8801'
 
 /** A node that takes longer to identify itself is tried last. */
 const probeTimeoutMs = 1500
-/** An address can change while the ring epoch stays the same. */
+/** How long the remembered members stay valid. They must expire, because an address can change within a ring epoch. */
 const relearnAfterMs = 10 * 60_000
 
 type Member = KnownMembers['members'][number]
@@ -33,7 +33,7 @@ export class Connection {
   readonly #terminal: Terminal
   readonly #given: readonly string[]
   readonly #token: TokenOption
-  /** Null if the command must use only the given addresses. */
+  /** The file that remembers the members. Null if the command must use only the given addresses. */
   readonly #file: string | null
   #known: KnownMembers | null
   #learning: Promise<void> = Promise.resolve()
@@ -49,7 +49,10 @@ export class Connection {
     this.#known = this.#file === null ? null : readKnownMembers(this.#file)
   }
 
-  /** Returns a client that starts at a node that answers. It may learn the members meanwhile, until `close`. */
+  /**
+   * Returns a client whose first node answers. Until `close`, the connection may refresh the remembered members in the
+   * background.
+   */
   async open(): Promise<AnnealClient> {
     const given = this.#given
     if (given.length === 1 && this.#file === null) return this.clientFor({ nodes: given })
@@ -100,7 +103,10 @@ export class Connection {
     return null
   }
 
-  /** The remembered members that still answer. Another cluster may have taken their addresses since. */
+  /**
+   * Returns the remembered members that still answer as themselves. Another cluster may have taken over their
+   * addresses.
+   */
   async #reachKnown(): Promise<Reached[]> {
     await this.#learning
     const known = this.#known
@@ -130,7 +136,10 @@ export class Connection {
     writeKnownMembers(this.#file, this.#known)
   }
 
-  /** The advertised address as a URL. There is none if the user asked for HTTPS and it is not. */
+  /**
+   * Returns the advertised address as a list of one URL. The list is empty if the user asked for HTTPS and the address
+   * does not use it.
+   */
   #urlsOf({ http }: Member): string[] {
     const isSecure = this.#given.some((url) => url.startsWith('https:'))
     const url = URL.parse(http.includes('://') ? http : `${isSecure ? 'https' : 'http'}://${http}`)
@@ -176,7 +185,7 @@ interface KnownMembers {
   readonly members: readonly { readonly id: string; readonly http: string }[]
 }
 
-/** Returns null if the environment names no cache directory. */
+/** Returns the path of the cache file for a URL, or null if the environment names no cache directory. */
 function fileOfKnownMembers(url: string, env: Terminal['env']): string | null {
   const home = env['HOME'] && join(env['HOME'], '.cache')
   const cache = [env['XDG_CACHE_HOME'], env['LOCALAPPDATA'], home].find(
@@ -185,7 +194,7 @@ function fileOfKnownMembers(url: string, env: Terminal['env']): string | null {
   return cache ? join(cache, 'anneal', 'members', `${encodeURIComponent(url)}.json`) : null
 }
 
-/** A missing or damaged file is like an empty cache. */
+/** Reads the cache file. Returns null if it is missing or damaged. */
 function readKnownMembers(file: string): KnownMembers | null {
   try {
     const known: KnownMembers = JSON.parse(readFileSync(file, 'utf8'))

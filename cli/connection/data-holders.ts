@@ -10,7 +10,7 @@ export type Reply<T> = { readonly member: MemberStatus } & (
   | {
       readonly answer: null
       readonly failure: string
-      /** The member is up, but cannot be reached from this machine. That is no problem of the cluster. */
+      /** The member is up, but this machine cannot reach it. The cluster does not count as degraded then. */
       readonly isOutOfReach: boolean
     }
 )

@@ -68,7 +68,7 @@ export class DemoActions {
     return result
   }
 
-  /** A node compares itself with all others, so repairing the diverged nodes is enough. */
+  /** Repairs the diverged nodes. That is enough, because each of them compares itself with all other replicas. */
   async #repair(say: Say) {
     const nodes = this.#diverged.size === 0 ? this.#cluster.running : [...this.#diverged]
     const result = await repairDemo(this.#cluster, nodes, say)
@@ -76,7 +76,9 @@ export class DemoActions {
     return result
   }
 
-  /** Defaults to the last running node, because users copy the address of the first. */
+  /**
+   * Returns the running node with this id. The default is the last one, because users copy the address of the first.
+   */
   #runningNode(id: string | null): NodeProcess {
     const node = id === null ? this.#cluster.running.at(-1) : this.#cluster.node(id)
     if (!node?.isRunning) refuse(`${id ?? 'the node'} is not running; see npx anneal demo revive`)

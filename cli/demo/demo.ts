@@ -35,7 +35,10 @@ export function registerDemo(program: Command, terminal: Terminal): void {
   registerDemoCommands(command, terminal)
 }
 
-/** `npm start --data=./x` passes the option to npm. The demo would then delete data that the user meant to keep. */
+/**
+ * Fails if npm has kept an option for itself, as in `npm start --data=./x`. The demo would otherwise use a temporary
+ * directory, and delete data that the user meant to keep.
+ */
 function rejectNpmOptions(command: Command, { env }: Terminal): void {
   for (const option of command.options) {
     if (env[`npm_config_${option.name().replaceAll('-', '_')}`] === undefined) continue
@@ -82,14 +85,16 @@ async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> 
   }
 }
 
-/** Lets the first command find the other nodes, even if the first node is killed before it. */
+/**
+ * Writes the cache of members, so that the user's first command finds the other nodes even if the first node is killed.
+ */
 async function rememberMembers({ httpPort }: DemoOptions, terminal: Terminal): Promise<void> {
   const connection = new Connection([`http://127.0.0.1:${httpPort}`], true, terminal)
   await connection.open()
   await connection.close()
 }
 
-/** Reports an unusable directory once, instead of once for each node. */
+/** Checks that the data directory is usable. Otherwise every node would report the same error. */
 async function requireDirectory(path: string): Promise<void> {
   try {
     await makeDirectory(path)

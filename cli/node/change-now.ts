@@ -53,7 +53,7 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
   await invocation.print(membership, () => outcome(request, first, membership))
 }
 
-/** Returns false if the attempt should be repeated. */
+/** Stages the request and commits it once. Returns false if the attempt should be repeated. */
 async function tryCommit(invocation: Now, request: ChangeRequest, before: MembershipStatus) {
   try {
     await invocation.client.stageChange(withoutDeparted(request, before))
@@ -61,7 +61,7 @@ async function tryCommit(invocation: Now, request: ChangeRequest, before: Member
   } catch (thrown) {
     if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
     if (!hasCode(thrown, 'impossible_change')) throw thrown
-    // The step is no mistake if a concurrent change has committed it meanwhile.
+    // The step is refused if a concurrent change has already committed it, which is not an error.
     if ((await readMembership(invocation)).layout === before.layout) throw thrown
     return false
   }

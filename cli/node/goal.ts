@@ -25,7 +25,10 @@ export function isCommitted(request: ChangeRequest, membership: MembershipStatus
   )
 }
 
-/** The status adds up the replicas of all regions, so only the history has the number that was asked for. */
+/**
+ * Returns the number of replicas per region that was last committed. Only the history has it, because the status adds
+ * up all regions.
+ */
 function replicasPerRegion({ history }: MembershipStatus): number | undefined {
   return history
     .filter(({ outcome }) => outcome === 'running' || outcome === 'completed')
@@ -33,7 +36,10 @@ function replicasPerRegion({ history }: MembershipStatus): number | undefined {
     .findLast(({ action }) => action === 'replicas')?.replicas
 }
 
-/** A member that leaves looks like one that is being removed, so the history decides. */
+/**
+ * Whether a removal of the node was committed. Only the history shows that, because the status of a leaving member is
+ * the same.
+ */
 function wasRemoved(id: string, { history }: MembershipStatus): boolean {
   return history.some(
     ({ outcome, changes }) =>

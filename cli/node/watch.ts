@@ -7,10 +7,10 @@ import { showProgress, showWaits } from './wording.ts'
 
 /** The pause between polls doubles from the first value to the second. */
 const pauseMs = { first: 100, max: 1000 }
-/** Long enough for a node to restart. */
+/** How long the watch waits for a node that does not answer. This is long enough for a restart. */
 const outageMsMax = 60_000
 const logIntervalMs = 5000
-/** The cursor cannot return to lines that have scrolled off the screen. */
+/** The most lines that are redrawn. The cursor cannot return to lines that have scrolled off the screen. */
 const redrawnLinesMax = 12
 
 type Show = (lines: readonly string[], topic?: string) => void
@@ -60,8 +60,9 @@ export async function readMembership(
 }
 
 /**
- * Returns a function that shows the current lines. It redraws them on a terminal. Otherwise it writes them to stderr,
- * so that stdout has only the result: at once for a new topic, such as a phase, and else at intervals.
+ * Returns a function that shows the lines of progress. On a terminal, it redraws them. Otherwise it writes them to
+ * stderr, so that stdout has only the result. A new topic, such as a new phase, is written at once, and other updates
+ * at intervals.
  */
 function progressDisplay({ terminal, options }: Invocation): Show {
   let shown: readonly string[] = []

@@ -32,7 +32,7 @@ export function showWarnings(warnings: readonly string[], paint: Paint): string 
   return warnings.map((text) => `${paint('warning', `warning: ${printable(text)}`)}\n`).join('')
 }
 
-/** The most useful figures come first, because a narrow terminal cuts off the end. */
+/** Formats the progress of a change. The most useful figures come first, because a narrow terminal cuts off the end. */
 export function showProgress(change: RunningChange): string {
   const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [

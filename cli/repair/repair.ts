@@ -62,7 +62,7 @@ async function repair(invocation: Repair): Promise<void> {
     throw new CliExit(exitCodes.failed, printable(`no repair ran on ${left.join(', ')}`))
 }
 
-/** A repair that failed with unreachable members counts as a degraded cluster. */
+/** Returns the name of the exit code for a repair. A failure with unreachable members counts as a degraded cluster. */
 function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes {
   if (skipped.length > 0 && state !== 'cancelled') return 'degraded'
   return state === 'done' ? 'ok' : 'failed'

@@ -8,14 +8,14 @@ export function isMember({ waiting, membership }: NodeOverview): boolean {
   return !waiting && membership !== 'left'
 }
 
-/** Asks one node, which asks the others. */
+/** Fetches the status of the whole cluster from one node, which asks the others. */
 export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
   return statusReport(await client.status())
 }
 
 /** The document of `anneal status --json`. */
 export function statusReport(status: ClusterStatus) {
-  // The client leaves the fields of the overview open.
+  // The client's type does not list all fields of the overview.
   const overview = status.overview as Overview
   const { nodes, ...rest } = overview
   const { name: cluster, id = null, epoch } = status.cluster

@@ -40,7 +40,10 @@ export function registerStatus(program: Command, terminal: Terminal): void {
   })
 }
 
-/** Redraws a terminal. Anything else gets a new status only when more than the times has changed. */
+/**
+ * Shows the status until Ctrl-C. A terminal is redrawn. Other output gets a new status only when something besides the
+ * times has changed.
+ */
 async function watch({ client, options, terminal }: Invocation<StatusOptions>): Promise<void> {
   if (options.json) throw new CliExit(exitCodes.usage, '--watch and --json exclude each other')
   let report: StatusReport | string = await fetchReport(client)

@@ -31,7 +31,7 @@ export function showReplicas({ summary, verifiedAt }: Overview['replicas']): str
 
 type Repair = Overview['repairs'][number]
 
-/** A line for each repair, and one for all background sessions that have found nothing. */
+/** Returns one line for each repair. The background sessions that have found no difference share a line. */
 export function showRepairs(repairs: readonly Repair[]): string[] {
   const isRoutine = ({ id, differences, rows }: Repair) => id === null && differences + rows === 0
   const routine = repairs.filter(isRoutine).length

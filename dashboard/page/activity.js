@@ -14,7 +14,7 @@ const phases = {
   handover: ['Handover', 'The new replicas serve. The former ones hand over and delete their rows.']
 }
 
-/** A node can cancel only its own repairs. */
+/** The id of the repair that runs on the connected node. A node can cancel only its own repairs. */
 let ownRepair = ''
 
 byId('cancel-repair').addEventListener('click', () => {

@@ -2,7 +2,7 @@
 
 import { shape } from './elements.js'
 
-/** Beyond this, arcs get too thin, and neighbouring partitions share one. */
+/** The most arcs that are drawn. With more partitions, neighbours share an arc. */
 const arcsMax = 512
 
 /** @param {number} total */

@@ -15,7 +15,7 @@ let listing = { bucket: '', prefix: '', cursor: '', keys: /** @type {string[]} *
 let buckets = []
 let about = ''
 
-/** Shows what the address names, so that a key can be linked to, reloaded and gone back to. */
+/** Shows the bucket or key that the URL names, so that links, reloading and the back button work. */
 export function openBrowser() {
   void listBuckets()
   const { bucket, key } = Object.fromEntries(new URLSearchParams(location.hash.split('?')[1]))

@@ -1,6 +1,6 @@
 /** The colours of the nodes. A node keeps its colour while others come and go. */
 
-/** As many as style.css has. */
+/** The number of colours that style.css defines. */
 const colours = 8
 /** @type {Map<string, number>} */
 const slots = new Map()

@@ -20,7 +20,10 @@ const looks = {
   down: 'down'
 }
 const order = Object.keys(looks)
-/** With more partitions on a node, neighbours share a cell, which shows the worst of them. */
+/**
+ * The most cells in the row of a node. With more partitions, neighbours share a cell, which shows the worst state among
+ * them.
+ */
 const cellsMax = 512
 
 const map = byId('map')

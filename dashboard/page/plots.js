@@ -14,7 +14,7 @@ const pointsMax = 180
 const secondsMin = 300
 /** Nodes that start within this time have started together. */
 const restartSecondsMin = 30
-/** Every node answers each refresh, so a large cluster is asked less often. */
+/** The terms of the refresh interval. Every node has to answer each refresh, so a large cluster is asked less often. */
 const refreshMs = { min: 4000, perNode: 600 }
 const lineColours = ['--accent', '--second-line', '--bad']
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })

@@ -45,7 +45,10 @@ export const laneCount = 4
 
 /** The maximum size of a message without its rows. */
 const indexBytesMax = 32 * 1024 * 1024
-/** The rows of a quarter of a partition, which one response describes if the initiator holds almost none. */
+/**
+ * The most rows that one response describes. It allows for a quarter of a partition, of which the initiator may hold
+ * almost nothing.
+ */
 const entriesMax = 2 ** 20
 
 // The limits are well above the largest messages that a node sends.

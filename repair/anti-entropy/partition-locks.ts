@@ -1,4 +1,4 @@
-/** Outlasts the retry of a catch-up. It expires only if the catch-up's node has gone. */
+/** How long a reservation lasts. It outlasts the retry of a catch-up, and so expires only if that node has gone. */
 const reservedMs = 30_000
 
 /**
@@ -10,7 +10,7 @@ const reservedMs = 30_000
  */
 export class PartitionLocks {
   readonly #holders = new Map<number, object>()
-  /** By the monotonic clock. */
+  /** When each reservation ends, by the monotonic clock. */
   readonly #reservedUntilMs = new Map<number, number>()
 
   get held(): number {

@@ -13,7 +13,7 @@ import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
 
-/** Facts beyond this size wait for the next message. */
+/** The most bytes of facts in one message. Further facts wait for the next message. */
 const factBytesMax = 128 * 1024
 /** Enough for a table and a watermark for each partition of the largest cluster. */
 const offeredPartitionsMax = 2 * partitionsMax
@@ -97,7 +97,9 @@ export class PeerFacts {
     return [...wanted.values()].map(encodeId)
   }
 
-  /** Queues the peer's requests. Those beyond the limit wait for the next session. Errors: DecodeError. */
+  /**
+   * Queues the facts that the peer requests. Requests beyond the limit wait for the next session. Errors: DecodeError.
+   */
   requested(facts: readonly Fact[]): void {
     const ids = facts.slice(0, requestedMax - this.#requestedByPeer.size).map(decodeId)
     for (const id of ids) this.#requestedByPeer.set(keyOf(id), id)
@@ -130,8 +132,8 @@ export function filterOffers(
 }
 
 /**
- * Newer offers replace all older ones for their partitions. A peer that has found damage since the last pass offers no
- * floor and no statement, and its former ones do not hold for the new snapshot.
+ * Merges two lists of offers. A newer offer replaces all older ones for its partitions: a peer that has found damage
+ * since the last pass offers no floor and no statement, and its former ones do not hold for the new snapshot.
  */
 function mergeOffers(older: readonly FactOffer[], newer: readonly FactOffer[]) {
   if (older.length === 0) return newer

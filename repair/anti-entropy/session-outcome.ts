@@ -99,8 +99,8 @@ export interface SessionOutcome {
   readonly counters: SessionCounters
 }
 
-/** The reason of a partition that the peer cannot compare, because it is a new replica. */
+/** The reason given for a partition that the peer cannot compare, because it is a new replica. */
 export const peerIsUnfilled = 'the peer is still being filled'
 
-/** The reason of a partition that differs only because nothing was to be shipped. */
+/** The reason given for a partition that still differs only because the session was a dry run. */
 export const foundByDryRun = 'a dry run ships nothing'

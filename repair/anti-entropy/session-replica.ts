@@ -74,7 +74,7 @@ export interface RowSlice {
 export interface SliceRequest {
   readonly partition: number
   readonly leafFrom: number
-  /** Exclusive. */
+  /** The end of the range of leaves, exclusive. */
   readonly leafTo: number
   /** The row key at which to start, or null for the first. */
   readonly from: Buffer | null

@@ -1,7 +1,7 @@
 export interface HintFacts {
   readonly target: string
   readonly selfId: string
-  /** The key's replicas in the layouts in force. */
+  /** The replicas of the key in all layouts in force. */
   readonly replicas: readonly string[]
   /** Whether these nodes are a majority in each of those layouts. */
   readonly isMajority: (ids: readonly string[]) => boolean
@@ -12,16 +12,19 @@ export interface HintFacts {
 }
 
 export type HintRoute =
-  /** To the target or, if it is no longer a replica, to the current replicas. */
+  /** The hint goes to its target or, if the target is no longer a replica, to the current replicas. */
   | ({ readonly kind: 'deliver' } & HintReceivers)
   /** The hint has expired. The other replicas get it, and anti-entropy repairs the target. */
   | ({ readonly kind: 'handOver' } & HintReceivers)
-  /** Too few nodes can take it. `overdue`: it has expired. `isForTarget`: the target is a replica. */
+  /**
+   * Too few nodes can take the hint. `overdue` means that it has expired, and `isForTarget` that its target is a
+   * replica.
+   */
   | { readonly kind: 'wait'; readonly overdue: boolean; readonly isForTarget: boolean }
 
 interface HintReceivers {
   readonly to: readonly string[]
-  /** Whether the hint may be deleted once these of them have it on disk. */
+  /** Whether the hint may be deleted once these receivers have it on disk. */
   readonly isEnough: (acknowledged: readonly string[]) => boolean
 }
 
@@ -48,7 +51,7 @@ export function routeHint(facts: HintFacts): HintRoute {
   }
 }
 
-/** Never negative, even if the wall clock was set back. */
+/** Returns the age of a hint. It is never negative, even if the wall clock was set back. */
 export function hintAgeMs(storedMs: number, nowMs: number): number {
   return Math.max(0, nowMs - storedMs)
 }

@@ -42,7 +42,7 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
   /** Whether this node's own row already covers the versions. */
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
   readonly budget: Budget
-  /** A hint went to other replicas, so its target needs anti-entropy in the partition soon. */
+  /** Called when a hint went to other replicas. Its target then needs anti-entropy in the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
 }
 
@@ -66,8 +66,8 @@ class TargetQueue {
 }
 
 /**
- * The hints that a pass left. `stranded`: the target is no longer a replica and too few have taken it,
- * or another pass had it.
+ * Counts the hints that a pass did not deliver. A hint is `stranded` if its target is no longer a replica and too few
+ * replicas have taken it, or if another pass had claimed it.
  */
 type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
 
@@ -76,11 +76,14 @@ const sliceHints = 32
 const flushMsMax = 10_000
 /** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
 const burstWhenBusy = 32
-/** Lower than for anti-entropy, because most of the work here is waiting for the target. */
+/**
+ * The most sleep per unit of work. It is lower than for anti-entropy, because most of the work here is waiting for the
+ * target.
+ */
 const sleepPerWorkMax = 2
 
 /**
- * Delivers hints to their targets in token order, within the repair budget. Every step can be
+ * Delivers hints to their targets in the order of their ring positions, within the repair budget. Every step can be
  * repeated: merging is idempotent, and a hint is deleted only if it is unchanged since it was sent.
  */
 export class HintDelivery {
@@ -88,7 +91,7 @@ export class HintDelivery {
   readonly #regions: RegionHints
   readonly #queues = new Map<string, TargetQueue>()
   readonly #counters = { delivered: 0, expired: 0, failures: new Map<string, number>() }
-  /** The hints that have left since the start, by target. */
+  /** The number of hints that have left this node since its start, by target. */
   readonly doneByTarget = new Map<string, number>()
   #timer: TimerHandle | null = null
   #closed = false
@@ -159,7 +162,7 @@ export class HintDelivery {
     return this.#closed || window.isBackingOff(this.#options.clock.monotonic())
   }
 
-  /** Scans only if some hint may leave: the target is back, the ring changed, or a hint expired. */
+  /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, or a hint has expired. */
   #startPass(target: string, queue: TargetQueue): void {
     const { selfId, hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
     if (queue.pass !== null || this.#isHalted(queue)) return
@@ -241,7 +244,10 @@ export class HintDelivery {
       await this.#send(hint, group, queue, onVerdict)
   }
 
-  /** A hint that a membership change waits for goes to full replicas too, if the other replicas are too few. */
+  /**
+   * Decides where a hint goes. If a membership change waits for the hint and too few other replicas can take it, it
+   * also goes to replicas with full disks.
+   */
   #route({ target, key, versions, storedMs }: Hint): HintRoute {
     const { selfId, replicasOf, isMajority, canTake, clock, maxAgeMs, isHeldHere } = this.#options
     const replicas = replicasOf(key)

@@ -16,15 +16,15 @@ export interface RegionHintsOptions {
 interface Claim {
   /** The further targets whose hints are delivered with this one. */
   readonly companions: readonly string[]
-  /** Call it when all outcomes are in. */
+  /** Releases the claim. Call it when all outcomes are known. */
   readonly release: () => void
 }
 
 const noClaim: Claim = { companions: [], release: () => {} }
 
 /**
- * Lets a row cross to another region once. After a cut, a node holds the same hint for each replica there. The pass that
- * meets one of them first takes the others along, and the other passes skip them.
+ * Sends each hinted row to another region only once. After a network partition, a node holds the same hint for each
+ * replica there. The first pass that meets one of these hints delivers all of them, and the other passes skip them.
  */
 export class RegionHints {
   readonly #options: RegionHintsOptions
@@ -57,7 +57,8 @@ export class RegionHints {
     const kind = kindOfObject(hint.versions)
     const companions = replicasOf(key).filter((id) => {
       if (id === target || otherRegionOf(id) !== region) return false
-      // After a cut the links return one by one. The target can reach a neighbour that is still down from here.
+      // After a network partition, the links return one by one. The target may reach a neighbour that this node cannot
+      // reach yet.
       if (this.#claimed.has(claimOf(id, key)) || (isUp(id) && !canTake(id, kind))) return false
       const other = hints.get(id, key)
       return other !== null && equalBytes(other.objectHash, objectHash)

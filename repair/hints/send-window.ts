@@ -11,8 +11,8 @@ const refusalsInRowMax = 64
 const backoffLimits = { minMs: 250, maxMs: 30_000 }
 
 /**
- * Limits the hints in flight to one target, which all its peers load at once when it returns.
- * Additive increase and multiplicative decrease, as in TCP (Chiu and Jain 1989).
+ * Limits the hints in flight to one target, because all its peers deliver at once when it returns. The window follows
+ * additive increase and multiplicative decrease, as in TCP (Chiu and Jain 1989).
  */
 export class SendWindow {
   inFlight = 0
@@ -25,7 +25,10 @@ export class SendWindow {
   #backoffs = 0
   #refusalsInRow = 0
 
-  /** A window that grew by one per round trip would take a minute to fill a long line. */
+  /**
+   * `isFar` is for a target in another region. A window that grew by one per round trip would take a minute to fill
+   * that link.
+   */
   constructor(isFar = false) {
     this.#size = isFar ? sizeMax : sizeAtStart
   }
@@ -34,7 +37,7 @@ export class SendWindow {
     return Math.floor(this.#size)
   }
 
-  /** An empty window has room for one hint, however large. */
+  /** Whether another hint may be sent. An empty window has room for one hint, however large. */
   get hasRoom(): boolean {
     return this.inFlight < this.size && this.bytesInFlight < bytesInFlightMax
   }

@@ -43,7 +43,7 @@ export interface IngestRules {
   readonly watermark: WatermarkVector
   readonly nowMs: number
   readonly graceMs: number
-  /** The partition is damaged. Then only live versions are suspect. */
+  /** Whether the partition is damaged. Only live versions are suspect then. */
   readonly inDoubt?: boolean
 }
 
@@ -101,10 +101,11 @@ export function isKnown(held: Versions, version: Version, mode: ConflictMode): b
 }
 
 /**
- * Classifies a version that is dead, proven and supersedes nothing here, so that it needs no peer
- * check: `gone` after the grace period, `kept` for a younger tombstone. A recently expired value is
- * neither: it may have been deleted, and its holder would offer it until it is quarantined.
- * A twin is `gone`, and a version that hides a twin in the resulting row is `kept`.
+ * Classifies a dead version that needs no peer check, because it is proven and supersedes nothing here.
+ *
+ * The version is `gone` after the grace period, and a younger tombstone is `kept`. A recently expired value is neither:
+ * it may have been deleted, and its holder would offer it until it is quarantined. A twin is `gone`, and a version that
+ * hides a twin in the resulting row is `kept`.
  */
 function classifyDead(
   held: Versions,
@@ -124,8 +125,8 @@ function classifyDead(
 }
 
 /**
- * Casts this replica's vote. Absence proves nothing on a disk that is `behind`. Nor does it while
- * the superseding write is unproven, because this replica may hold the only copy of that write.
+ * Casts this replica's vote on a version. A disk that is `behind` cannot conclude anything from the absence of the
+ * version. Neither can a replica whose superseding write is unproven, because it may hold the only copy of that write.
  */
 export function voteOn(
   dot: Dot,
@@ -145,14 +146,18 @@ export function voteOn(
 }
 
 /**
- * Tallies the votes of the replicas other than the receiver and the sender. `sender` is null if the
- * sender is not a replica.
+ * Tallies the votes of the replicas other than the receiver and the sender. `sender` is null if the sender is not a
+ * replica.
  *
- * The receiver's absence alone never quarantines, or one lost row would destroy the other copies.
- * Unsure replicas abstain, or two that lost a row in one crash would destroy the third copy. A
- * low floor does not outweigh a replica that lacks the version, or two new replicas with a deleted value would block
- * each other for ever. If all peers hold the version with low floors, it is taken: two old disks would have had to
- * return at once.
+ * The receiver's lack of a version never quarantines it by itself. Otherwise one lost row would destroy the other
+ * copies.
+ *
+ * Unsure replicas abstain. Otherwise two replicas that lost a row in one crash would destroy the third copy.
+ *
+ * A holder with a low floor does not outweigh a replica that lacks the version. Otherwise two new replicas with a
+ * deleted value would block each other for ever.
+ *
+ * If all peers hold the version with low floors, it is taken, because two old disks would have had to return at once.
  */
 export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   if (votes.includes('has')) return 'take'
@@ -168,7 +173,7 @@ function isWeakHold(vote: Vote): boolean {
   return vote === 'lowFloor' || vote === 'damaged'
 }
 
-/** Like `conclude`, for a version without a known holder: no copy is at stake. */
+/** Tallies votes like `conclude`, for a version that has no known holder. No copy can be destroyed then. */
 export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
   return conclude(
     votes.map((vote) => (vote === 'unsure' ? 'lacks' : vote)),

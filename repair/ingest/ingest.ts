@@ -35,7 +35,7 @@ import {
 } from './ingest-rule.ts'
 import type { PeerCheck } from './peer-check.ts'
 
-/** An object is taken whole, apart from quarantined versions, or refused. */
+/** The outcome of an ingest. An object is either taken whole, apart from quarantined versions, or refused. */
 export type ReceiveOutcome =
   | { readonly kind: 'taken' }
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
@@ -135,7 +135,10 @@ export class Ingest {
     return { ...checked, votes }
   }
 
-  /** Like `votes`, for a peer. It weighs a held version by this node's floor, and has to know if damage has lowered that. */
+  /**
+   * Answers a peer's check like `votes`. The peer weighs a held version by this node's floor, so the answer also says
+   * whether damage has lowered that floor.
+   */
   async votesForPeer(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
     const { votes, floor } = await this.votes(key, dots)
     const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
@@ -223,7 +226,7 @@ export class Ingest {
     return this.#refuse(undecided)
   }
 
-  /** Resolves with null if the rows are unreadable. */
+  /** Verifies the rows of the key's leaf. Resolves with null if they are unreadable. */
   async #checkRows(key: ObjectKey): Promise<boolean | null> {
     try {
       return await this.#options.checkRows(key)
@@ -278,7 +281,7 @@ export class Ingest {
     }
   }
 
-  /** A version that is in the quarantine already raises no second alarm. */
+  /** Returns the rows that put versions into the quarantine. A version that is already there raises no second alarm. */
   #quarantineRows(key: ObjectKey, versions: Versions, from: string): SystemRowChange[] {
     if (versions.length === 0) return []
     const { clock, log, quarantine } = this.#options

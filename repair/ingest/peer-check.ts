@@ -44,7 +44,7 @@ export class PeerCheck {
     this.#options = options
   }
 
-  /** While true, `ask` refuses every version. */
+  /** Whether too many checks are running. `ask` then refuses every version. */
   get isBusy(): boolean {
     return this.#inFlight >= inFlightMax
   }

@@ -33,10 +33,13 @@ class Findings {
 }
 
 const runName = 'membership'
-/** Few, because a session locks its partitions on both nodes, and a restart repeats the whole session. */
+/**
+ * The most partitions that one session fills. The number is small, because a session locks its partitions on both
+ * nodes, and a restart repeats the whole session.
+ */
 const fillsPerSession = 16
 const retry = { minMs: 100, maxMs: 3000 }
-/** A busy peer refuses so many sessions in a row before that counts as a stall. */
+/** The number of sessions in a row that a busy peer may refuse before the catch-up counts as stalled. */
 const usualRefusals = 5
 
 /**
@@ -48,7 +51,7 @@ export class CatchUp {
   readonly #options: CatchUpOptions
   readonly #outgoing: OutgoingSessions
   #ring: Ring | null = null
-  /** Has exactly the partitions that still need a session. */
+  /** The findings for exactly those partitions that still need a session. */
   #findings = new Map<number, Findings>()
   readonly #backoffs = new Map<string, { failures: number; untilMs: number }>()
   #lastProblem = ''
@@ -74,7 +77,7 @@ export class CatchUp {
     )
   }
 
-  /** What this node has received for the newest layout, with the sessions that are running. */
+  /** The rows and bytes that this node has received for the newest layout, including running sessions. */
   get moved(): Moved {
     const { filled, newestLayout } = this.#options
     let { layout, rows, bytes } = filled.movedFor(newestLayout()?.id ?? '')
@@ -129,7 +132,7 @@ export class CatchUp {
     return role !== 'unfilled' && this.#unproven(partition, found).length === 0
   }
 
-  /** The replicas of the older layouts with whose majority this node has yet to catch up. */
+  /** Returns the replicas of each older layout in which this node has not yet caught up with a majority. */
   #unproven(partition: number, { caughtUp }: Findings): string[] {
     const { selfId } = this.#options
     const ring = this.#options.ring()

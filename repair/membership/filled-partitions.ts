@@ -20,12 +20,12 @@ export interface Moved {
 const row = 'filled-partitions'
 
 /**
- * The partitions whose rows this node has received. The disk lists the filled ones, so a lost record or a lost disk
- * makes a replica abstain. It never lets an empty one answer "not found".
+ * Records the partitions whose rows this node has received. The disk lists the filled partitions, not the unfilled
+ * ones. A replica that loses the record or its disk therefore abstains, and an empty replica never answers "not found".
  */
 export class FilledPartitions {
   readonly #options: FilledOptions
-  /** Null in layout 0, where every replica has been one from the start. */
+  /** The filled partitions. Null in layout 0, where every replica has held its partitions from the start. */
   #filled: Set<number> | null = null
   #moved: Moved = { layout: '', rows: 0, bytes: 0 }
 
@@ -52,7 +52,10 @@ export class FilledPartitions {
     return this.#moved.layout === layout ? this.#moved : { layout, rows: 0, bytes: 0 }
   }
 
-  /** Keeps only the partitions that this node goes on holding. `hasData`: it knew that the cluster has data. */
+  /**
+   * Enters a new ring, and keeps only the partitions that this node still holds. `hasData` is true if the node knew
+   * that the cluster has data.
+   */
   enter(isKept: (partition: number) => boolean, hasData: boolean): void {
     const ring = this.#options.ring()
     const founded = hasData ? Array.from({ length: ring.partitions }, (_, i) => i) : []
@@ -60,7 +63,7 @@ export class FilledPartitions {
     this.#save()
   }
 
-  /** Call it after the rows and the watermarks of the partitions are staged. */
+  /** Marks partitions as filled. Call it after their rows and watermarks are staged. */
   add(partitions: readonly number[], { layout, rows, bytes }: Moved): void {
     const before = this.movedFor(layout)
     const updates = partitions.filter((partition) => !this.has(partition))

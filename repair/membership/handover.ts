@@ -24,7 +24,7 @@ export interface HandoverOptions {
   readonly ring: () => Ring
   /** False while this node may not know the cluster's ring. */
   readonly isRingKnown: () => boolean
-  /** Asks a replica which leaves it has too. Resolves with null if it does not answer. */
+  /** Asks a replica in which leaves it has the same rows as this node. Resolves with null if it does not answer. */
   readonly compare: (
     peer: string,
     partition: number,
@@ -48,7 +48,7 @@ const hintsMax = 16_384
 const pendingBytesMax = 1024 * 1024
 
 /**
- * Empties the partitions that this node is no replica of, whatever brought their rows here. A row may be the last copy
+ * Empties the partitions of which this node is not a replica, however their rows got here. A row may be the last copy
  * of a write, so it is deleted only if a majority of the replicas has the same leaf. Any other row becomes a hint for
  * this node, which hint delivery then sends to the replicas.
  */
@@ -85,7 +85,7 @@ export class Handover {
     return hints.isReady && hints.countFor(selfId) === 0 && this.leftovers.length === 0
   }
 
-  /** A background task. */
+  /** Runs one step of the background task, and resolves with the delay before the next. */
   readonly run = async (): Promise<number> => {
     const { selfId, hints, clock, pollMs, isRingKnown, governor } = this.#options
     const ring = this.#options.ring()
@@ -151,7 +151,7 @@ export class Handover {
 
   async #emptySlice(ring: Ring, partition: number, compared: Compared): Promise<void> {
     const { store, trees, keeper, clock, governor } = this.#options
-    // The record that this node is no replica must not be lost while the deletions are kept.
+    // The metadata that makes this node a former replica must be durable before any deletion is.
     if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)

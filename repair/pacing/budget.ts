@@ -15,14 +15,14 @@ interface BudgetOwner {
   readonly onTake: () => void
 }
 
-/** Repair yields to the event loop after this much work. */
+/** The most work that repair does before it yields to the event loop. */
 export const tickMsMax = 2
 /** Under heavy load, repair gets a fifth of the time. */
 const sleepPerWorkDefault = 4
 /** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
 const requestsAtEqualSleep = 50
 const busyRequestsMin = 10
-/** Keeps one slow disk read from starving a session. */
+/** The longest sleep. The cap keeps one slow disk read from starving a session. */
 const sleepMsMax = 100
 
 /**

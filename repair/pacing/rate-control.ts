@@ -2,14 +2,14 @@
 export interface Load {
   /** Wall clock, roughly the same on all nodes. */
   readonly nowMs: number
-  /** Over the last second; null if there were too few requests. */
+  /** The p99 latency of client requests over the last second. Null if there were too few requests. */
   readonly foregroundP99Ms: number | null
   readonly eventLoopDelayMs: number
   /** Bytes waiting to be written to the database. */
   readonly pendingBytes: number
   /**
-   * Repair must not pause. Either a node serves no reads until it is repaired, and one more failure would cost the
-   * quorum, or a membership change runs, which may be the cure for the load.
+   * Whether repair must not pause. That is so while a node serves no reads until it is repaired, because one more
+   * failure would cost the quorum. It is also so during a membership change, which may be the cure for the load.
    */
   readonly isUrgent: boolean
 }
@@ -29,7 +29,7 @@ export interface Pace {
   readonly reason: string
 }
 
-/** A single slow request must not pause repair. */
+/** The number of overloaded steps before repair pauses. A single slow request must not pause it. */
 const stepsBeforePause = 4
 const stepsToFullRate = 40
 export const rateFractionMin = 1 / 64
@@ -111,15 +111,15 @@ export class RateControl {
   }
 }
 
-/** Half a minute of pause, not necessarily in one piece. */
+/** The number of samples in a baseline. They cover half a minute of pauses, not necessarily in one piece. */
 const baselineSamples = 120
-/** The p99 covers one second, so the first samples of a pause still include repair. */
+/** The samples that are ignored at the start of a pause. The p99 covers one second, so they still include repair. */
 const staleSteps = 4
 const stepsToMeetTarget = 20
 const slowdownMax = 1.5
 /**
- * All nodes measure at the same wall-clock time. Otherwise each would count the others' repair as
- * part of its baseline, and they would drive each other up to the full rate.
+ * The interval between measurements of the baseline. All nodes measure at the same wall-clock time. Otherwise each
+ * would count the others' repair as part of its baseline, and they would drive each other up to the full rate.
  */
 const measureEveryMs = 150_000
 

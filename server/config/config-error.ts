@@ -3,7 +3,7 @@ export interface ConfigProblem {
   readonly setting: string
   /** Such as `file anneal.yaml`, `variable ANNEAL_HTTP` or `flag --http`. */
   readonly source: string
-  /** Never contains a secret. */
+  /** The description of the problem. It never contains a secret. */
   readonly message: string
 }
 

@@ -7,7 +7,7 @@ import { byteSizePattern, formatByteSize } from './byte-size.ts'
 interface ValueType<Value> {
   /** Decides how the text of a variable or flag is parsed. */
   readonly kind: 'text' | 'number' | 'fraction' | 'boolean' | 'bytes' | 'duration' | 'list' | 'map'
-  /** Completes "it takes". */
+  /** Describes the valid values. It completes the words "it takes" in an error message. */
   readonly allowed: string
   readonly jsonSchema: object
   readonly nullable?: true
@@ -51,7 +51,7 @@ function string(allowed: string, keywords: object): ValueType<string> {
 const textLength = { minLength: 1, maxLength: 4096 }
 export const text = string('a text of 1 to 4096 characters', textLength)
 
-/** Invalid UTF-8 arrives as U+FFFD, which would make different secrets equal. */
+/** The type of a secret. It rejects invalid UTF-8, which arrives as U+FFFD and would make different secrets equal. */
 export const secret: ValueType<string> = {
   ...string('a non-empty text in UTF-8 (quote it in YAML)', {
     ...textLength,
@@ -69,7 +69,7 @@ export const nameOrEmpty = string(`${nameWords}, or nothing`, { pattern: '^[A-Za
 const host = '(\\[[0-9A-Fa-f:.]+\\]|[A-Za-z0-9._-]+)'
 const port = '([0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])'
 
-/** Port 0 lets the operating system choose. */
+/** The type of a listen address. Port 0 lets the operating system choose the port. */
 export const listenAddress = string('host:port, such as 127.0.0.1:8801 or [::1]:8801', {
   pattern: `^${host}:${port}$`
 })
@@ -128,7 +128,7 @@ export function integer(minimum: number, maximum: number): ValueType<number> {
   return { kind: 'number', allowed, jsonSchema: { type: 'integer', minimum, maximum } }
 }
 
-/** The default maximum is the longest delay of a Node.js timer, nearly 25 days. */
+/** The type of a duration. The default maximum is the longest delay of a Node.js timer, nearly 25 days. */
 export function durationMs(minimum = 0, maximum = 2 ** 31 - 1): ValueType<number> {
   const allowed = `a whole number of milliseconds from ${minimum} to ${maximum}`
   return { ...integer(minimum, maximum), kind: 'duration', allowed }

@@ -2,7 +2,10 @@ import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { messageOf } from '../../core/errors.ts'
 
-/** Holds any configuration, secret or certificate file, including the CA bundle of an operating system. */
+/**
+ * The largest file that is read. Any configuration, secret or certificate file fits, even the CA bundle of an operating
+ * system.
+ */
 const bytesMax = 2 * 1024 * 1024
 const tooLarge = `it is larger than ${bytesMax / 1024 / 1024} MiB`
 

@@ -13,7 +13,7 @@ import {
 } from './settings.ts'
 
 export type Environment = Readonly<Record<string, string | undefined>>
-/** Throws an error whose message is the reason, without the path. */
+/** Returns the text of a file. The message of its error gives the reason, without the path. */
 export type ReadFile = (path: string) => string
 
 const namedFlags = ['id', 'data', 'http', 'peer', 'zone', 'region', 'seeds'] as const
@@ -62,7 +62,10 @@ for (const setting of settings) {
   }
 }
 
-/** Every variable that starts with `ANNEAL_` must be known or foreign. */
+/**
+ * Reads the settings from the environment. An unknown variable that starts with `ANNEAL_` is an error, unless another
+ * program has set it.
+ */
 export function environmentLayer(env: Environment, readFile: ReadFile): Layer {
   const layer = new Layer()
   for (const [name, text] of Object.entries(env).sort()) {
@@ -145,7 +148,7 @@ function tryRead(path: string, readFile: ReadFile, report: (why: string) => void
   }
 }
 
-/** Names that cannot be settings. */
+/** The names of variables that other programs set, and that cannot be settings. */
 const foreignNames = [
   // Kubernetes: ANNEAL_SERVICE_HOST, ANNEAL_PEER_SERVICE_PORT_GRPC
   /_SERVICE_(HOST|PORT(_.+)?)$/,
@@ -155,7 +158,7 @@ const foreignNames = [
   /_ENV_./
 ]
 
-/** Names that could be mistyped settings, so the value decides. */
+/** The names that could also be mistyped settings. Such a variable is foreign only if its value matches too. */
 const foreignValues = [
   // ANNEAL_PORT=tcp://10.96.0.12:8801
   { name: /_PORT$/, value: /^(tcp|udp|sctp):\/\// },

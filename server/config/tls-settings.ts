@@ -21,7 +21,10 @@ export function tlsSettingsOf(config: Config, listener: TlsListener) {
   }
 }
 
-/** Lists the missing TLS settings, each with the problem and advice. An incomplete set never means plain text. */
+/**
+ * Lists the missing TLS settings, each with the problem and advice. An incomplete set of files is an error, and never
+ * falls back to plain text.
+ */
 export function missingTlsSettings(config: Config): (readonly [string, string, string])[] {
   const isUsed = (listener: TlsListener) => tlsSettingsOf(config, listener).cert !== null
   const isCaUnused = config.tls.ca !== null && !tlsListeners.some(isUsed)

@@ -24,15 +24,15 @@ export interface Survey {
 }
 
 const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
-/** Longer than a restart. */
+/** How long a node must be silent before a change may go on without it. This is longer than a restart. */
 const longGoneMs = 30_000
 const stalledMs = 10_000
-/** How long the nodes that join by themselves wait for further ones. */
+/** How long the driver waits for more nodes with `cluster.autoJoin` before it commits their join. */
 const autoJoinSettleMs = 5000
 
 /**
- * Takes a change from one state to the next, and joins the nodes that have `cluster.autoJoin`. Any node could do this
- * safely at any time. Only the reachable member with the lowest id does, to save messages.
+ * Advances a membership change through its phases, and joins the nodes that have `cluster.autoJoin`. Any node could do
+ * this safely at any time. To save messages, only the reachable member with the lowest id does.
  */
 export class ChangeDriver {
   readonly #parts: MembershipParts
@@ -51,7 +51,7 @@ export class ChangeDriver {
     parts.cluster.onChange(() => this.#logState())
   }
 
-  /** A background task. */
+  /** Runs one step of the background task, and resolves with the delay before the next. */
   readonly run = async (): Promise<number> => {
     const { selfId, cluster, peers, pollMs } = this.#parts
     this.#markLeft()
@@ -106,7 +106,10 @@ export class ChangeDriver {
     cluster.update(advance(cluster.metadata, { state, finishedMs, ...moved }))
   }
 
-  /** A node that has handed everything over may be stopped, even if the change still waits for another. */
+  /**
+   * Marks this node as left once it has handed everything over. It may then be stopped, even if the change still waits
+   * for another node.
+   */
   #markLeft(): void {
     const { selfId, cluster, log } = this.#parts
     const record = cluster.metadata.members.get(selfId)
@@ -160,7 +163,10 @@ export class ChangeDriver {
   }
 }
 
-/** Returns a text that changes with every step towards the next state. The rows of the joint phase may be new writes. */
+/**
+ * Returns a text that changes whenever the change makes progress. Rows do not count in the joint phase, where they may
+ * be new writes.
+ */
 function describeWorkLeft(
   { epoch, phase }: Ring,
   { answers, holdups, moved }: Omit<Survey, 'isStalled'>

@@ -14,7 +14,7 @@ interface Receiver {
   readonly bytesIn: number
 }
 
-/** LevelDB needs room to compact what it receives. */
+/** The free space that a node needs for each byte that it receives. LevelDB needs the extra room to compact. */
 const diskHeadroom = 1.25
 
 /** Lists the reasons for which a commit needs force. */
@@ -93,7 +93,7 @@ function receiverDangers(node: Receiver, answers: Answers): string[] {
   ]
 }
 
-/** Warns only of what the change makes worse. */
+/** Lists the dangers of too few nodes or zones. It warns only if the change makes them worse. */
 function spreadDangers(before: Placement, after: Placement): string[] {
   return quotasOf(after.replication).flatMap(({ region, copies }, i) => {
     const copiesBefore = quotasOf(before.replication)[i]?.copies ?? copies

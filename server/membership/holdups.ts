@@ -4,12 +4,12 @@ import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { Answers } from './progress.ts'
 
-/** What is known about a change in one ring epoch. */
+/** The facts about a membership change in one ring epoch. */
 export interface Situation {
   readonly metadata: ClusterMetadata
   readonly metadataDigest: string
   readonly ring: Ring
-  /** Given in the epoch of `ring`. */
+  /** The answers that the nodes gave in the epoch of `ring`. */
   readonly answers: Answers
   readonly reachable: readonly string[]
   /** Whether the node has been silent for so long that the change goes on without it, if it safely can. */
@@ -19,7 +19,7 @@ export interface Situation {
 /** Maps each node that the next state waits for to its partitions. The list of a node may be empty. */
 export type Holdups = ReadonlyMap<string, readonly number[]>
 
-/** Decides what keeps the newest layout from its next state. It may advance if the result is empty. */
+/** Finds the nodes that keep the newest layout from its next state. The layout may advance if there are none. */
 export function holdupsOf(situation: Situation): Holdups {
   const { ring, answers } = situation
   if (ring.phase === 'settled') return new Map()
@@ -38,9 +38,11 @@ export function holdupsOf(situation: Situation): Holdups {
 }
 
 /**
- * Safety needs majorities, also in a partition that does not move. Otherwise two concurrent layouts that move different
- * partitions could both complete. Beyond that, the change waits for every replica that has work to do, so that no
- * partition ends with fewer copies than before.
+ * Finds the nodes that the filling or joint phase waits for.
+ *
+ * Safety needs majorities, even in a partition that does not move. Otherwise two concurrent layouts that move different
+ * partitions could both complete. The change also waits for every replica that has work to do, so that no partition
+ * ends with fewer copies than before.
  */
 function nodesAwaited(
   { metadata, ring, answers, isLongGone }: Situation,
@@ -61,7 +63,7 @@ function nodesAwaited(
   if (!hasMajority(target, partition, isDone)) return wanted.filter((id) => !isDone(id))
   const isFilling = ring.phase === 'filling'
   const working = isFilling ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
-  // The operator decides about a new node that has died, because a cancel still costs nothing.
+  // The change keeps waiting for a new node that has died. The operator decides, because a cancel still costs nothing.
   const isNew = (id: string) => isFilling && !older.some((layout) => includesMember(layout, id))
   // A full replica gets room only in the handover. It does not pass the filling unless its share of the data shrinks.
   const isFull = (id: string) =>
@@ -79,7 +81,10 @@ function copiesOn(id: string, layout: Placement): number {
   return copies.get(id)?.length ?? 0
 }
 
-/** A member of any layout that has counted may hold the last copy of a write. Other nodes hold only further copies. */
+/**
+ * Finds the nodes that the handover waits for. A member of any layout that was in force may hold the last copy of a
+ * write. Other nodes hold only additional copies.
+ */
 function handoverHoldups(situation: Situation): Holdups {
   const { metadata, metadataDigest, ring, answers, reachable } = situation
   const counted = layoutsSince(metadata.layouts, 'settled').filter((layout) =>

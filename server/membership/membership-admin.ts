@@ -30,12 +30,12 @@ export class MembershipAdmin {
     this.driver = new ChangeDriver(parts)
   }
 
-  /** Answers a peer. */
+  /** Reports this node's progress to a peer. */
   progress(wantsSizes: boolean) {
     return ownProgress(this.#parts, wantsSizes)
   }
 
-  /** The members and the staged steps. Unlike `status`, it asks no peer. */
+  /** Describes the members and the staged steps. Unlike `status`, it asks no peer. */
   describe() {
     const { change: _, history: __, ...described } = describeMembership(this.#parts, null)
     return described
@@ -81,7 +81,7 @@ export class MembershipAdmin {
     await this.#spread()
   }
 
-  /** Errors: `impossible_change` if the staged steps have become impossible. */
+  /** Describes what the staged steps would move. Errors: `impossible_change` if they have become impossible. */
   async plan() {
     await this.#prepare()
     const answers = await this.#askSizes()
@@ -151,7 +151,10 @@ export class MembershipAdmin {
     cluster.update({ ...metadata, staged: { version, writer, steps } })
   }
 
-  /** A running change may enter its next epoch during the question, and some nodes would then seem to be down. */
+  /**
+   * Asks the nodes for the sizes of their data. It asks again if a running change enters its next ring epoch meanwhile,
+   * because some nodes would then seem to be down.
+   */
   async #askSizes() {
     for (let attempt = 1; ; attempt++) {
       const { ring } = this.#parts.cluster

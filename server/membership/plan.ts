@@ -27,7 +27,8 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   const { members, replicas, steps, dead } = proposal
   const base = cluster.metadata.layouts.at(-1)?.id ?? ring.epoch
   const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
-  // Force must not accept a danger that the operator has not seen. The figures after the colon may drift.
+  // The digest covers the dangers, so that force accepts only the ones that the operator has seen. It omits the figures
+  // after the colon, which may drift.
   const dangers = warnings.map((warning) => warning.split(':')[0])
   const shown = JSON.stringify([base, steps, dead, members, replicas, dangers])
   return {

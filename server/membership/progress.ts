@@ -124,7 +124,7 @@ export function reachableNodes({ selfId, cluster, peers }: MembershipParts): str
     .map(({ id }) => id)
 }
 
-/** The number of rows in a partition, by the replica that has the most. */
+/** Returns the number of rows in a partition, as counted by the replica that has the most. */
 export function rowsIn(answers: Answers, partition: number): number {
   return Math.max(0, ...answers.values().map(({ rows }) => rows[partition] ?? 0))
 }

@@ -87,7 +87,10 @@ function reasonFor(
   return `is down: start it, or run \`anneal node remove ${node}\` if that id will never return`
 }
 
-/** Whether the change makes no progress, or waits for a node that is silent or names an obstacle. It has no time left then. */
+/**
+ * Whether the change is stuck: it makes no progress, or waits for a node that is silent or reports an obstacle. The
+ * time left is then unknown.
+ */
 function isStuck({ answers, holdups, isStalled }: Survey): boolean {
   return isStalled || [...holdups.keys()].some((id) => answers.get(id)?.reason !== '')
 }

@@ -11,20 +11,23 @@ export interface Standing {
   readonly rowsToFill: number
 }
 
-/** What a node without client traffic does in a second, as measured by `anneal bench`. */
+/** The rates of a node without client traffic, as measured by `anneal bench`. */
 const perSecond = { rowsFilled: 30_000, partitionsProven: 100, rowsHandedOver: 20_000 }
-/** The sessions and messages that a phase needs, however few rows move. */
+/** The minimum duration of a phase. Its sessions and messages take this long however few rows move. */
 const phaseSeconds = 1
 /** The share of the whole change at which each phase starts and ends. */
 const shares = { filling: [0, 0.6], joint: [0.6, 0.7], handover: [0.7, 0.99] } as const
 
-/** The time of a change that has not begun. `rows` and `secondsAtCap` are those of the node that receives the most. */
+/**
+ * Estimates the duration of a change that has not begun. `rows` and `secondsAtCap` refer to the node that receives the
+ * most.
+ */
 export function plannedSeconds(partitions: number, rows: number, secondsAtCap: number): number {
   const filling = phaseSeconds + Math.max(rows / perSecond.rowsFilled, secondsAtCap)
   return Math.ceil(filling + jointSeconds(partitions) + handoverSeconds(rows))
 }
 
-/** From 0 to 0.99, over all phases. */
+/** Returns the completed fraction of the whole change, from 0 to 0.99. */
 export function progressOf({ phase, total, waiting, rowsMoved, rowsToFill }: Standing): number {
   const [from, to] = shares[phase]
   const hasRows = phase === 'filling' && rowsMoved + rowsToFill > 0
@@ -32,7 +35,10 @@ export function progressOf({ phase, total, waiting, rowsMoved, rowsToFill }: Sta
   return Number((from + (to - from) * done).toFixed(3))
 }
 
-/** Extrapolates the running phase, and adds the usual time of the later ones. Null for the first 2 % of the rows. */
+/**
+ * Estimates the time left: it extrapolates the running phase and adds the usual time of the later ones. Returns null
+ * during the first 2 % of the rows.
+ */
 export function secondsLeft(
   { phase, total, waiting, rowsMoved, rowsToFill }: Standing,
   { startedMs, finishedMs }: Layout,
@@ -53,7 +59,10 @@ export function secondsLeft(
   return Math.ceil(filling + jointSeconds(total) + handoverSeconds(rows))
 }
 
-/** The first measurements are unsteady, so the usual time counts as if the share `weight` had been done at its pace. */
+/**
+ * Extrapolates the duration of a phase from its progress. Early measurements are unsteady, so they are blended with the
+ * usual duration, as if the share `weight` had already been done at the usual pace.
+ */
 function extrapolate(done: number, seconds: number, usual: Record<'seconds' | 'weight', number>) {
   return ((1 - done) * (seconds + usual.weight * usual.seconds)) / (done + usual.weight)
 }

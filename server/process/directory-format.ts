@@ -42,7 +42,10 @@ async function formatProblem(directory: string): Promise<string | null> {
   return null
 }
 
-/** The file is whole and durable before the database exists. Otherwise a crash would leave a directory that looks old. */
+/**
+ * Writes the format file durably, before the database exists. Otherwise a crash could leave a directory that looks like
+ * an earlier format.
+ */
 async function recordFormat(directory: string): Promise<void> {
   const partial = join(directory, `${formatFile}.part`)
   await writeFile(partial, `anneal data format ${directoryFormat}\n`, { flush: true, mode: 0o600 })

@@ -24,7 +24,7 @@ interface DiskWatchOptions {
 }
 
 const intervalMs = 2000
-/** Hysteresis: keeps writes from flapping when free space is near the limit. */
+/** Writes resume once the free space exceeds the limit by this factor. This keeps them from flapping near the limit. */
 const resumeFactor = 1.1
 /** The least free space that is kept for compactions by default. */
 export const reserveBytesMin = 256 * 1024 * 1024
@@ -48,7 +48,7 @@ export class DiskWatch {
   #timer: TimerHandle | null = null
   #space: DiskSpace | null = null
   #needed = { values: 0, moves: 0, deletes: 0, any: 0 }
-  /** Written since the last measurement. A fast disk can fill up between two of them. */
+  /** The bytes written since the last measurement. A fast disk can fill up between two measurements. */
   #writtenBytes = 0
   #isMeasuring = false
   #isClosed = false
@@ -68,7 +68,7 @@ export class DiskWatch {
     return this.#space === null ? null : this.#needed.values
   }
 
-  /** Null while values are accepted. */
+  /** The state of the disk while it refuses values, and otherwise null. */
   get full(): FullDisk | null {
     if (this.#space === null) return null
     const { values, deletes } = this.#needed

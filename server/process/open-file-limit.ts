@@ -24,7 +24,10 @@ function fromReport(): unknown {
   return report.userLimits?.open_files?.soft
 }
 
-/** Caps connections at a share of the open-file limit. A database that cannot open a file stops. */
+/**
+ * Caps the number of connections at a share of the open-file limit. The database needs the rest, and stops if it cannot
+ * open a file.
+ */
 export function connectionsWithin(share: number, wanted: number): number {
   const limit = openFileLimit() ?? Number.POSITIVE_INFINITY
   return Math.min(wanted, Math.floor(limit * share))

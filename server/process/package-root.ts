@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../core/assert.ts'
 
-/** The package is two levels up, both from here and from the bundle in `dist/server`. */
+/** The root folder of the package. It is two levels up, both from here and from the bundle in `dist/server`. */
 export const packageRoot = join(import.meta.dirname, '..', '..')
 
 export const packageVersion = readVersion(packageRoot)

@@ -5,7 +5,7 @@ import { openFileLimit } from './open-file-limit.ts'
 export type UsageProbe = ReturnType<typeof usageProbe>
 
 const recountMs = { min: 5000, perFile: 50 }
-/** A longer count ends in the background. */
+/** How long a caller waits for the files to be counted. A longer count finishes in the background. */
 const waitMs = 300
 
 /** Measures what this process uses. Counting files takes time, so a large directory is counted rarely. */

@@ -28,7 +28,7 @@ export interface Answer extends NodeStatus {
 
 export interface MemberView extends Member {
   readonly waiting: boolean
-  /** Both are from this node's heartbeats. */
+  /** This field and the next come from this node's heartbeats. */
   readonly isReachable: boolean
   readonly acceptsWrites: boolean
   /** Null if the member was not asked, or has not answered. */

@@ -148,8 +148,8 @@ function secondsBetween(fromMs: number, toMs: number): number {
 }
 
 /**
- * What a client that is limited to some buckets sees of each part of the overview. The amounts of data cover all buckets,
- * and the targets and errors of backups may name any bucket.
+ * Filters each part of the overview for a client that is limited to some buckets. It hides the amounts of data, which
+ * cover all buckets, and the backups, whose targets and errors may name any bucket.
  */
 export const limitedView = {
   replicas: (replicas: Overview['replicas']) => ({ ...replicas, keys: null }),

@@ -33,13 +33,13 @@ export interface OverviewSources {
 }
 
 const tickMs = 2000
-/** Callers share a result for this long for each node, which bounds the cost of any number of them. */
+/** How long callers share a result, per node of the cluster. This bounds the cost however many callers there are. */
 const keepMsPerNode = 20
 
-/** Describes the cluster on demand. Until then it sends nothing. */
+/** Describes the cluster on demand. It sends no message until a description is requested. */
 export class OverviewService {
   readonly load = new LoadRecorder()
-  /** Asks all members. */
+  /** Describes the cluster by asking all members. */
   readonly collect: () => Promise<ClusterDescription>
   readonly #sources: OverviewSources
   readonly #exchange: StatusExchange
@@ -55,7 +55,7 @@ export class OverviewService {
     this.collect = sharedResult(clock, keepMs, () => this.#collect())
   }
 
-  /** Asks no peer. It knows of them only what their heartbeats say. */
+  /** Describes the cluster without asking a peer. It knows the peers only from their heartbeats. */
   describeAlone(): Overview {
     return describeCluster(this.#viewOf(new Map())).overview
   }
@@ -64,7 +64,7 @@ export class OverviewService {
   async collectLoad(seconds: number, step: number): Promise<ClusterLoad> {
     const { clock, ask, others } = this.#sources
     const stepSeconds = Math.ceil(step / loadStepSeconds) * loadStepSeconds
-    // The nodes book their load at every tick, so the time since the last one is still empty.
+    // The nodes record their load at every tick, so there is no data for the time since the last one.
     const toMs = Math.floor((clock.now() - 100) / tickMs) * tickMs
     const fromMs = Math.floor((toMs / 1000 - seconds) / stepSeconds) * stepSeconds * 1000
     const ids = others()

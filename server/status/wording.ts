@@ -9,7 +9,7 @@ export function names(ids: readonly string[]): string {
   return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
-/** The names with the verb that fits their number. */
+/** Formats the names, followed by the singular or the plural verb. */
 export function namesThat(ids: readonly string[], one: string, several: string): string {
   return `${names(ids)} ${ids.length === 1 ? one : several}`
 }

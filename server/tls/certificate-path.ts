@@ -41,8 +41,8 @@ const depthMax = 16
 const nameLengthMax = 200
 
 /**
- * Finds the path on which a client verifies the node's certificate, and reports when it ends. The client is taken to
- * trust the CA file, or else the public authorities.
+ * Finds the path on which a client verifies the node's certificate, and reports when that path expires. It assumes that
+ * the client trusts the CA file, or else the public authorities.
  */
 export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
   const { chain, authorities, verifiesClients } = inputs
@@ -88,8 +88,9 @@ export function nameIn({ certificate, file }: FiledCertificate): string {
 }
 
 /**
- * Builds the path as OpenSSL does. A trusted issuer goes before one of the chain, even if it has expired, and the path
- * never returns from the trusted certificates to the chain. Among equals, a valid issuer goes first.
+ * Builds the certificate path as OpenSSL does. A trusted issuer is preferred to one from the chain, even if it has
+ * expired, and the path never returns from the trusted certificates to the chain. Among equal candidates, a valid
+ * issuer is preferred.
  */
 function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number) {
   let [top] = chain
@@ -108,8 +109,9 @@ function pathAt(chain: Chain, trusted: readonly FiledCertificate[], atMs: number
 }
 
 /**
- * Without a known root, only the node's certificate and its intermediate issuer are surely on the path. An outdated
- * certificate above them may be a cross-signature or an old copy of a root, which clients skip.
+ * Returns the certificates that clients certainly use. Without a known root, these are only the node's certificate and
+ * its intermediate issuer. An expired certificate above them may be a cross-signature or an old copy of a root, which
+ * clients skip.
  */
 function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: number) {
   const path = pathAt(chain, trusted, nowMs)
@@ -120,7 +122,10 @@ function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: num
   return skipped === -1 ? path : path.slice(0, skipped)
 }
 
-/** Returns the authority whose end breaks the path. One that has a renewed copy in the files does not. */
+/**
+ * Returns the authority whose expiry breaks the path. An authority that has a renewed copy in the files does not break
+ * it.
+ */
 function lastingAuthority(
   path: readonly FiledCertificate[],
   chain: Chain,
@@ -140,7 +145,10 @@ function lastingAuthority(
   return first
 }
 
-/** The node does not know which authority its clients use, so it reports the path that lasts longest. */
+/**
+ * Returns the authority for client certificates that expires last, because the node does not know which one its clients
+ * use.
+ */
 function clientAuthority(authorities: readonly FiledCertificate[], nowMs: number) {
   const paths = authorities.map((link) => pathAt([link], authorities, nowMs))
   const sound = paths.filter((path) => path.every((link) => isValidAt(link, nowMs)))
@@ -185,7 +193,7 @@ function whyInvalid(link: FiledCertificate, nowMs: number): string {
     : `is not valid before ${validFromDate.toISOString()}`
 }
 
-/** A certificate may have an empty subject or issuer, which Node.js returns as undefined. */
+/** Quotes the subject or issuer of a certificate. Node.js returns an empty one as undefined. */
 function quoted(name: string | undefined): string {
   return JSON.stringify((name ?? '').replaceAll('\n', ', ').slice(0, nameLengthMax))
 }

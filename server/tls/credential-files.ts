@@ -34,7 +34,7 @@ interface Checked extends Credentials {
 
 const ignoredShownMax = 10
 
-/** The credentials in force for one listener. Files that cannot be used never replace them. */
+/** Holds the credentials in force for one listener. Unusable files never replace them. */
 export class CredentialFiles {
   /** Why the files on disk are not in force; null if they are. */
   failure: string | null = null
@@ -70,7 +70,9 @@ export class CredentialFiles {
     return this.#current.path
   }
 
-  /** Reloads the files if they have changed. A failure is logged once, and again whenever an operator asks. */
+  /**
+   * Reloads the files if they have changed. A failure is logged once, and again whenever an operator requests a reload.
+   */
   reload(isAskedFor: boolean): Promise<void> {
     this.#reloading = this.#reloading.then(() => this.#reload(isAskedFor))
     return this.#reloading
@@ -101,7 +103,10 @@ export class CredentialFiles {
     }
   }
 
-  /** An authority that clients may skip is announced while it is valid, but its end is not an outage. */
+  /**
+   * Judges the path again once its expiry has passed. Clients may skip an expired authority, so its expiry need not be
+   * an outage.
+   */
   #judgeAgainIfEnded(): void {
     const { endMs } = this.path.expiry
     if (Date.now() < endMs) return
@@ -109,7 +114,10 @@ export class CredentialFiles {
     if (this.path.expiry.endMs !== endMs) warnOfIgnored(this.#options, this.path)
   }
 
-  /** A certificate that loses the host name or the authority of its predecessor is most likely the wrong file. */
+  /**
+   * Rejects new credentials that lose the host name or the authority of the current ones. They are most likely the
+   * wrong files.
+   */
   #unlessWorse(next: Checked): Checked {
     const { host } = this.#options
     const current = this.#current

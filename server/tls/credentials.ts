@@ -11,7 +11,7 @@ export interface PemTexts {
   readonly ca: string | null
 }
 
-/** A certificate chain, its key and the trusted authorities, which were found complete. */
+/** A certificate chain, its key and the trusted authorities, after they have passed all checks. */
 export interface Credentials {
   readonly texts: PemTexts
   readonly leaf: X509Certificate
@@ -38,10 +38,10 @@ const protocol = {
 
 const pemBlock = /-----BEGIN ([A-Z0-9 ]+)-----[^-]*-----END \1-----/g
 
-/** Errors: TlsFileError. */
+/** Reads the PEM files of a listener. Errors: TlsFileError. */
 export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> {
   if ([cert, key, ca].some((path) => path?.includes('-----'))) {
-    // The error of reading it would quote the text, which may be a key.
+    // The error for a missing file would quote the text, which may be a private key.
     throw new TlsFileError('the settings take the paths of files, not PEM text')
   }
   const read = (path: string) =>
@@ -51,7 +51,7 @@ export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> 
   return { cert: await read(cert), key: await read(key), ca: ca === null ? null : await read(ca) }
 }
 
-/** Errors: TlsFileError for a file that is incomplete or does not fit the others. */
+/** Parses and checks the PEM files. Errors: TlsFileError for a file that is incomplete or does not match the others. */
 export function parseCredentials(files: TlsFiles, texts: PemTexts): Credentials {
   const chain = certificatesIn(files.cert, texts.cert)
   const authorities = texts.ca === null ? [] : certificatesIn(files.ca ?? '', texts.ca)
@@ -81,7 +81,10 @@ export function parseCredentials(files: TlsFiles, texts: PemTexts): Credentials 
   }
 }
 
-/** OpenSSL ignores the rest of a file from the first broken block on. Half a list of authorities would lock peers out. */
+/**
+ * Parses all certificates of a file, and rejects a broken one. OpenSSL would silently ignore the rest of the file, and
+ * half a list of authorities would lock peers out.
+ */
 function certificatesIn(path: string, text: string): Chain {
   if (/^-/m.test(text.replaceAll(pemBlock, ''))) {
     throw new TlsFileError(`${path} has an incomplete PEM block; copy the whole file again`)

@@ -18,7 +18,7 @@ export interface TlsEndpointOptions {
   readonly log: Log
 }
 
-/** A dialed node was reached, but one of the two is misconfigured. */
+/** A dialed node was reached, but TLS failed because one side is misconfigured. */
 export class TlsRefusal extends Error {}
 
 const handshakeTimeoutMs = 10_000
@@ -37,7 +37,10 @@ export class TlsEndpoint {
   /** Incoming connections without TLS that are open now. */
   openPlain = 0
   readonly #pacer = new HandshakePacer()
-  /** By remote address and port, the only documented link from a TLS socket to its TCP socket. */
+  /**
+   * The handshakes in progress, by remote address and port. That is the only documented link from a TLS socket to its
+   * TCP socket.
+   */
   readonly #handshaking = new Map<string, (secure: TLSSocket) => void>()
   #server: { readonly credentials: Credentials; readonly tls: Server } | null = null
   #quietUntilMs = 0
@@ -47,8 +50,8 @@ export class TlsEndpoint {
   }
 
   /**
-   * Calls `serve` once the connection is ready. A refused plain one gets `plainReply`, any other nothing.
-   * A handshake waits for `takeTurn`.
+   * Accepts a connection, and calls `serve` once it is ready. A handshake first waits for `takeTurn`. A refused plain
+   * connection is sent `plainReply`; other refused connections are closed without a reply.
    */
   accept(
     socket: Socket,
@@ -81,8 +84,8 @@ export class TlsEndpoint {
   }
 
   /**
-   * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, a peer that does not
-   * speak TLS is dialed again without. A refused certificate never leads to that.
+   * Secures a connection to a peer and checks that its certificate names `host`. With `allowPlain`, a peer that does
+   * not speak TLS is dialed again without TLS. A refused certificate never causes that fallback.
    *
    * Errors: TlsRefusal, or the error of the socket.
    */
@@ -119,7 +122,10 @@ export class TlsEndpoint {
     return reached(plain, 'connect')
   }
 
-  /** Only peers are paced: many clients may share the address of a proxy. */
+  /**
+   * Delays the handshakes of an address that starts too many. Only peers are paced, because many clients may share the
+   * address of a proxy.
+   */
   #pace(socket: Socket, onSecure: (secure: TLSSocket) => void): void {
     const { remoteAddress = '' } = socket
     const isPaced = this.options.listener === 'peer'
@@ -140,7 +146,10 @@ export class TlsEndpoint {
     this.#currentServer().emit('connection', socket)
   }
 
-  /** New credentials get a new server, whose ticket keys do not resume the sessions of the old one. */
+  /**
+   * Returns the TLS server for the credentials in force. New credentials get a new server, so that sessions of the old
+   * one cannot be resumed.
+   */
   #currentServer(): Server {
     const { files, clientCertificate, listener } = this.options
     if (this.#server?.credentials === files.current) return this.#server.tls

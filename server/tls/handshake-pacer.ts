@@ -2,7 +2,9 @@ const perSecond = 20
 const burst = 50
 const addressesMax = 4096
 
-/** Spaces out the handshakes of each address, because one costs this node far more than it costs a stranger. */
+/**
+ * Spaces out the handshakes of each address, because a handshake costs this node far more than it costs an attacker.
+ */
 export class HandshakePacer {
   /** The time of the latest handshake that was granted to each address. */
   readonly #lastMs = new Map<string, number>()

@@ -12,7 +12,10 @@ export type NodeTls = Readonly<Record<TlsListener, TlsEndpoint | null>>
 
 export const noTls: NodeTls = { http: null, peer: null }
 
-/** Reading the files works where events do not: on network mounts, and when Kubernetes swaps a link above them. */
+/**
+ * How often the files are read. Polling works where file events do not: on network mounts, and when Kubernetes swaps a
+ * link to a parent folder.
+ */
 const pollMs = 5000
 
 /**

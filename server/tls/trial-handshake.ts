@@ -9,8 +9,8 @@ export interface Trial {
 }
 
 /**
- * Shakes hands in memory, with the credentials on both ends. OpenSSL then checks the chain, its dates and its key
- * usages exactly as a peer will.
+ * Runs a TLS handshake in memory, with the credentials on both ends. OpenSSL then checks the chain, its dates and its
+ * key usages exactly as a peer will.
  */
 export function trialHandshake({ options, context }: Credentials): Promise<Trial> {
   const [near, far] = duplexPair()

@@ -35,7 +35,7 @@ export interface Sibling {
   readonly value: Uint8Array
   readonly contentType: string
   readonly meta: Meta
-  /** 0: never. */
+  /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
 }
 
@@ -45,7 +45,7 @@ export interface Write {
   readonly value: Uint8Array | null
   readonly contentType: string
   readonly meta: Meta
-  /** 0: never expires. */
+  /** The time to live, or 0 for never. */
   readonly ttlMs: number
   /** An absolute expiry. Unless it is 0, it replaces `ttlMs`. */
   readonly expiresAtMs?: number
@@ -55,7 +55,10 @@ export interface Write {
   readonly context: VersionVector
   /** See `CausalContext`. */
   readonly headsOnly?: boolean
-  /** The row has just merged the heads, or they are collected. It holds nothing that they superseded. */
+  /**
+   * Whether the row has just merged the heads, or they have been collected. The row then holds nothing that they
+   * superseded.
+   */
   readonly headsFetched?: boolean
   readonly contextTimeMs: number
   /** A delete without a context supersedes all versions that the coordinator holds. */
@@ -70,7 +73,7 @@ export type Copy = Pick<Version, 'dot' | 'timeMs' | 'expiresAtMs' | 'contentHash
 export interface AppliedWrite {
   readonly versions: Versions
   readonly localActor: Actor
-  /** The new version. Those of `Write.siblings` have higher counters of the same incarnation. */
+  /** The new version. The versions of `Write.siblings` have higher counters of the same incarnation. */
   readonly version: Version
   /** The client's next causal context, which includes this write. */
   readonly context: VersionVector
@@ -208,8 +211,8 @@ function addVersion(
 }
 
 /**
- * On a row that does not know the heads, the versions that they superseded would survive. The check also applies with
- * `lww`, because the other replicas may already keep siblings.
+ * Throws `stale` unless the row knows the heads of the context. Otherwise the versions that they superseded would
+ * survive. The check also applies with `lww`, because the other replicas may already keep siblings.
  */
 function checkHeads(known: VersionVector, write: Write): void {
   const { context, headsOnly, headsFetched } = write
@@ -286,7 +289,10 @@ function valueBytesOf(versions: Versions): number {
   return versions.reduce((sum, { size }) => sum + size, 0)
 }
 
-/** `timeMs` follows causality and may be ahead of the clock. The expiry counts from `nowMs`. */
+/**
+ * Builds the payload of a write. `timeMs` follows causality and may be ahead of the clock, so the expiry counts from
+ * `nowMs`.
+ */
 function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
   const { value, contentType, meta, ttlMs } = write
   if (value === null) {

@@ -18,7 +18,10 @@ import {
   type VersionVector
 } from './version-vector.ts'
 
-/** The actor identifies the write. The counter starts at the write's time in milliseconds, and rises with each attempt. */
+/**
+ * One attempt of a forwarded write. The actor identifies the write. The counter starts at the write's time in
+ * milliseconds, and rises with each attempt.
+ */
 export type Attempt = Dot
 
 const entriesAlwaysKept = 8

@@ -104,8 +104,8 @@ export class DotGenerator {
   /**
    * Generates the next dot for a row. `unseen` lists the siblings that the writer has not seen.
    *
-   * A dot stands for the interval of this node's writes to the row from the actor's epoch on. The
-   * interval starts after the unseen siblings, so that the dot covers none of them.
+   * A dot stands for the interval of this node's writes to the row from the actor epoch on. The interval starts after
+   * the unseen siblings, so that the dot covers none of them.
    */
   generateDot(key: ObjectKey, row: GeneratedOn, unseen: Versions = []): Generated {
     const incarnation = this.#incarnation
@@ -120,8 +120,9 @@ export class DotGenerator {
   }
 
   /**
-   * The actor since whose epoch the row reflects all writes of this node. Null if it may lack one:
-   * the row came from another node, was deleted in between, or has reverted to an older state.
+   * Returns the actor that may continue on the row: the row reflects all writes of this node since that actor's epoch.
+   * Returns null if the row may lack such a write, because it came from another node, was deleted in between, or has
+   * reverted to an older state.
    */
   #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: GeneratedOn): Actor | null {
     let newest: Actor | null = null

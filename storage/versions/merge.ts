@@ -14,8 +14,8 @@ import {
 } from './version-vector.ts'
 
 /**
- * The union by dot, without superseded versions (dotted version vectors, Preguiça et al. 2010). Commutative,
- * associative and idempotent. Errors: `internal` if a dot has two payloads.
+ * Merges two objects into the union of their versions, without the superseded ones (dotted version vectors, Preguiça et
+ * al. 2010). The merge is commutative, associative and idempotent. Errors: `internal` if a dot has two payloads.
  */
 export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   const [left] = a
@@ -35,7 +35,10 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
 /** Up to this many versions, comparing all pairs is faster. */
 const comparedEachMax = 16
 
-/** Filters in O(n log n): a version stays if no interval but its own contains its dot. Positions sort like actors. */
+/**
+ * Removes the superseded versions in O(n log n). A version stays if no interval but its own contains its dot. Positions
+ * sort like actors.
+ */
 function notSuperseded(versions: Versions): Versions {
   const position = (actor: Actor, counter: number) => makeActor(incarnationOf(actor), counter)
   const positions = versions.map(({ dot }) => position(dot.actor, dot.counter))
@@ -74,13 +77,13 @@ function greaterOf(a: Version, b: Version): Version {
   return isLater(b, a) ? b : a
 }
 
-/** An unknown time counts as the earliest. */
+/** A dot and its time. An unknown time counts as the earliest. */
 export interface Timed {
   readonly dot: Dot
   readonly timeMs: number | null
 }
 
-/** The order of `lww`. Merge and anti-entropy must both use it. */
+/** Whether `a` wins over `b` in an `lww` bucket. Merge and anti-entropy must both use this order. */
 export function isLater(a: Timed, b: Timed): boolean {
   const aMs = a.timeMs ?? 0
   const bMs = b.timeMs ?? 0
@@ -112,8 +115,10 @@ function sameVersion(a: Version, b: Version): Version {
 }
 
 /**
- * Removes collectable versions. With `lww` the losers go too, or they would reappear. So does a twin that only they
- * hide. They wait for that twin to reach all replicas, as a tombstone does for the versions that it supersedes.
+ * Removes the collectable versions. With `lww`, the versions that lost to them are removed too, or they would reappear.
+ *
+ * A twin that only collectable versions hide is removed with them. Those versions wait until the twin has reached all
+ * replicas, as a tombstone waits for the versions that it supersedes.
  */
 export function withoutCollectable(
   versions: Versions,

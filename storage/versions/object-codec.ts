@@ -116,7 +116,7 @@ export function decodeObject(
   return versions
 }
 
-// A mixed object would not encode back to the same bytes.
+// Rejects an object in which only some large values are omitted. It would not encode back to the same bytes.
 function refuseMixedForms(versions: Versions): void {
   const large = versions.filter(isLargeValue)
   if (new Set(large.map(({ value }) => value === null)).size > 1) {

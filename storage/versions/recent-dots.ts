@@ -20,7 +20,7 @@ export class RecentDots {
     this.#lasts = new Float64Array(places)
   }
 
-  /** 0 if unknown. */
+  /** Returns the last counter or time that was recorded for the key, or 0 if it is unknown. */
   last({ token }: ObjectKey): number {
     const place = this.#placeOf(token)
     return this.#tags[place] === tagOf(token) ? (this.#lasts[place] ?? 0) : 0

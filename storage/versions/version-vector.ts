@@ -2,8 +2,8 @@ import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
 /**
- * An incarnation (8 bytes) and an epoch (6 bytes, big-endian) as a latin1 string, which serves as a map key and sorts
- * like its bytes.
+ * An incarnation (8 bytes) and an actor epoch (6 bytes, big-endian) as a latin1 string. The string serves as a map key
+ * and sorts like its bytes.
  */
 export type Actor = string
 
@@ -13,7 +13,7 @@ export type Incarnation = string
 export const incarnationLength = 8
 const actorLength = incarnationLength + 6
 
-/** Row keys store a counter in 6 bytes. */
+/** The highest counter. Row keys store a counter in 6 bytes. */
 export const counterMax = 2 ** 48 - 1
 
 /** Identifies one write. An incarnation never reuses a counter. */
@@ -23,14 +23,14 @@ export interface Dot {
 }
 
 /**
- * The known writes of a key. An entry is an interval: it covers every write of the actor's incarnation from the epoch
- * to the entry's counter.
+ * The known writes of a key. An entry is an interval: it covers every write of the actor's incarnation from the actor
+ * epoch to the entry's counter.
  */
 export type VersionVector = ReadonlyMap<Actor, number>
 
 export const emptyVector: VersionVector = new Map()
 
-/** The epoch is the lowest counter that the actor's dots can have. */
+/** Builds an actor. `epoch` is the actor epoch, the lowest counter that the actor's dots can have. */
 export function makeActor(incarnation: Incarnation, epoch: number): Actor {
   const bytes = Buffer.allocUnsafe(6)
   bytes.writeUIntBE(epoch, 0, 6)
@@ -150,7 +150,7 @@ function isInOrder(vector: VersionVector): boolean {
   return true
 }
 
-/** The common case: entries in order, one per incarnation. */
+/** Whether the entries are in order, with one per incarnation. This is the common case. */
 function isCondensed(vector: VersionVector): boolean {
   let previous = ''
   for (const actor of vector.keys()) {
@@ -164,7 +164,7 @@ function sortedEntries(vector: VersionVector): Iterable<readonly [Actor, number]
   return isInOrder(vector) ? vector : [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Twice as fast as `new Map(vector)`. */
+/** Copies a vector, twice as fast as `new Map(vector)`. */
 export function copyOf(vector: VersionVector): Map<Actor, number> {
   const copy = new Map<Actor, number>()
   for (const [actor, counter] of vector) copy.set(actor, counter)
@@ -204,14 +204,14 @@ export function without(vector: VersionVector, dots: readonly Dot[]): VersionVec
   return left
 }
 
-/** Canonical: entries in the order of their actors. */
+/** Encodes a vector canonically, with its entries in the order of their actors. */
 export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
   writer.varint(vector.size)
   if (vector.size === 0) return
   for (const [actor, counter] of sortedEntries(vector)) writer.latin1(actor).varint(counter)
 }
 
-/** Errors: DecodeError, also for entries out of order. */
+/** Decodes a vector. Errors: DecodeError, also for entries that are out of order. */
 export function decodeVector(reader: ByteReader): VersionVector {
   const size = reader.varint()
   if (size === 0) return emptyVector

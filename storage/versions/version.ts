@@ -15,7 +15,7 @@ import {
 
 export type ConflictMode = 'siblings' | 'lww'
 
-/** Names in lower case, ordered by name, each name once. */
+/** The metadata of a value. The names are in lower case, sorted and unique. */
 export type Meta = readonly (readonly [name: string, value: string])[]
 
 /** The content of a write. A tombstone has no content type, meta or value. */
@@ -23,9 +23,12 @@ export interface Payload {
   readonly tombstone: boolean
   readonly contentType: string
   readonly meta: Meta
-  /** Later than every version that the client had seen. `timestamp.ts` explains its fraction. */
+  /**
+   * The timestamp, which is later than that of every version that the client had seen. `timestamp.ts` explains its
+   * fraction.
+   */
   readonly timeMs: number
-  /** 0: never. */
+  /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
   /** Bytes of the value. */
   readonly size: number
@@ -40,7 +43,7 @@ export interface Version extends Payload {
   readonly dot: Dot
   /** The writes that this version supersedes. */
   readonly causalContext: VersionVector
-  /** 16 bytes over dot and payload, computed by the coordinator. */
+  /** A 16-byte hash of the dot and the payload, computed by the coordinator. */
   readonly contentHash: Uint8Array
 }
 
@@ -69,7 +72,9 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
 // Reused by `hashContent`.
 const hashed = new ByteWriter(1024)
 
-/** Equal if and only if two objects have the same versions. Ignores causal contexts. */
+/**
+ * Hashes an object. Two hashes are equal exactly if the objects have the same versions. Causal contexts are ignored.
+ */
 export function hashObject(versions: Versions): Uint8Array {
   const [first] = versions
   if (first !== undefined && versions.length === 1) return first.contentHash
@@ -92,14 +97,15 @@ export function latestTimeOf(versions: Versions): number {
   return latest
 }
 
-/** Neither a tombstone nor expired. */
+/** Whether the version is neither a tombstone nor expired. */
 export function isLive(version: Version, nowMs: number): boolean {
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
 }
 
 /**
- * The time since the version was deleted or expired; negative before that. A future timestamp delays it: once
- * collected, the version would beat the next write on replicas that still hold it.
+ * Returns the time since the version was deleted or expired, which is negative before that. A timestamp in the future
+ * delays the result. Otherwise the version could be collected here and still beat the next write on the replicas that
+ * hold it.
  */
 export function deadForMs({ tombstone, timeMs, expiresAtMs }: Version, nowMs: number): number {
   if (!tombstone && expiresAtMs === 0) return Number.NEGATIVE_INFINITY

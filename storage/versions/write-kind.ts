@@ -2,8 +2,8 @@ import { merge } from './merge.ts'
 import { type ConflictMode, hasDot, type Versions } from './version.ts'
 
 /**
- * A nearly full disk refuses values. It accepts deletes, and a `move`, which is a value that a membership change needs
- * on this replica. Both lead to free space.
+ * The kinds of writes that a nearly full disk tells apart. It refuses a `value`. It accepts a `delete`, and a `move`,
+ * which is a value that a membership change needs on this replica, because both lead to free space.
  */
 export type WriteKind = 'value' | 'move' | 'delete'
 
@@ -15,7 +15,7 @@ export function kindOfObject(versions: Versions): WriteKind {
   return versions.every(({ tombstone }) => tombstone) ? 'delete' : 'value'
 }
 
-/** A merge counts as a value only if it adds one to the row. */
+/** Returns the kind of write that a merge is. It counts as a value only if it adds one to the row. */
 export function kindOfIngest(held: Versions, arriving: Versions, mode: ConflictMode): WriteKind {
   return kindOfObject(merge(held, arriving, mode).filter(({ dot }) => !hasDot(held, dot)))
 }

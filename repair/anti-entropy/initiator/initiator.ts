@@ -12,7 +12,7 @@ import { runPasses } from './passes.ts'
 import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
 import { SessionContext, type SessionSpec } from './session-context.ts'
 
-/** Well below the responder's idle timeout. */
+/** The interval between keepalives. It is well below the responder's idle timeout. */
 const keepAliveMs = 3000
 
 const busyHere: PartitionOutcome = {
@@ -43,7 +43,7 @@ class InitiatorSession {
   readonly #options: InitiatorOptions
   readonly #context: SessionContext
   readonly #outcome = Promise.withResolvers<SessionOutcome>()
-  /** Never rejects. */
+  /** Resolves with the outcome of the session. It never rejects. */
   readonly ended = this.#outcome.promise
 
   constructor(options: InitiatorOptions, spec: SessionSpec) {
@@ -88,7 +88,7 @@ class InitiatorSession {
     this.#abort('cancelled', reason)
   }
 
-  /** The retry needs this node's locks at the same time as the peer's. */
+  /** Reserves the busy partitions on this node too, because the retry needs the locks of both nodes at once. */
   #reserveBusy(): void {
     const { locks, clock } = this.#options
     const busy = [...this.#outcomes()].flatMap(([p, { verdict }]) => (verdict === 'busy' ? p : []))

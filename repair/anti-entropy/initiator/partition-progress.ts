@@ -33,13 +33,16 @@ export class PartitionProgress {
   needsRecheck = false
   /** A catch-up has transferred only writes that are newer than its report table in this pass. */
   hasOnlyNewWrites = false
-  /** False once a stream has fallen short. Only a comparison tells collectable rows from unreadable ones. */
+  /**
+   * Whether the partition may be streamed. This ends once a stream has carried too few rows, because only a comparison
+   * can tell collectable rows from unreadable ones.
+   */
   mayStream = true
   /** A pass has ended in which every row that differed was transferred or young. */
   hasHadWholePass = false
   /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
-  /** For operators: the trees have differed in some pass. */
+  /** Whether the trees have differed in some pass. Only the status uses this. */
   hasDiffered = false
   readonly #counters: Counters
   #leavesLeft = 0
@@ -72,7 +75,9 @@ export class PartitionProgress {
     return this.#rowsToStream
   }
 
-  /** For operators: only the confirmation and the proof can be missing. */
+  /**
+   * Whether all differences are handled, so that only the confirmation and the proof remain. Only the status uses this.
+   */
   get isHandled(): boolean {
     if (this.phase === 'over') return this.#verdict === 'equal' || this.#hasHandledAll
     return this.phase === 'equal' || this.#hasHandledAll
@@ -188,7 +193,10 @@ export class PartitionProgress {
     this.obstacle = `a row was refused: ${reason}`
   }
 
-  /** The sender removes quarantined versions before the next pass, unless its quarantine is full. */
+  /**
+   * Counts the versions that were quarantined. The sender removes them before the next pass, unless its quarantine is
+   * full.
+   */
   countQuarantined(versions: number): void {
     this.#counters.quarantined += versions
     this.#firstQuarantinePass ||= this.passes

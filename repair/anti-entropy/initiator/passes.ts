@@ -7,7 +7,7 @@ import type { PartitionProgress } from './partition-progress.ts'
 import { streamRows } from './row-stream.ts'
 import type { SessionContext } from './session-context.ts'
 
-/** The number of leaves or rows that take about a second. */
+/** The most leaves or rows in a short pass. This many take about a second. */
 const shortPassMax = 1000
 
 /**
@@ -41,7 +41,10 @@ async function recomputeTrees(context: SessionContext): Promise<void> {
   }
 }
 
-/** `backlog` holds the leaves that the previous pass deferred. Resolves with the leaves that this pass defers. */
+/**
+ * Runs one pass. `backlog` holds the leaves that the previous pass deferred. Resolves with the leaves that this pass
+ * defers.
+ */
 async function runPass(
   context: SessionContext,
   due: readonly PartitionProgress[],

@@ -32,7 +32,10 @@ export interface InitiatorOptions extends SessionPorts {
 export const requestTimeoutMs = 10_000
 const attemptsMax = 3
 const retryDelayMs = 250
-/** Caps the backoff, because only a retry reveals that the peer has lost the session. */
+/**
+ * The largest factor by which the timeout grows. It is capped, because only a retry reveals that the peer has lost the
+ * session.
+ */
 const timeoutFactorMax = 4
 /** How long a reachable peer may take to recompute a tree or to send the largest row. */
 const slowResponseMs = 3_600_000

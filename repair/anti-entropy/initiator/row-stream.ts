@@ -14,7 +14,9 @@ interface Stripe {
   readonly leafTo: number
 }
 
-/** Leaves room for fuller leaves, whose last rows would otherwise arrive out of order. */
+/**
+ * The planned size of a stripe. It leaves room for fuller leaves, whose last rows would otherwise arrive out of order.
+ */
 const stripeBytes = 0.8 * rowsBytesMax
 const initialRowBytes = 4096
 

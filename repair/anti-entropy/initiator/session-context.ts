@@ -26,7 +26,7 @@ import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
 
 export interface SessionSpec {
   readonly peer: string
-  /** Partitions that another session of this node has locked end as busy. */
+  /** The partitions to compare. A partition that another session of this node has locked ends as `busy`. */
   readonly partitions: readonly number[]
   /** The report table to prove. It must be older than every snapshot of the session. */
   readonly table: FactName
@@ -47,8 +47,8 @@ export interface SessionSpec {
 }
 
 /**
- * A pass starts no further partition after this time, so that the finished ones get their proofs. Filling a new disk
- * can take days, and each proven partition already serves reads.
+ * The time after which a pass starts no further partition, so that the finished ones get their proofs. Filling a new
+ * disk can take days, and each proven partition already serves reads.
  */
 export const passMs = 30_000
 
@@ -72,7 +72,7 @@ export class SessionContext {
   readonly worker: SessionWorker
   readonly facts: PeerFacts
   readonly counters: Counters = { ...noCounters }
-  /** In ascending order. */
+  /** The partitions of the session, in ascending order. */
   readonly partitions = new Map<number, PartitionProgress>()
   /** Partitions whose trees both sides have recomputed. */
   readonly recomputed: number[] = []

@@ -54,7 +54,7 @@ export function planTransfers(difference: LeafDifference, rules: PlanRules): Row
   return transfers
 }
 
-/** `stored` is `row` with its collectable versions. */
+/** Plans the repair of one key. `stored` is the same row as `row`, but with its collectable versions. */
 function planRow(
   row: ListedRow | undefined,
   stored: ListedRow | undefined,

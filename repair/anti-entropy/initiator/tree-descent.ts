@@ -5,7 +5,7 @@ import { batches } from '../session-worker.ts'
 import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
 import { inLanes, type SessionContext } from './session-context.ts'
 
-/** 64 KiB of digests. */
+/** The most tree nodes in one request. Their digests take 64 KiB. */
 const nodesPerRequest = 682
 
 const parentOf = (node: number) => Math.floor(node / treeFanOut)

@@ -48,9 +48,9 @@ interface DescribedRow extends RowHeader {
 /** Compares leaves for the responder, and remembers the rows that the following transfers refer to. */
 export class ResponderLeaves {
   readonly #session: Session
-  /** By leaf. An evicted leaf is listed again. */
+  /** The rows that were described, by leaf. An evicted leaf is listed again. */
   readonly #described = new RecentRows<number, DescribedRow>()
-  /** By key, rows with collectable versions. The next pass finds an evicted row again. */
+  /** The rows with collectable versions, by key. The next pass finds an evicted row again. */
   readonly #collectable = new RecentRows<string, ListedRow>()
 
   constructor(session: Session) {
@@ -88,7 +88,7 @@ export class ResponderLeaves {
     return { unmatchedDeltas: encodeDeltas(unmatched), ...encodeHeaders(headers) }
   }
 
-  /** Returns the rows for each of the first fetches that fit `room` bytes, and for at least one. */
+  /** Finds the rows for as many of the fetches as fit into `room` bytes, in order, and always for the first. */
   async find(fetches: readonly Fetch[], room: number): Promise<WantedRow[][]> {
     const found: WantedRow[][] = []
     let bytes = 0

@@ -76,7 +76,7 @@ export class ResponderSession {
     return this.#partitions.size === 0 && this.report.proven.length > 0
   }
 
-  /** Errors: DecodeError, and those of the replica. */
+  /** Executes one request. Errors: DecodeError, and the errors of the replica. */
   async execute(request: Request): Promise<ResponseFrame> {
     await this.worker.resume()
     const { step } = request
@@ -251,7 +251,7 @@ export class ResponderSession {
     return rows
   }
 
-  /** See `closePartitions` for the order of syncs and proofs. */
+  /** Records the proofs of the closed partitions. See `closePartitions` for the order of syncs and proofs. */
   async #close(request: CloseRequest, rows: Rows | undefined): Promise<ResponseFields> {
     const { replica } = this.#ports
     const { worker, report } = this
@@ -288,7 +288,7 @@ export class ResponderSession {
   }
 }
 
-/** The answer of a replica whose standing keeps it out of this session, or null. */
+/** Returns the answer of a replica whose standing keeps it out of this session, or null if it takes part. */
 function abstention(replica: SessionReplica, partition: number, catchesUp: boolean) {
   const standing = replica.standingOf(partition)
   if (allows(standing, catchesUp ? 'fill' : 'compare')) return null

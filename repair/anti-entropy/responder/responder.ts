@@ -31,7 +31,7 @@ interface Entry {
   readonly session: ResponderSession
   readonly responses: ResponseCache
   idleTimer: TimerHandle | null
-  /** A finished session is reported at once, but stays to answer retries. */
+  /** Whether `onEnd` has been called. A finished session is reported at once, but stays to answer retries. */
   isReported: boolean
 }
 

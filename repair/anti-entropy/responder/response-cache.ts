@@ -12,7 +12,10 @@ import {
 /** One delivery of a request: the first, or a retry. */
 interface Attempt {
   readonly number: number
-  /** A response with rows is not sent twice at once, because the copy would block a slow link. */
+  /**
+   * Whether the response carries rows. Such a response is not sent again while it is in transit, because the copy would
+   * block a slow link.
+   */
   readonly fetchesRows: boolean
   readonly connection: object
   readonly respond: Respond
@@ -20,14 +23,17 @@ interface Attempt {
 
 interface SentResponse {
   readonly frame: ResponseFrame
-  /** The response counts as lost if a retry uses another connection or comes after `arrivesByMs`. */
+  /**
+   * The connection of the attempt. A response counts as lost if a retry uses another connection or comes after
+   * `arrivesByMs`.
+   */
   readonly connection: object
   readonly arrivesByMs: number
 }
 
 const responsesMax = 16
 const responseBytesMax = 8 * 1024 * 1024
-/** Far more than an initiator has in flight. */
+/** The most gaps that are remembered. An initiator has far fewer requests in flight. */
 const gapsMax = 256
 
 export const staleResponse = encodeResponse({ step: { case: 'stale', value: true } })
@@ -36,7 +42,7 @@ export const staleResponse = encodeResponse({ step: { case: 'stale', value: true
 export class ResponseCache {
   readonly #clock: Clock
   readonly #running = new Map<number, Attempt[]>()
-  /** Oldest first. */
+  /** The responses that were sent, by request number, the oldest first. */
   readonly #sent = new Map<number, SentResponse>()
   #sentBytes = 0
   #highest = 0

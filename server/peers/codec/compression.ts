@@ -4,10 +4,13 @@ import { DecodeError, messageOf } from '../../../core/errors.ts'
 import { FieldReader, lengthOfMessage, writeMessage } from './wire-format.ts'
 
 const compressedField = 50
-/** A smaller message rarely saves more than the zstd frame costs. */
+/** The smallest message that is compressed. A smaller one rarely saves more than the zstd frame costs. */
 const compressedBytesMin = 128
 const inflatedBytesLog = 21
-/** Bounds the pause of the sender, and the memory that a peer can claim with a small message. */
+/**
+ * The largest message that is compressed. It bounds the pause of the sender, and the memory that a peer can claim with
+ * a small message.
+ */
 export const inflatedBytesMax = 2 ** inflatedBytesLog
 
 /** Wraps a LinkMessage in a compressed one, or returns it unchanged if that would not be shorter. */

@@ -106,7 +106,7 @@ function refuseUnknown(id: number): never {
   throw new DecodeError(`frame ${id} has an unknown body`)
 }
 
-/** Returns only the id if the body is unknown. */
+/** Decodes a frame. Returns only its id if the kind of its body is unknown. */
 function decodeFrame(fields: FieldReader): Frame | number {
   let id = 0
   let epoch = ''

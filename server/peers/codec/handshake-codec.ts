@@ -60,7 +60,7 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   }
 }
 
-/** Keeps unknown fields, because the proofs cover them. */
+/** Parses a handshake message. It keeps unknown fields, because the proofs cover them. */
 function parse(bytes: Uint8Array) {
   try {
     return fromBinary(LinkMessageSchema, bytes)

@@ -1,6 +1,12 @@
-/** Several beats, because the kernel may buffer megabytes before a write shows progress. */
+/**
+ * The number of beats that the peer has to answer. It takes several, because the kernel may buffer megabytes before a
+ * write shows progress.
+ */
 const unansweredBeatsMax = 4
-/** Often enough for NAT gateways and load balancers, which drop a connection after four idle minutes or more. */
+/**
+ * The beats between two keepalives on an idle connection. NAT gateways and load balancers drop a connection after four
+ * idle minutes or more.
+ */
 const idleBeats = 60
 
 /**
@@ -13,7 +19,7 @@ export class Keepalive {
   /** If false, the peer sends a keepalive at every beat and expects one too. */
   mayIdle = false
   silentBeats = 0
-  /** Null if the peer was heard after the last message to it. */
+  /** The beats since this side sent an unanswered message. Null if the peer has been heard since the last message. */
   #unansweredBeats: number | null = null
   #beatsSinceSend = 0
   #owesAnswer = false
@@ -30,7 +36,9 @@ export class Keepalive {
     this.#owesAnswer ||= isData
   }
 
-  /** `isHeard`: the socket has shown activity of the peer since the last beat. */
+  /**
+   * Decides what to do at a beat. `isHeard` is true if the socket has shown activity of the peer since the last beat.
+   */
   beat(isHeard: boolean): 'send' | 'wait' | 'close' {
     const isPartial = isHeard && !this.#hasReceived
     this.#hasReceived = false
@@ -49,7 +57,9 @@ export class Keepalive {
 
 const beats = new Map<number, { timer: NodeJS.Timeout; listeners: Set<() => void> }>()
 
-/** Calls the listener at every interval, until the result is called. All connections share one timer. */
+/**
+ * Calls the listener at every interval, and returns a function that stops the calls. All connections share one timer.
+ */
 export function onEveryBeat(intervalMs: number, listener: () => void): () => void {
   const listeners = beats.get(intervalMs)?.listeners ?? new Set()
   const beat = () => {

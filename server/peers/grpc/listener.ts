@@ -115,8 +115,9 @@ export class GrpcListener implements Listener {
   }
 
   /**
-   * Unauthenticated sockets get half of the connections. Beyond that, the host that has the most loses its oldest one.
-   * Otherwise a host without the secret could take all connections, and no peer could link to this node.
+   * Tracks an unauthenticated socket. Such sockets may take half of the connections. Beyond that, the host that has the
+   * most loses its oldest one. Otherwise a host without the secret could take all connections, and no peer could link
+   * to this node.
    */
   #addStranger(accepted: AcceptedSocket): void {
     const own = this.#strangers.get(accepted.host) ?? new Set()

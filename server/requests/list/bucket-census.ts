@@ -4,7 +4,7 @@ import { liveVersions } from '../../../storage/versions/attempts.ts'
 import type { BucketsCounted } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
-/** A node that has more rows reads a sample of each partition. */
+/** The most rows that one node counts. A node that has more reads a sample of each partition. */
 const rowsPerNodeMax = 40_000
 const bucketsMax = 1000
 const timeoutMs = 20_000

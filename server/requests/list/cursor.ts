@@ -22,9 +22,10 @@ const tagBytes = 12
 const partitionBytes = 4
 
 /**
- * Encodes a cursor as a tag, then the partition and the row with their start masked. The tag binds the cursor to its
- * listing; in any other listing it would skip keys. The mask hides the ring position, which may be the hash of a key in
- * another bucket: a client could test guesses of that key against it.
+ * Encodes a cursor: a tag, followed by the partition and the row key, whose first bytes are masked.
+ *
+ * The tag binds the cursor to its listing, because it would skip keys in any other. The mask hides the ring position,
+ * which may be the hash of a key in another bucket. A client could otherwise test guesses of that key against it.
  */
 export function encodeCursor(
   keys: SecretKeys,
@@ -36,12 +37,15 @@ export function encodeCursor(
   return Buffer.concat([tag, masked(keys, tag, plain)]).toString('base64url')
 }
 
-/** A scan may stop at a row of another bucket, whose name and key the client must not learn. */
+/**
+ * Removes the bucket and key from a cursor that points into another bucket. A scan may stop at such a row, and the
+ * client must not learn its names.
+ */
 export function withoutForeignKey(cursor: Cursor, { bucket }: Listing): Cursor {
   return namesBucket(cursor.from, bucket) ? cursor : { ...cursor, from: withoutNames(cursor.from) }
 }
 
-/** Errors: `bad_parameter` for a cursor that this listing did not return. */
+/** Decodes a cursor. Errors: `bad_parameter` for a cursor that this listing did not return. */
 export function decodeCursor(keys: ClusterKeys, text: string, listing: Listing): Cursor {
   const bytes = Buffer.from(text, 'base64url')
   if (bytes.length < tagBytes + partitionBytes || bytes.toString('base64url') !== text) {

@@ -18,9 +18,9 @@ export interface ScanRequest extends Listing {
   readonly limit: number
   readonly cursor: Cursor
   readonly r: QuorumSpec
-  /** Applies to the reads of keys on which the replicas disagree. */
+  /** Whether fallbacks count when a key is read because its replicas disagree. */
   readonly sloppy: boolean
-  /** For the whole page. */
+  /** The time limit of the whole page. */
   readonly timeoutMs: number
 }
 
@@ -38,14 +38,14 @@ interface Scan extends ScanRequest {
 type Slice = Pick<KeysListed, 'keys' | 'next'>
 type Answer = Slice | ReadFailure
 
-/** Each partition costs a round trip, so a sparse bucket is scanned up to this many at a time. */
+/** The most partitions that are scanned at once. Each costs a round trip, which adds up in a sparse bucket. */
 const parallelPartitionsMax = 16
 /** How long a scan waits for a replica before it asks one more. */
 const patienceMs = 500
 
 /**
- * Lists the keys of a bucket by scanning each partition on a read quorum. Rows are ordered by token
- * and not by bucket, so a full listing visits every key of the cluster.
+ * Lists the keys of a bucket by scanning each partition on a read quorum. Rows are ordered by ring position and not by
+ * bucket, so a full listing visits every key of the cluster.
  */
 export class KeyScan {
   readonly #context: CoordinatorContext
@@ -97,7 +97,7 @@ export class KeyScan {
     return Math.max(0, deadlineMs - this.#context.clock.monotonic())
   }
 
-  /** A page starts no new work in the second half of its time. */
+  /** Whether half of the page's time is used up. The page then starts no new work. */
   #isLate({ deadlineMs, timeoutMs }: Scan): boolean {
     return this.#leftMs(deadlineMs) < timeoutMs / 2
   }
@@ -112,7 +112,9 @@ export class KeyScan {
     return Promise.allSettled(slices)
   }
 
-  /** Starts again if the ring has changed meanwhile: answers of two epochs make no quorum. */
+  /**
+   * Runs a scan, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum.
+   */
   async #inOneEpoch(scan: () => Promise<Slice>): Promise<Slice> {
     const { cluster } = this.#context
     for (let retries = 0; ; retries++) {
@@ -162,7 +164,10 @@ export class KeyScan {
     return liveVersions(versions, this.#context.clock.now()).length > 0
   }
 
-  /** `allRows` is set if a holder was silent, and all other replicas have listed their rows instead. */
+  /**
+   * Asks the nodes that hold hints for the replicas. If a holder is silent, all other replicas list their rows instead,
+   * and `allRows` is set.
+   */
   async #askHintHolders(scan: Scan, quorum: Quorum, request: ListKeysRequest) {
     const context = this.#context
     const { deadlineMs } = scan
@@ -212,7 +217,10 @@ export class KeyScan {
     throw quorumUnavailable(context, 'read', replicas, numbers)
   }
 
-  /** Asks this node first and slow replicas last. Asks one more replica for each that fails or is late. */
+  /**
+   * Collects the answers of one quorum group. It asks this node first and slow replicas last, and one more replica for
+   * each that fails or is late.
+   */
   #askGroup(scan: Scan, { replicas, needed }: QuorumGroup, request: ListKeysRequest) {
     const { selfId, isUp, slowPeers, timers, peers } = this.#context
     const costOf = (id: string) => (slowPeers.has(id) ? 2 : Number(id !== selfId))
@@ -245,7 +253,7 @@ export class KeyScan {
     return promise
   }
 
-  /** Retries once after a ring epoch mismatch. */
+  /** Asks one node for its keys. It retries once after a ring epoch mismatch. */
   async #ask(node: string, request: ListKeysRequest, deadlineMs: number): Promise<Answer> {
     const { selfId, peers } = this.#context
     if (node === selfId) return this.#askSelf(request, deadlineMs)
@@ -258,7 +266,7 @@ export class KeyScan {
     }
   }
 
-  /** The local scan needs a timeout too: a node that has just started waits for its peers. */
+  /** Scans this node's own rows. That needs a timeout too, because a node that has just started waits for its peers. */
   async #askSelf(request: ListKeysRequest, deadlineMs: number): Promise<Answer> {
     const { timers } = this.#context
     const timeout = Promise.withResolvers<Answer>()

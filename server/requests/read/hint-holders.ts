@@ -3,11 +3,12 @@ import { mayReplace } from '../fallbacks.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 
 /**
- * Maps each replica of a partition to the nodes that may hold hints for it; null if there are
- * none. Reads and listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
+ * Maps each replica of a partition to the nodes that may hold hints for it. Returns null if there are none. Reads and
+ * listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
  *
- * Another replica is among them if it has reported hints. Otherwise: A and a fallback confirm a write, the fallback
- * dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas has every write.
+ * Another replica counts as a holder if it has reported hints. Otherwise this could happen: A and a fallback confirm a
+ * write, the fallback dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas
+ * has every write.
  */
 export function hintHoldersOf(
   context: CoordinatorContext,
@@ -39,8 +40,9 @@ const holderPatienceMs = 200
 const slowHolderPatienceMs = 10
 
 /**
- * Waits for a hint holder's answer. If that is late or a failure, `askOthers` asks all replicas and all other holders
- * instead: a write with a second copy is on one of them. Resolves with whether the request may go on.
+ * Waits for the answer of a hint holder, and resolves with whether the request may go on. If the answer is late or a
+ * failure, `askOthers` asks all replicas and all other holders instead. A write that has a second copy is on one of
+ * them.
  */
 export function awaitHolder(
   { timers, slowPeers, peers }: CoordinatorContext,

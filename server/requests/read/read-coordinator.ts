@@ -31,7 +31,10 @@ export class ReadCoordinator {
     }
   }
 
-  /** Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`, `bad_parameter`. */
+  /**
+   * Reads a key from a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`,
+   * `bad_parameter`.
+   */
   read(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
     this.#context.peers.noteClient()
     try {

@@ -89,11 +89,14 @@ export class ReadOperation {
   #own: VersionsAnswer | null = null
   /** At most one read per hint holder. It resolves with the holder's failure, or with null. */
   #hintReads: Map<string, Promise<ReadAnswer | null>> | null = null
-  /** As `#hintReads`, but null also once other nodes have answered in place of a silent holder. */
+  /**
+   * The wait for each hint holder. It is like `#hintReads`, but also resolves with null once other nodes have answered
+   * in place of a silent holder.
+   */
   #holderWaits: Map<string, Promise<ReadAnswer | null>> | null = null
-  /** Asks one more replica when it fires. Cancelled in the final states. */
+  /** The timer that asks one more replica. It is cancelled in the final states. */
   #speculation: TimerHandle | null = null
-  /** Bounds waits other than peer reads, which time out by themselves. Cancelled like the above. */
+  /** The timeout of all waits except peer reads, which have their own. It is cancelled in the final states. */
   #timer: TimerHandle | null = null
   /** The peer checks' conclusions about suspects, by dot. Null while `collecting`. */
   #conclusions: Conclusions | null = null
@@ -156,8 +159,8 @@ export class ReadOperation {
   }
 
   /**
-   * A replica that missed writes counts only together with the hints for it. The holders answer
-   * first, so a hint that is delivered in between is found on the replica.
+   * Reads a replica and the hints for it. A replica that missed writes counts only together with those hints. The
+   * holders answer first, so a hint that is delivered in between is found on the replica.
    */
   #readWithHints(replica: string): void {
     const node = this.#plan.nodeFor(replica)
@@ -229,7 +232,7 @@ export class ReadOperation {
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
     const read = { node, fallback, key: this.#key, deadlineMs: this.#deadlineMs, own: this.#own }
     this.#parts.reader.read(read, (given) => {
-      // Answers of two epochs make no quorum.
+      // Answers from two ring epochs do not form a quorum.
       const answer = this.#context.cluster.ring === this.#plan.ring ? given : otherEpoch
       if (answer.kind === 'epoch' && this.#isUndecided && this.#restarts < epochRetriesMax) {
         this.#restart(node)
@@ -290,13 +293,16 @@ export class ReadOperation {
     })
   }
 
-  /** An `lww` bucket drops losers without a trace in any context, so there the timestamp decides. */
+  /**
+   * Whether the versions are at least as new as the client's context. In an `lww` bucket the timestamp decides, because
+   * no context records the writes that lost.
+   */
   #covers(versions: Versions, { context, timeMs }: ClientContext): boolean {
     if (descends(contextOf(versions), context)) return true
     return this.#mode === 'lww' && latestTimeOf(versions) >= timeMs
   }
 
-  /** Asks one more replica. If none is left, the versions that the client saw may be collected. */
+  /** Asks one more replica. If none is left, the versions that the client saw may have been collected. */
   #widen(versions: Versions, { context }: ClientContext): void {
     const more = this.#tally.widen()
     if (more !== null) {
@@ -327,7 +333,10 @@ export class ReadOperation {
     return resurrections.find(copies, this.#mode)
   }
 
-  /** A suspect tombstone changes the result only in an `lww` bucket, where it can beat any value. */
+  /**
+   * Whether the suspects can change the result. A suspect tombstone can do so only in an `lww` bucket, where it can
+   * beat any value.
+   */
   #needsPeerCheck(suspects: readonly Suspect[]): boolean {
     if (suspects.every(({ version }) => this.#conclusionOf(version.dot))) return false
     const affected =

@@ -9,7 +9,7 @@ import { hintHoldersOf } from './hint-holders.ts'
 
 /** Decides which nodes one read asks, and in which order. */
 export class ReadPlan {
-  /** Fastest first. */
+  /** The replicas of the key, the fastest first. */
   readonly replicas: readonly string[]
   readonly quorum: Quorum
   readonly ring: Ring
@@ -17,7 +17,7 @@ export class ReadPlan {
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
   readonly #sloppy: boolean
-  /** Both are null until a replica is unreachable. A replica gets at most one fallback. */
+  /** This field and the next are null until a replica is unreachable. A replica gets at most one fallback. */
   #unused: Fallbacks | null = null
   #fallbackOf: Map<string, string> | null = null
 
@@ -48,7 +48,7 @@ export class ReadPlan {
     return this.nodeFor(replica) !== replica
   }
 
-  /** Returns whether the replica got a fallback. */
+  /** Tries to assign a fallback to the replica, and returns whether that succeeded. */
   assignFallback(replica: string): boolean {
     if (!this.#sloppy || this.hasFallback(replica)) return false
     this.#unused ??= Fallbacks.of(this.#context, this.#key, this.#context.isUp)
@@ -58,8 +58,9 @@ export class ReadPlan {
   }
 
   /**
-   * This node, then its region, then other regions. Pending hints cost one more round trip. Within the region, the
-   * reads of one tick prefer the same peers, because a message costs more than several reads in it.
+   * Ranks a replica: this node comes first, then its region, then other regions. Pending hints cost one more round
+   * trip. Within the region, the reads of one tick prefer the same peers, because a message costs more than several
+   * reads in it.
    */
   #costOf(replica: string): number {
     const { selfId, region, regionOf, peers } = this.#context

@@ -113,7 +113,10 @@ export class ReadTally {
     return this.#ask(all ? this.spares() : this.#missing())
   }
 
-  /** A fallback's answer counts for the quorum, but says nothing about the replica's row. */
+  /**
+   * Adds an answer and decides what to do next. A fallback's answer counts for the quorum, but says nothing about the
+   * replica's row.
+   */
   add(replica: string, answer: ReadAnswer, byFallback = false): ReadDecision {
     if (!this.#asked.has(replica) || this.#answers.has(replica)) return wait
     if (byFallback) this.#replaced.push(replica)
@@ -187,7 +190,7 @@ export class ReadTally {
     return answered === this.#replicas.length ? damaged : []
   }
 
-  /** The replicas to repair with `merged`: the damaged ones, and those with a different row. */
+  /** Returns the replicas to repair with `merged`: the damaged replicas, and the replicas with a different row. */
   stale(merged: Versions): string[] {
     const stale = this.damaged(merged)
     if (merged.length === 0) return stale
@@ -220,8 +223,9 @@ export class ReadTally {
   }
 
   /**
-   * Fallbacks hold only the writes since an outage began. So they alone cannot say "not found", and they must not overtake
-   * a replica. Otherwise: A and B confirm a write, A dies, and C and a fallback answer before B.
+   * Decides whether the answers so far may be returned. Fallbacks hold only the writes since an outage began, so they
+   * alone cannot say "not found", and they must not overtake a replica. Otherwise A and B confirm a write, A dies, and
+   * C and a fallback answer before B.
    */
   #answer(): ReadDecision {
     const needsFallbacks = this.isSloppy
@@ -242,7 +246,7 @@ export class ReadTally {
     return { kind: 'fail', timedOut }
   }
 
-  /** Returns null if no further answer can arrive. */
+  /** Asks these replicas, or waits for outstanding answers. Returns null if no further answer can arrive. */
   #askOrWait(replicas: readonly string[]): ReadDecision | null {
     if (replicas.length > 0) return { kind: 'ask', replicas: this.#ask(replicas) }
     return this.isComplete ? null : wait

@@ -48,7 +48,7 @@ export class ReplicaReader {
     return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
-  /** Calls `done` once; synchronously for this node. */
+  /** Reads from one node and calls `done` once. For this node, the call is synchronous. */
   read(read: NodeRead, done: (answer: ReadAnswer) => void, channel: Channel = 'small'): void {
     const { selfId, peers, cluster, clock } = this.#context
     const { node, fallback, own } = read

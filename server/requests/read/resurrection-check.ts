@@ -43,7 +43,10 @@ export class ResurrectionCheck {
     this.#context = context
   }
 
-  /** A version above a replica's watermark is not suspect: it may simply not have arrived yet. */
+  /**
+   * Finds the suspects among the copies. A version above a replica's watermark is not suspect, because it may not have
+   * arrived yet.
+   */
   find(copies: readonly ReplicaCopy[], mode: ConflictMode): Suspect[] {
     const suspects: Suspect[] = []
     for (const { replica: denier, versions: held, watermark: name } of copies) {

@@ -8,7 +8,10 @@ import { hintsByTarget } from './replicas.ts'
 
 const timeOf = (ms: number) => new Date(ms).toISOString()
 
-/** The sessions of a membership change are part of that change, and are not listed. */
+/**
+ * Lists the repairs that run on any node. It omits the sessions of a membership change, which are shown as part of that
+ * change.
+ */
 export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
   return answered.flatMap(({ id: node, answer }) =>
     answer.repairs
@@ -60,7 +63,10 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   return waits
 }
 
-/** The membership changes come from the cluster metadata, and the rest from the shared history. */
+/**
+ * Returns the history, the latest entry first. Membership changes come from the cluster metadata, and the other entries
+ * from the gossiped table.
+ */
 export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['history'] {
   const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
     kind: 'members' as const,

@@ -3,11 +3,14 @@ import { names, namesThat } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 
 export interface Availability {
-  /** Shares of the keys. Tokens are hashes, so all partitions have about the same number. */
+  /**
+   * The fractions of the keys that cannot be read or written. Keys are hashed, so all partitions have about the same
+   * number.
+   */
   readonly unreadable: number
   readonly unwritable: number
   readonly copiesMissing: number
-  /** A sentence without its full stop. */
+  /** A summary for operators, without its final full stop. */
   readonly text: string
   /** What to do if keys are unavailable. */
   readonly advice: string

@@ -12,7 +12,10 @@ export interface Copy {
 
 export interface PartitionState {
   readonly copies: readonly Copy[]
-  /** Since then, every running replica has equalled the others. 0: never. Infinite without two to compare. */
+  /**
+   * The time since which every running replica has been verified equal to the others. It is 0 if that has never
+   * happened, and infinite if fewer than two replicas run.
+   */
   readonly verifiedMs: number
 }
 
@@ -22,7 +25,7 @@ interface Pair {
   readonly b: string
   readonly equalMs: number
   readonly differsMs: number
-  /** From a running session. */
+  /** The state that a running session reports, or null if none runs. */
   now: 'differs' | 'repairing' | 'copied' | null
   receiver?: string
   /** How many more keys `b` has than `a`, in all partitions in which that session has found differences. */
@@ -86,7 +89,10 @@ function keysIn(liveness: Liveness, node: string, partition: number): number {
   return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
 }
 
-/** A replica that has come back with fewer keys than another has missed writes, even if no session has shown it yet. */
+/**
+ * Marks a restarted replica that has fewer keys than another. It has missed writes, even if no session has shown that
+ * yet.
+ */
 function afterRestart(
   liveness: Liveness,
   replicas: readonly string[],
@@ -106,7 +112,7 @@ function afterRestart(
   return isIdle ? 'differs' : 'repairing'
 }
 
-/** Drops a verification that `b` has forgotten at its last start: it may have another disk now. */
+/** Drops the verification of a pair if `b` forgot it at its last start, because `b` may have another disk now. */
 function since(pair: Pair, all: readonly Pair[], liveness: Liveness): Pair {
   const isForgotten = all.some(({ a, b, equalMs }) => a === pair.b && b === pair.a && equalMs === 0)
   const startedMs = liveness.member(pair.b)?.answer?.facts.startedMs ?? 0
@@ -114,8 +120,8 @@ function since(pair: Pair, all: readonly Pair[], liveness: Liveness): Pair {
 }
 
 /**
- * The latest time since which a chain of equal pairs has linked two replicas. Not every pair is compared, so a chain
- * must do.
+ * Returns the latest time since which two replicas are linked by a chain of equal pairs. A chain is enough, because not
+ * every pair is compared.
  */
 function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
   const best = new Map([[from, Number.POSITIVE_INFINITY]])
@@ -127,7 +133,10 @@ function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
   return best.get(to) ?? 0
 }
 
-/** Finds the copies that probably lack something. Of two that differ, that is the one that gets the rows, has fewer keys, or differs from more replicas. */
+/**
+ * Finds the copies that probably lack rows. Of two copies that differ, the suspect is the one that receives the rows,
+ * has fewer keys, or differs from more replicas.
+ */
 function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Liveness) {
   const suspects = new Map<string, CopyState>()
   const disputes = pairs.filter(
@@ -137,7 +146,7 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
   const keysOn = (id: string) => keysIn(liveness, id, partition)
   const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
   const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
-  // Running sessions come last, because they know best.
+  // Running sessions come last, because their information is the most recent.
   for (const { a, b, now, differsMs, receiver, surplus = 0 } of disputes.toSorted(
     (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
   )) {

@@ -55,7 +55,10 @@ export function entropyOf(
     })
 }
 
-/** No rate says when a backlog ends while `absent` members are down, because it ends only after their return. */
+/**
+ * Estimates when a backlog ends. There is no estimate while `absent` members are down, because the backlog lasts until
+ * they return.
+ */
 function outlookOf(figures: Figures, absent: readonly string[]) {
   const shrinking = figures.convergingPerSecond - figures.divergingPerSecond
   if (absent.length > 0) {

@@ -62,7 +62,10 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
   return found
 }
 
-/** A node that waits to join holds no data, so its problems do not degrade the cluster. */
+/**
+ * Lists the problems that a node reports about itself. A node that waits to join holds no data, so its problems do not
+ * degrade the cluster.
+ */
 function ownProblems({ id, waiting, state, answer: { facts } }: Answered): Finding[] {
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
@@ -87,7 +90,10 @@ function ownProblems({ id, waiting, state, answer: { facts } }: Answered): Findi
   return found
 }
 
-/** A change passes through several epochs, and the members do not answer at the same moment. */
+/**
+ * Reports members that disagree about the ring epoch. That is normal during a membership change, which passes through
+ * several epochs while the members answer.
+ */
 function epochs({ ring, change }: ClusterView, answered: readonly Answered[]): Finding[] {
   const groups = [...Map.groupBy(answered, ({ answer }) => answer.facts.epoch)]
   if (groups.length < 2 || change !== null || ring.phase !== 'settled') return []
@@ -129,7 +135,7 @@ function versions({ members }: ClusterView): Finding[] {
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
 }
 
-/** Blames the clock that is farthest from the median. */
+/** Reports clock skew, and names the node whose clock is farthest from the median. */
 function clocks(answered: readonly Answered[]): Finding[] {
   const probes = answered
     .map(({ id, answer }) => ({ id, ...answer.clock }))

@@ -77,7 +77,7 @@ export function lackingIn(map: PartitionMap) {
   }
 }
 
-/** The hints of all nodes. */
+/** Adds up the hints of all nodes by target. */
 export function hintsByTarget({ answered }: Liveness) {
   const all = answered.flatMap(({ id, answer }) =>
     answer.figures.hints.map((hints) => ({ ...hints, holder: id }))
@@ -91,7 +91,10 @@ export function hintsByTarget({ answered }: Liveness) {
   )
 }
 
-/** A replica that a change is filling does not count: it serves nothing yet. */
+/**
+ * Finds the nodes and counts the partitions whose copies are in a wanted state. A replica that is being filled does not
+ * count, because it serves nothing yet.
+ */
 function differencesOf(
   { ring }: ClusterView,
   states: readonly PartitionState[],
@@ -128,7 +131,10 @@ function overdueMsOf({ answered }: Liveness): number {
   )
 }
 
-/** Nodes that have just started, or have got other partitions, have not had the time to verify everything. */
+/**
+ * Warns if a verification is overdue. After a start or a membership change, the nodes first get time to verify their
+ * partitions.
+ */
 function overdue(
   { nowMs, hasAskedAll, pastChanges }: ClusterView,
   liveness: Liveness,
@@ -171,7 +177,7 @@ function pausedRepair({ answered }: Liveness): Finding[] {
   )
 }
 
-/** Old hints are normal if their holder cannot reach their target. */
+/** Warns of old hints whose target is up. Old hints are normal if their holder cannot reach the target. */
 function overdueHints(liveness: Liveness): Finding[] {
   const limitSeconds = overdueMsOf(liveness) / 1000
   const advice =

@@ -5,7 +5,7 @@ import type { Answered } from './liveness.ts'
 import { finding } from './node-findings.ts'
 
 const dayMs = 86_400_000
-/** As in the Prometheus alerts. */
+/** The days before an expiry at which the warning begins. The Prometheus alerts use the same values. */
 const warnDays = { certificate: 14, CA: 30 }
 const renewals = {
   certificate: 'renew the certificate, which needs no restart',
@@ -36,7 +36,7 @@ function certificates({ id, answer }: Answered, nowMs: number): Finding[] {
       const advice = 'put valid TLS files in place, which needs no restart'
       add('warning', `${id} keeps its earlier files: ${tls.reloadFailure}`, advice)
     }
-    // A path that ends with its CA is not mended by a new certificate from that CA.
+    // If the CA expires first, a new certificate from that CA does not help.
     if (tls.expiresMs !== tls.caExpiresMs)
       announce('certificate', tls.certificateName, tls.expiresMs)
     if (tls.caExpiresMs !== 0) announce('CA', tls.caName, tls.caExpiresMs)

@@ -7,7 +7,7 @@ export type Ask = (peer: string, request: Request) => Promise<Response | null>
 const numberMax = 8.64e15
 const textLengthMax = 600
 
-/** Copies a peer's message with every number finite and not negative, and every text short. */
+/** Returns a safe copy of a peer's message: every number is finite and not negative, and every text is short. */
 export function tamed<T>(message: T): T
 export function tamed(value: unknown): unknown {
   if (typeof value === 'number') return value > 0 ? Math.min(value, numberMax) : 0

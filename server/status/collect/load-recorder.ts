@@ -1,7 +1,7 @@
 import type { LoadSample } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
-/** Readings of a node. All but `hints` only rise. */
+/** The current readings of a node's meters. All except `hints` only increase. */
 export interface Meters {
   readonly nowMs: number
   readonly cpuMs: number
@@ -14,18 +14,18 @@ type Sums = Record<(typeof sumNames)[number], number> & { startMs: number; laten
 const sumNames = ['reads', 'writes', 'errors', 'rowsRepaired', 'hintSeconds'] as const
 export const loadStepSeconds = 10
 export const loadKeptSeconds = 6 * 3600
-/** Two classes for each doubling, from 0.125 ms to 23 s. */
+/** The number of latency classes. There are two for each doubling, from 0.125 ms to 23 s. */
 const latencyClasses = 36
 
 /** Keeps the load of this node over the last hours, in memory. Steps in which nothing happened take no room. */
 export class LoadRecorder {
-  /** Between the last two ticks. */
+  /** The load between the last two ticks. */
   current = { cpu: 0, requestsPerSecond: 0 }
   readonly #samples = new Map<number, Sums>()
   #open = noSums(0)
   #last: Meters | null = null
 
-  /** Called for every data request. */
+  /** Records one data request. */
   observe(isRead: boolean, durationMs: number, status: number): void {
     const open = this.#open
     if (isRead) open.reads++
@@ -36,7 +36,7 @@ export class LoadRecorder {
     open.latencies[latency] = (open.latencies[latency] ?? 0) + 1
   }
 
-  /** Books what has happened since the previous tick. */
+  /** Records the load since the previous tick. */
   tick(meters: Meters): void {
     const [last, open] = [this.#last ?? meters, this.#open]
     const elapsedMs = meters.nowMs - last.nowMs

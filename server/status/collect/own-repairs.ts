@@ -25,7 +25,7 @@ export class OwnRepairs {
   readonly #selfId: string
   readonly #service: RepairService
   readonly #clock: Clock
-  /** For the sessions that belong to no run. They are sampled only when a status is wanted. */
+  /** The progress of the sessions that belong to no run. It is sampled only when a status is requested. */
   readonly #estimates = new WeakMap<Session['request'], ProgressEstimate>()
 
   constructor(selfId: string, service: RepairService, clock: Clock) {
@@ -34,7 +34,10 @@ export class OwnRepairs {
     this.#clock = clock
   }
 
-  /** Includes the new replicas of a membership change, with which no background session runs yet. */
+  /**
+   * Describes the ledger for each peer. It includes the new replicas of a membership change, although no background
+   * session runs with them yet.
+   */
   ledger(ring: Ring): PeerLedger[] {
     const held = [...Array(ring.partitions).keys()].filter((id) => ring.holds(id, this.#selfId))
     const entries = held.flatMap((partition) =>
@@ -51,7 +54,10 @@ export class OwnRepairs {
     }))
   }
 
-  /** `pauseReason` is why the governor lets no session work; empty if it does. */
+  /**
+   * Describes the running repairs. `pauseReason` says why the governor has paused all sessions, and is empty if it has
+   * not.
+   */
   running(pauseReason: string): RunningRepair[] {
     const { inFlight } = this.#service.outgoing
     const runs = this.#service.runs.list().filter(({ state }) => state === 'running')
@@ -111,7 +117,10 @@ function describeRun(selfId: string, run: RunStatus, sessions: readonly Session[
   }
 }
 
-/** Trees also differ by writes that are still on their way, so they count only once a key is found to differ. */
+/**
+ * Describes the partitions of a session. Writes in transit also make trees differ, so a partition counts as differing
+ * only once a key is found to differ.
+ */
 function partitionsOf(selfId: string, { peer, request, counters, unfinished, progress }: Session) {
   const { differing, handled } = progress()
   const isReal = counters.differences + counters.rowsToShip > 0

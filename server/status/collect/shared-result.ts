@@ -1,6 +1,6 @@
 import type { Clock } from '../../../core/ports.ts'
 
-/** Lets callers share one run of some work: while it lasts, and for `keepMs` after its start. */
+/** Lets callers share the result of one run of `work`, while it runs and for `keepMs` after its start. */
 export function sharedResult<T>(clock: Clock, keepMs: () => number, work: () => Promise<T>) {
   let latest: { startedMs: number; isOver: boolean; readonly result: Promise<T> } | null = null
   return (): Promise<T> => {

@@ -3,7 +3,9 @@ import { Liveness } from '../assess/liveness.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { History } from './history.ts'
 
-/** What a node knows without asking. It is read every few seconds, so it must be cheap. */
+/**
+ * The state that a node knows without asking its peers. It is read every few seconds, so it must be cheap to compute.
+ */
 export interface Vitals {
   readonly members: readonly string[]
   readonly down: readonly string[]

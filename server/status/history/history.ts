@@ -10,7 +10,10 @@ import type { HistoryEntry } from '../cluster-view.ts'
 import { tamed } from '../collect/ask.ts'
 import { digestOf } from '../collect/status-exchange.ts'
 
-/** Each kind has its own limit, so that many alarms cannot displace the last backup. */
+/**
+ * The number of entries that are kept of each kind. The limits are separate, so that many alarms cannot displace the
+ * last backup.
+ */
 const keptByKind = { repair: 20, background: 20, backup: 20, alarm: 40, backupTarget: 64 }
 
 export interface HistoryEvent {
