@@ -2,7 +2,7 @@ import { ByteWriter, compareBytes } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import type { Claimant } from './claim/claimant.ts'
 
-/** The position of a state is part of the metadata digest. */
+/** Of two records with one version, the later state wins a merge. */
 const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as const
 
 /** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
@@ -44,17 +44,10 @@ export function nextVersion(version: number): number {
   return Math.min(version + 1, Number.MAX_SAFE_INTEGER)
 }
 
-/** Appends the canonical encoding of a record. */
-export function writeMember(writer: ByteWriter, member: Member): void {
-  writer.string(member.id).varint(member.version).varint(memberStates.indexOf(member.state))
-  writer.string(member.http).string(member.peer).string(member.zone).string(member.region)
-  writer.varint(member.weight)
-}
-
 function memberBytes(member: Member): Uint8Array {
   const writer = new ByteWriter()
-  writeMember(writer, member)
-  return writer.finish()
+  writer.string(member.http).string(member.peer).string(member.zone).string(member.region)
+  return writer.varint(member.weight).finish()
 }
 
 /** Errors: DecodeError. */

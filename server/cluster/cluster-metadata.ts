@@ -1,11 +1,14 @@
-import { ByteWriter, toHex } from '../../core/bytes.ts'
+import { create, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../core/errors.ts'
-import { hash128 } from '../../core/hash.ts'
-import { metadataMembersMax } from '../../core/limits.ts'
+import { messageBytesMax, metadataMembersMax } from '../../core/limits.ts'
+import { decodeMessage } from '../../core/protobuf.ts'
+import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../ring/layout.ts'
-import { compareMembers, validateMember, writeMember } from '../../ring/member.ts'
+import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
+import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
 import type { Topology } from '../../ring/topology.ts'
+import { metadataKindName, type RecordKind } from './table/records.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
 export type { QuorumSpec } from '../../ring/replication.ts'
@@ -29,6 +32,28 @@ export const emptyMetadata: ClusterMetadata = {
 }
 
 /**
+ * The metadata as a record of the gossiped table. It is one record, because a layout and the states of its members must
+ * change together.
+ */
+export const metadataKind: RecordKind<ClusterMetadata> = {
+  name: metadataKindName,
+  recordsMax: 1,
+  valueBytesMax: messageBytesMax,
+  encode: encodeMetadata,
+  decode(bytes, key) {
+    if (key !== '') throw new DecodeError('the record of the cluster metadata has a key')
+    return decodeMetadata(bytes)
+  },
+  merge(ours, theirs) {
+    if (ours.id === theirs.id) return mergeMetadata(ours, theirs)
+    // An empty node adopts the first cluster that it hears of. Two clusters never merge.
+    return ours.id === null ? theirs : ours
+  },
+  // A restart makes an empty node forget the nodes that it has met.
+  isTransient: ({ id }) => id === null
+}
+
+/**
  * Merges two valid states with the same id; returns `a` itself if `b` adds nothing. Drops new records beyond the size that nodes can
  * decode, since this node could not restart with them.
  */
@@ -45,22 +70,34 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
   return isSame ? a : merged
 }
 
-/** Hashes the canonical encoding. */
-export function metadataDigest(metadata: ClusterMetadata): string {
-  const writer = new ByteWriter(4096)
-  writer.string(metadata.id ?? '').varint(metadata.members.size)
-  for (const [, member] of sortedByName(metadata.members)) writeMember(writer, member)
-  for (const { id, state, finishedMs, rowsMoved, bytesMoved } of metadata.layouts) {
-    writer.string([id, state, finishedMs, rowsMoved, bytesMoved].join())
-  }
-  const { version, writer: stager, steps } = metadata.staged
-  if (version > 0) writer.varint(version).string(stager).string(JSON.stringify(steps))
-  return toHex(hash128(writer.finish()))
+/** Equal metadata has equal bytes, so the members are sorted. */
+function encodeMetadata({ id, members, layouts, staged }: ClusterMetadata): Uint8Array {
+  const sorted = [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
+  const message = create(schema.ClusterMetadataSchema, {
+    members: sorted.map((member) => ({ ...member, version: BigInt(member.version) })),
+    id: id ?? '',
+    layouts: layouts.map(encodeLayout),
+    ...(staged.version > 0 && { staged: encodeStaged(staged) })
+  })
+  return toBinary(schema.ClusterMetadataSchema, message)
 }
 
-/** Sorts by UTF-16 code units, independently of the locale. */
-function sortedByName<Value>(records: Iterable<[string, Value]>): readonly [string, Value][] {
-  return [...records].sort(([a], [b]) => (a < b ? -1 : 1))
+/** Errors: DecodeError. */
+function decodeMetadata(bytes: Uint8Array): ClusterMetadata {
+  const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
+  const metadata = {
+    members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
+    id: wire.id === '' ? null : wire.id,
+    layouts: decodeLayouts(wire.layouts),
+    staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
+  }
+  validateMetadata(metadata)
+  return metadata
+}
+
+// Validation follows the cast below and refuses unknown states.
+function memberFrom({ $typeName, $unknown, ...wire }: schema.Member): Member {
+  return { ...wire, state: wire.state as Member['state'], version: Number(wire.version) }
 }
 
 /** Checks metadata from a peer or a disk. Errors: DecodeError. */

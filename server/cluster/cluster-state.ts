@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
-import { asBuffer, equalBytes } from '../../core/bytes.ts'
+import { asBuffer, equalBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { hash128 } from '../../core/hash.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
@@ -14,21 +15,25 @@ import {
   type BucketProperties,
   type BucketRecord,
   type ClusterMetadata,
+  emptyMetadata,
   type Member,
-  mergeMetadata,
-  metadataDigest
+  metadataKind
 } from './cluster-metadata.ts'
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
-import type { Records } from './table/records.ts'
+import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
 
 interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
   /** The settings of this node. The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
   readonly log: Log
-  /** Resolves once the change is durable. */
-  readonly persist: (metadata: ClusterMetadata) => Promise<void>
+}
+
+/** A node that gossips with this one. `clusterId` is the empty string if it belongs to no cluster. */
+interface Sender {
+  readonly id: string
+  readonly clusterId: string
 }
 
 export const defaultProperties: BucketProperties = {
@@ -38,25 +43,24 @@ export const defaultProperties: BucketProperties = {
   w: null
 }
 
-/** This node's copy of the cluster metadata, and the ring computed from it. */
+/** This node's copy of the gossiped table, and the members and the ring that follow from it. */
 export class ClusterState {
   readonly table: GossipedTable
   readonly buckets: Records<BucketRecord>
   readonly tokens: Records<TokenRecord>
   readonly #options: ClusterStateOptions
+  readonly #records: Records<ClusterMetadata>
   #metadata: ClusterMetadata
-  #digest: string
+  #encoded: EncodedRecord
   #ring: Ring
   /** The records as `memberIn` describes them. */
   #members: ReadonlyMap<string, Member>
   readonly #ownRecord: OwnRecord
-  readonly #listeners: (() => void)[] = []
   readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
   #lastBucket = new Uint8Array()
   #lastMode: ConflictMode | null = null
-  #persisted: Promise<void> = Promise.resolve()
 
-  constructor(options: ClusterStateOptions, stored: ClusterMetadata, table: GossipedTable) {
+  constructor(options: ClusterStateOptions, table: GossipedTable) {
     this.table = table
     this.buckets = table.register(bucketKind)
     this.tokens = table.register(accessTokenKind)
@@ -64,8 +68,10 @@ export class ClusterState {
       this.#lastMode = null
     })
     this.#options = options
-    this.#metadata = stored
-    this.#digest = metadataDigest(stored)
+    this.#records = table.register(metadataKind)
+    this.#metadata = this.#records.get('') ?? emptyMetadata
+    this.#encoded = this.#records.put('', this.#metadata)
+    this.#records.beforeWrite(() => this.#follow(this.#records.get('') ?? emptyMetadata))
     this.#ring = ringOf(this.#metadata, options.ring)
     this.#members = this.#describeMembers()
     this.#ownRecord = new OwnRecord(options, this)
@@ -73,7 +79,7 @@ export class ClusterState {
 
   /** Calls the listener after every change of the metadata. */
   onChange(listener: () => void): void {
-    this.#listeners.push(listener)
+    this.#records.onChange(listener)
   }
 
   /**
@@ -88,8 +94,14 @@ export class ClusterState {
     return this.#metadata
   }
 
+  /** The metadata in the form that gossip sends. */
+  get metadataRecord(): EncodedRecord {
+    return this.#encoded
+  }
+
+  /** A hash of the metadata alone, as 32 hexadecimal digits. */
   get digest(): string {
-    return this.#digest
+    return toHex(hash128(this.#encoded.value))
   }
 
   get ring(): Ring {
@@ -126,9 +138,9 @@ export class ClusterState {
     return this.member(id)?.state === 'joining' && !this.#ring.memberIds.includes(id)
   }
 
-  /** Resolves once the current metadata is durable. */
-  get persisted(): Promise<void> {
-    return this.#persisted
+  /** A removed node may have gone on alone and changed the members, so all that it sends is ignored. */
+  isRemoved(id: string): boolean {
+    return this.member(id)?.state === 'removed'
   }
 
   member(id: string): Member | undefined {
@@ -156,19 +168,30 @@ export class ClusterState {
     return this.#lastMode
   }
 
+  /** Whether this node belongs to a cluster, and the id is that of another. An empty node sends the empty string. */
+  isForeign(clusterId: string): boolean {
+    return this.id !== null && clusterId !== '' && clusterId !== this.id
+  }
+
+  /** Whether all records may pass between this node and the peer, and not only the metadata. */
+  sharesTableWith({ id, clusterId }: Sender): boolean {
+    return this.id === clusterId && !this.isRemoved(id)
+  }
+
   /**
-   * Merges a peer's metadata. Returns false if the peer belongs to another cluster. An empty node adopts the first cluster
-   * that it hears of, and forgets the empty nodes that it has met.
+   * Merges those records of a peer that this node may take from it. Returns false if one was dropped for lack of room.
+   *
+   * Errors: DecodeError.
    */
-  merge(other: ClusterMetadata): boolean {
-    if (other.id === this.id) this.#replace(mergeMetadata(this.#metadata, other))
-    else if (this.id === null) {
-      // A node that has lost only its metadata may hold the access tokens of another cluster.
-      this.table.clear()
-      this.#replace(other)
-      this.announceSelf()
-    }
-    return other.id === this.id || other.id === null
+  receive(records: readonly EncodedRecord[], sender: Sender): boolean {
+    if (this.isRemoved(sender.id)) return true
+    const admitted = this.sharesTableWith(sender) ? records : records.filter(isMetadata)
+    const isEntering = this.id === null && sender.clusterId !== '' && admitted.length > 0
+    // A node that has lost only its metadata may hold the access tokens of another cluster.
+    if (isEntering) this.table.clear()
+    const hadRoom = this.table.merge(admitted)
+    if (isEntering) this.announceSelf()
+    return hadRoom
   }
 
   /**
@@ -177,19 +200,14 @@ export class ClusterState {
    */
   async found(metadata: ClusterMetadata): Promise<void> {
     assert(this.id === null, 'only an empty node founds a cluster')
-    await this.#options.persist(metadata)
+    await this.table.writeAhead(this.#records.encode('', metadata))
     // If this node has adopted a cluster meanwhile, that write has replaced this one.
-    if (this.id === null) this.#replace(metadata)
+    this.merge(metadata)
   }
 
-  /** Whether records may pass between this node and a peer with this cluster id. */
-  sharesTableWith(clusterId: string): boolean {
-    return this.id === clusterId
-  }
-
-  /** Applies a change that this node has made to the metadata. */
-  update(changed: ClusterMetadata): void {
-    this.#replace(changed)
+  /** Merges a change that this node has made to the metadata. `table.persisted` says when it is durable. */
+  merge(changed: ClusterMetadata): void {
+    this.#records.merge([['', changed]])
   }
 
   /** Creates or updates this node's member record. */
@@ -227,26 +245,19 @@ export class ClusterState {
   putMember(member: Member): void {
     const members = new Map(this.#metadata.members)
     members.set(member.id, { ...member, version: nextVersion(member.version) })
-    this.#replace({ ...this.#metadata, members })
+    this.merge({ ...this.#metadata, members })
   }
 
-  #replace(metadata: ClusterMetadata): void {
-    if (metadata === this.#metadata) return
-    const digest = metadataDigest(metadata)
-    if (digest === this.#digest) return
+  /** Derives the ring and the members from new metadata. */
+  #follow(metadata: ClusterMetadata): void {
     const ring = ringOf(metadata, this.#options.ring, this.#ring)
     if (ring !== this.#ring && hasChanges(metadata)) {
       for (const listener of this.#epochListeners) listener(ring, metadata.layouts)
     }
     this.#metadata = metadata
-    this.#digest = digest
-    // An empty node stores nothing, so a restart makes it forget the nodes that it has met.
-    if (metadata.id !== null) this.#persisted = this.#options.persist(metadata)
-    // The store reports its own failure, which stops the node.
-    this.#persisted.catch(() => {})
+    this.#encoded = this.#records.encode('', metadata)
     this.#ring = ring
     this.#members = this.#describeMembers()
-    for (const listener of this.#listeners) listener()
   }
 
   #describeMembers(): ReadonlyMap<string, Member> {

@@ -92,7 +92,7 @@ export class ChangeDriver {
   announce(proposal: Proposal): number {
     const { selfId, cluster, random } = this.#parts
     const announcement = { id: `${selfId}/${toHex(random.bytes(8))}`, nowMs: this.#nowMs }
-    cluster.update(announce(cluster.metadata, cluster.ring, proposal, announcement))
+    cluster.merge(announce(cluster.metadata, cluster.ring, proposal, announcement))
     return cluster.metadata.layouts.at(-1)?.number ?? 0
   }
 
@@ -103,7 +103,7 @@ export class ChangeDriver {
   #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
     const { cluster } = this.#parts
     const finishedMs = state === 'complete' ? this.#nowMs : 0
-    cluster.update(advance(cluster.metadata, { state, finishedMs, ...moved }))
+    cluster.merge(advance(cluster.metadata, { state, finishedMs, ...moved }))
   }
 
   /**

@@ -148,7 +148,7 @@ export class MembershipAdmin {
     const { metadata } = cluster
     if (steps.length + metadata.staged.steps.length === 0) return
     const version = Math.min(metadata.staged.version + 1, 2 ** 32 - 1)
-    cluster.update({ ...metadata, staged: { version, writer, steps } })
+    cluster.merge({ ...metadata, staged: { version, writer, steps } })
   }
 
   /**
@@ -182,7 +182,7 @@ export class MembershipAdmin {
   /** Resolves once the metadata is on this disk and with the reachable nodes. */
   async #spread(): Promise<void> {
     const { cluster, disk } = this.#parts
-    await (disk?.unlessFull(cluster.persisted) ?? cluster.persisted)
+    await (disk?.unlessFull(cluster.table.persisted) ?? cluster.table.persisted)
     await this.#gossip()
   }
 

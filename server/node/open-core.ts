@@ -1,7 +1,7 @@
 import { regionIn } from '../../ring/topology.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
-import { readCluster, writeCluster } from '../cluster/cluster-rows.ts'
+import { readCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
@@ -82,16 +82,13 @@ async function openCluster(ports: NodePorts, storage: NodeStorage) {
     directoryMark: ports.directoryMark,
     movedFrom: config.node.movedFrom ?? ''
   })
-  const stored = await directory.recognize(readCluster(store), config.node.copiedFrom, log)
+  await directory.recognize(readCluster(store), config.node.copiedFrom, log)
   const cluster = new ClusterState(
     {
       self,
       ring: { partitions, replication: replicationOf(config.replication) },
-      log,
-      // Async, so that a failed store rejects instead of throwing into a peer's request.
-      persist: async (metadata) => writeCluster(store, metadata)
+      log
     },
-    stored,
     await openTable(store, () => !storage.accepts('value'))
   )
   const peers = openPeers(ports, cluster, directory, process)

@@ -3,11 +3,10 @@ import { compareLeaves } from '../../repair/membership/handover.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
-import { answerGossip, digestsFor, isRemoved } from '../peers/metadata-gossip.ts'
+import { answerGossip } from '../peers/gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { passOn } from '../peers/regions/pass-on.ts'
-import { answerSync } from '../peers/table-gossip.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
@@ -40,16 +39,12 @@ function handlersOf(node: Node, service: PeerService): Handlers {
       node.peers.receivePing(nodeId, request)
       return {
         kind: 'pong',
-        ...digestsFor(node.cluster),
+        tableDigest: node.cluster.table.digest,
         clockMs: node.clock.monotonic(),
         ...service.condition()
       }
     },
     gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
-    syncTable(request, { nodeId }) {
-      if (isRemoved(node.cluster, nodeId)) throw removedError(nodeId)
-      return answerSync(node.cluster, request)
-    },
     askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),
@@ -135,7 +130,7 @@ export class PeerService implements PeerHandler {
     const { epoch } = requestTable[request.kind]
     if (epoch !== 'any') {
       if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-      if (isRemoved(cluster, origin.nodeId)) throw removedError(origin.nodeId)
+      if (cluster.isRemoved(origin.nodeId)) throw removedError(origin.nodeId)
     }
     const response = callHandler(this.#handlers, request.kind, request, origin)
     if (!(response instanceof Promise)) return respond(response)

@@ -3,8 +3,7 @@ import type { Channel, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/copied-directory.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
-import { isForeign } from './foreign-cluster.ts'
-import { gossip } from './metadata-gossip.ts'
+import { gossip } from './gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { RemoteNode } from './remote-node.ts'
@@ -79,7 +78,7 @@ export class Discovery {
   /** Disconnects from the peers that belong to another cluster now that this node has one. */
   dropForeign(): void {
     for (const link of this.links) {
-      if (!isForeign(this.#options.cluster.id, link.peer)) continue
+      if (!this.#options.cluster.isForeign(link.peer?.clusterId ?? '')) continue
       link.reconnect('the peer belongs to another cluster')
       this.#found.delete(link.address)
     }

@@ -13,18 +13,13 @@ export interface OwnCluster {
   knowsAddress(address: string): boolean
 }
 
-/** Whether both nodes belong to a cluster, and not to the same one. */
-export function isForeign(ownId: string | null, peer: Greeting | null): boolean {
-  return ownId !== null && peer !== null && peer.clusterId !== '' && peer.clusterId !== ownId
-}
-
 /** Returns why a peer with the right cluster name belongs to another cluster, or null. */
 export function foreignClusterReason(
   cluster: OwnCluster,
   self: Greeting,
   peer: Greeting
 ): string | null {
-  if (isForeign(cluster.id, peer)) {
+  if (cluster.id !== null && peer.clusterId !== '' && peer.clusterId !== cluster.id) {
     return `${describe(peer)}, ${describe(self)}: they stay two clusters. Remove the addresses of one cluster from the seeds of the other; to move a node, start it with an empty data directory`
   }
   if (peer.clusterId !== '' || !cluster.directory.isOriginalMember(peer)) return null

@@ -2,7 +2,7 @@ import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { NodeCondition } from './codec/frames.ts'
-import { digestsFor, gossipIfDifferent } from './metadata-gossip.ts'
+import { gossipIfDifferent } from './gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { Outcome } from './peer-link.ts'
 import type { RemoteNode } from './remote-node.ts'
@@ -86,11 +86,10 @@ export class Heartbeats {
 
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
     const { cluster, condition, silenceMs, clock } = this.#options
-    const digests = digestsFor(cluster)
     const askedMs = clock.monotonic()
     remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
-    const body = { kind: 'ping', ...digests, ...condition(), alert } as const
+    const body = { kind: 'ping', tableDigest: cluster.table.digest, ...condition(), alert } as const
     remote.small.request(body, silenceMs, (outcome) => {
       done?.(outcome)
       if (outcome.kind !== 'pong') return
@@ -98,7 +97,7 @@ export class Heartbeats {
       remote.awaitsPongSinceMs = null
       remote.hints.answered(outcome.hints, askedMs)
       remote.clock.update(outcome.clockMs, askedMs, clock.monotonic())
-      gossipIfDifferent(cluster, remote, outcome)
+      gossipIfDifferent(cluster, remote, outcome.tableDigest)
     })
   }
 
@@ -115,8 +114,7 @@ export class Heartbeats {
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
       nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )
-    const digests = digestsFor(cluster)
-    const view = JSON.stringify([responsive.sort(), digests, condition()])
+    const view = JSON.stringify([responsive.sort(), cluster.table.digest, condition()])
     const alert = view !== this.#view
     this.#view = view
     if (alert) this.useAll()

@@ -10,11 +10,10 @@ import type { FullDisk } from '../process/full-disk.ts'
 import type { NodeCondition, Ping, Request } from './codec/frames.ts'
 import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery } from './discovery.ts'
-import { isForeign } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
+import { gossip } from './gossip.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
-import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
 import type { Outcome, SendOptions } from './peer-link.ts'
 import { RefusalLog } from './refusal-log.ts'
@@ -418,7 +417,8 @@ export class Peers {
   #onClusterChange(): void {
     this.#discovery.dropForeign()
     for (const { peer, connection } of this.#accepted) {
-      if (isForeign(this.#cluster.id, peer)) connection.close('the peer belongs to another cluster')
+      if (this.#cluster.isForeign(peer?.clusterId ?? ''))
+        connection.close('the peer belongs to another cluster')
     }
     this.#discovery.refresh()
     if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()

@@ -1,8 +1,9 @@
+import { equalBytes } from '../../core/bytes.ts'
 import { majority } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
+import { type GossipPeer, pullRecords, pushRecords } from './gossip.ts'
 import type { Peers } from './peers.ts'
-import { pullRecords, pushRecords, type Send } from './table-gossip.ts'
 
 interface SpreadOptions {
   /**
@@ -39,6 +40,11 @@ export function spread(
   const unreached = new Set(others)
   const awaited = new Set(until === 'all' ? others : others.filter((id) => memberIds.includes(id)))
   let slow = 0
+  const deliver = async (peer: GossipPeer) => {
+    const pushed = await pushRecords(cluster, peer, records)
+    if (typeof pushed === 'string' || until === 'majority') return pushed
+    return equalBytes(pushed.digest, cluster.table.digest) ? pushed : pullRecords(cluster, peer)
+  }
   return new Promise((resolve) => {
     const resolveIfOver = () => {
       const answered = memberIds.filter((id) => !unreached.has(id)).length
@@ -47,17 +53,12 @@ export function spread(
     }
     resolveIfOver()
     for (const id of others) {
-      const send: Send = (body, callback) => peers.request(id, 'small', body, timeoutMs, callback)
-      const end = (result: string) => {
-        if (result === 'complete') unreached.delete(id)
+      const peer: GossipPeer = { id, ask: (request) => peers.ask(id, 'small', request, timeoutMs) }
+      void deliver(peer).then((result) => {
+        if (typeof result !== 'string') unreached.delete(id)
         else if (result === 'silent' && peers.isUp(id) && memberIds.includes(id)) slow++
         awaited.delete(id)
         resolveIfOver()
-      }
-      pushRecords(cluster, records, send, (result) => {
-        if (typeof result === 'string') end(result)
-        else if (until === 'majority') end('complete')
-        else pullRecords(cluster, result.digest, send, end)
       })
     }
   })

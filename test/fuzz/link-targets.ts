@@ -80,8 +80,8 @@ function answerTo(request: Request): Response {
         return { kind: 'failure', code: 'bad_request', message: thrown.message, details: '' }
       }
     case 'gossip':
-      if (request.metadata !== null)
-        return { kind: 'gossiped', metadata: request.metadata, tableDigest: new Uint8Array() }
+      if (request.records.length > 0)
+        return { ...request, kind: 'gossiped', next: '', digest: new Uint8Array() }
       break
     default:
   }
@@ -176,9 +176,7 @@ export function peerLinkTarget(seed: string): FuzzTarget {
     for (let id = 0; id < requestsInFlight; id++) {
       const settled: Outcome[] = []
       outcomes.push(settled)
-      link.request({ kind: 'gossip', metadata: null, knownDigest: '' }, 1000, (outcome) =>
-        settled.push(outcome)
-      )
+      link.request({ kind: 'askSchedule' }, 1000, (outcome) => settled.push(outcome))
     }
     let verdict: Verdict = 'accepted'
     for (const message of unpackMessages(input)) {

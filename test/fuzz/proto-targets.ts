@@ -1,16 +1,13 @@
-import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
-import { ClusterMetadataSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type ClusterMetadata,
   emptyMetadata,
   mergeMetadata,
-  metadataDigest,
+  metadataKind,
   validateMetadata
 } from '../../server/cluster/cluster-metadata.ts'
-import { encodeMetadata } from '../../server/cluster/metadata-codec.ts'
 import { decodeColdBody, encodeColdBody } from '../../server/peers/codec/cold-codec.ts'
 import {
   decodeLinkMessage,
@@ -61,9 +58,7 @@ const kinds = [
   'peerCheck',
   'peerCheckReply',
   'report',
-  'reported',
-  'syncTable',
-  'tableSynced'
+  'reported'
 ] as const
 type ColdKind = (typeof kinds)[number]
 type ColdBody = Extract<Request | Response, { kind: ColdKind }>
@@ -142,42 +137,33 @@ const known: ClusterMetadata = {
 const ringOptions = { partitions: 16, replication: { n: 3 } } as const
 const largestRing = 12
 
-/** Cluster metadata in a gossip request. */
+/** The record of the cluster metadata. */
 export function metadataTarget(seed: string): FuzzTarget {
-  const corpus = mostlySmall(sample(documents, seed, 300).map((metadata) => gossipOf(metadata)))
+  const corpus = mostlySmall(sample(documents, seed, 300).map(bytesOf))
   const run = (input: Buffer): Verdict => {
-    const gossip = attempt(() => decodeColdBody('gossip', input), 'decode error')
-    if (!gossip.ok) return 'refused'
-    mustHold(gossip.value.kind === 'gossip', 'gossip is gossip')
-    const { metadata } = gossip.value
-    if (metadata !== null) checkMetadata(metadata)
+    const metadata = attempt(() => metadataKind.decode(input, ''), 'decode error')
+    if (!metadata.ok) return 'refused'
+    checkMetadata(metadata.value)
     return 'accepted'
   }
   return { name: 'metadata', corpus, donors: corpus, mutate: mutateFields, run }
 }
 
-function gossipOf(metadata: ClusterMetadata): Buffer {
-  return Buffer.from(encodeColdBody({ kind: 'gossip', metadata, knownDigest: '' }))
+function bytesOf(metadata: ClusterMetadata): Buffer {
+  return Buffer.from(metadataKind.encode(metadata))
 }
 
 function checkMetadata(metadata: ClusterMetadata): void {
   validateMetadata(metadata)
-  const digest = metadataDigest(metadata)
-  const again = decodeColdBody('gossip', gossipOf(metadata))
-  mustHold(again.kind === 'gossip' && again.metadata !== null, 'metadata can be passed on')
-  mustHold(metadataDigest(again.metadata) === digest, 'metadata keeps its digest on the way')
-  const kept = encodeMetadata(metadata)
-  const wire = toBinary(ClusterMetadataSchema, kept)
-  mustHold(
-    equalBytes(toBinary(ClusterMetadataSchema, fromBinary(ClusterMetadataSchema, wire)), wire),
-    'metadata can be kept'
-  )
+  const encoded = bytesOf(metadata)
+  const again = metadataKind.decode(encoded, '')
+  mustHold(equalBytes(bytesOf(again), encoded), 'metadata keeps its bytes on the way')
   // A node merges only the metadata of its own cluster.
   const ours = { ...known, id: metadata.id, layouts: metadata.id === null ? [] : known.layouts }
   const merged = mergeMetadata(ours, metadata)
   validateMetadata(merged)
   const other = mergeMetadata(metadata, ours)
-  mustHold(metadataDigest(merged) === metadataDigest(other), 'merging is commutative')
+  mustHold(equalBytes(bytesOf(merged), bytesOf(other)), 'merging is commutative')
   mustHold(mergeMetadata(merged, metadata) === merged, 'merging is idempotent')
   if (merged.members.size > largestRing) return
   const ring = foundedRing(merged.members.values(), ringOptions)

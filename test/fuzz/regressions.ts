@@ -1,6 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter } from '../../core/bytes.ts'
-import { GossipSchema, LinkMessageSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { ClusterMetadataSchema, LinkMessageSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { encodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { partitionsMax } from '../../ring/token.ts'
 import { createGreeting, encodeHandshake } from '../../server/peers/codec/handshake-codec.ts'
@@ -83,7 +83,7 @@ const longName = { ...peer, clusterName: longText }
 function memberWithState(state: string): Buffer {
   const member = { id: 'n1', version: 1n, state, http: 'h:1', peer: 'p:1', weight: 1 }
   const metadata = { members: [member] }
-  return Buffer.from(toBinary(GossipSchema, create(GossipSchema, { metadata })))
+  return Buffer.from(toBinary(ClusterMetadataSchema, create(ClusterMetadataSchema, metadata)))
 }
 
 function failureWith(code: string): Buffer {

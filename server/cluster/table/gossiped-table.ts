@@ -3,7 +3,7 @@ import { ByteWriter, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { digestBytes, hash128 } from '../../../core/hash.ts'
 import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import { type EncodedRecord, type RecordKind, Records } from './records.ts'
+import { type EncodedRecord, metadataKindName, type RecordKind, Records } from './records.ts'
 
 /** Where the table keeps its rows. The id of a row is `kind/key`. */
 export interface TableStorage {
@@ -18,18 +18,17 @@ export interface TableStorage {
 const groupCount = 256
 /** A page ends with the record that takes it over this size. */
 const pageBytes = smallMessageBytesMax / 2
-const valueBytesMax = smallMessageBytesMax / 2
+const defaultValueBytesMax = smallMessageBytesMax / 2
+export const metadataId = idOf(metadataKindName, '')
 
 /**
- * The records that every node holds in full: bucket properties, access tokens, the history and the times of backups.
- * Each record is a state-based CRDT with the merge of its kind.
+ * The records that every node holds in full: the cluster metadata, bucket properties, access tokens, the history and the
+ * times of backups. Each record is a state-based CRDT with the merge of its kind.
  *
  * The records fall into groups by a hash of their ids. Nodes compare one digest, then the digests of the groups, and
  * send only the groups that differ. See docs/decisions/0049-gossiped-table.md.
  */
 export class GossipedTable {
-  /** Whether this process has merged all that one peer holds. Before that, it may lack a revocation. */
-  hasCaughtUp = false
   readonly #storage: TableStorage
   readonly #kinds = new Map<string, Records<unknown>>()
   readonly #groups = new Map<number, Group>()
@@ -38,6 +37,7 @@ export class GossipedTable {
   readonly #unwritten = new Map<string, Uint8Array | null>()
   #digests: { readonly groups: Uint8Array; readonly whole: Uint8Array } | null = null
   #persisted = Promise.resolve()
+  #state: 'stored' | 'cleared' | 'caughtUp' = 'stored'
 
   constructor(storage: TableStorage) {
     this.#storage = storage
@@ -56,7 +56,9 @@ export class GossipedTable {
       this.#index(kind.name, key, value)
       this.#unclaimed.delete(id)
     }
-    const records = new Records(kind, stored, (changes) => this.#commit(kind, changes))
+    const records: Records<Value> = new Records(kind, stored, (changes) =>
+      this.#commit(records, changes)
+    )
     this.#kinds.set(kind.name, records)
     return records
   }
@@ -64,6 +66,20 @@ export class GossipedTable {
   /** Resolves once the current records are durable. */
   get persisted(): Promise<void> {
     return this.#persisted
+  }
+
+  /** Whether this process has merged all that one peer holds. Before that, it may lack a revocation. */
+  get hasCaughtUp(): boolean {
+    return this.#state === 'caughtUp'
+  }
+
+  /** Whether this node has entered a cluster and has not yet fetched its records. */
+  get isCleared(): boolean {
+    return this.#state === 'cleared'
+  }
+
+  noteCaughtUp(): void {
+    this.#state = 'caughtUp'
   }
 
   /** Empty if the table is. */
@@ -124,17 +140,25 @@ export class GossipedTable {
     return { records, next: '' }
   }
 
-  /** Forgets the records of a node that joins another cluster. */
+  /** Forgets all records but the metadata, because this node enters a cluster. */
   clear(): void {
-    for (const records of this.#kinds.values()) records.clear()
-    this.hasCaughtUp = false
+    for (const [name, records] of this.#kinds) if (name !== metadataKindName) records.clear()
+    this.#state = 'cleared'
   }
 
-  #commit(kind: RecordKind<unknown>, changes: ReadonlyMap<string, Uint8Array | null>): void {
+  /** Writes the row of a record that the caller merges once it is durable. Until then no peer can learn of it. */
+  writeAhead({ kind, key, value }: EncodedRecord): Promise<void> {
+    return this.#storage.write(new Map([[idOf(kind, key), value]]))
+  }
+
+  #commit(records: Records<unknown>, changes: ReadonlyMap<string, Uint8Array | null>): void {
+    const { kind } = records
     for (const [key, value] of changes) {
       this.#index(kind.name, key, value)
+      if (value !== null && kind.isTransient?.(records.get(key))) continue
       this.#unwritten.set(idOf(kind.name, key), value)
     }
+    if (this.#unwritten.size === 0) return
     // The entries of a log stay in memory, and on the other nodes, until the next write.
     if (kind.displaced !== undefined && this.#storage.isNearlyFull()) return
     this.#persisted = this.#storage.write(new Map(this.#unwritten))
@@ -205,15 +229,19 @@ function idOf(kind: string, key: string): string {
   return `${kind}/${key}`
 }
 
-/** FNV-1a over UTF-16 code units, XOR-folded. */
+/** The metadata is alone in group 0, so it leads the first page. Other ids are hashed with FNV-1a over UTF-16 code units. */
 function groupOf(id: string): number {
+  if (id === metadataId) return 0
   let hash = 0x811c9dc5
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193)
-  return (hash ^ (hash >>> 8) ^ (hash >>> 16) ^ (hash >>> 24)) & (groupCount - 1)
+  return 1 + ((hash >>> 0) % (groupCount - 1))
 }
 
 function decodeRecord<Value>(kind: RecordKind<Value>, { key, value }: EncodedRecord) {
-  if (Buffer.byteLength(key) > keyBytesCeiling || value.length > valueBytesMax) {
+  if (
+    Buffer.byteLength(key) > keyBytesCeiling ||
+    value.length > (kind.valueBytesMax ?? defaultValueBytesMax)
+  ) {
     throw new DecodeError(`a record of the kind ${kind.name} is too large`)
   }
   return [key, kind.decode(value, key)] as const

@@ -6,6 +6,8 @@ export interface RecordKind<Value> {
   readonly name: string
   /** A node that holds this many records drops new keys, but still merges known ones. */
   readonly recordsMax: number
+  /** The most bytes of an encoded value. The default keeps a page within a small message. */
+  readonly valueBytesMax?: number
   /** Equal values must have equal bytes. */
   encode(value: Value): Uint8Array
   /** Decodes bytes from a peer or a disk. Errors: DecodeError. */
@@ -17,6 +19,8 @@ export interface RecordKind<Value> {
    * same keys. A log is not written to a disk that is nearly full.
    */
   displaced?(records: ReadonlyMap<string, Value>): readonly string[]
+  /** Whether a value stays in memory, so that a restart forgets it. */
+  isTransient?(value: Value): boolean
 }
 
 /** A record as it is stored and sent. */
@@ -24,6 +28,13 @@ export interface EncodedRecord {
   readonly kind: string
   readonly key: string
   readonly value: Uint8Array
+}
+
+/** The kind of the one record that holds the cluster id, the members and the layouts. Its key is empty. */
+export const metadataKindName = 'cluster'
+
+export function isMetadata({ kind }: EncodedRecord): boolean {
+  return kind === metadataKindName
 }
 
 /** Receives the encoded values that have changed, by key. Null deletes a record. */
@@ -35,6 +46,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
   readonly #values: Map<string, Value>
   readonly #commit: Commit
   readonly #listeners: (() => void)[] = []
+  readonly #earlyListeners: (() => void)[] = []
   #sorted: readonly (readonly [string, Value])[] | null = null
 
   constructor(kind: RecordKind<Value>, stored: Map<string, Value>, commit: Commit) {
@@ -62,6 +74,11 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
 
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
+  }
+
+  /** Calls the listener before a change is written. The rows that it stages reach the disk no later than the change. */
+  beforeWrite(listener: () => void): void {
+    this.#earlyListeners.push(listener)
   }
 
   /** Merges a value on this node, and returns it in the form that `spread` sends. */
@@ -112,6 +129,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
   #changed(changes: ReadonlyMap<string, Uint8Array | null>): void {
     if (changes.size === 0) return
     this.#sorted = null
+    for (const listener of this.#earlyListeners) listener()
     this.#commit(changes)
     for (const listener of this.#listeners) listener()
   }

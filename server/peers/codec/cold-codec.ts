@@ -3,7 +3,6 @@ import { assert } from '../../../core/assert.ts'
 import { errorCodes } from '../../../core/errors.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { decodeMetadata, encodeMetadata } from '../../cluster/metadata-codec.ts'
 import type { FullDisk } from '../../process/full-disk.ts'
 import type { Request, Response } from './frames.ts'
 import { clockFrom } from './handshake-codec.ts'
@@ -50,9 +49,6 @@ function toGenerated(body: ColdBody): Record<string, unknown> {
     case 'ping':
     case 'pong':
       return { ...body, fullDisk: body.fullDisk && encodeFullDisk(body.fullDisk) }
-    case 'gossip':
-    case 'gossiped':
-      return { ...body, metadata: body.metadata && encodeMetadata(body.metadata) }
     default:
       return body
   }
@@ -64,9 +60,6 @@ function fromGenerated(body: Generated): ColdBody {
       return { ...body, fullDisk: decodeFullDisk(body.fullDisk) }
     case 'pong':
       return { ...body, fullDisk: decodeFullDisk(body.fullDisk), clockMs: clockFrom(body) }
-    case 'gossip':
-    case 'gossiped':
-      return { ...body, metadata: body.metadata ? decodeMetadata(body.metadata) : null }
     case 'failure':
       return { ...body, code: failureCodes.find((code) => code === body.code) ?? 'internal' }
     default:

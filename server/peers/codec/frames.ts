@@ -4,7 +4,6 @@ import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/messages.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
-import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts'
 import type { FullDisk } from '../../process/full-disk.ts'
 import {
   type BodyKind,
@@ -40,8 +39,6 @@ interface Converted {
     notAfterMs: number
   }
   coordinated: { expiresAtMs: number }
-  gossip: { metadata: ClusterMetadata | null }
-  gossiped: { metadata: ClusterMetadata | null }
   failure: { code: ErrorCode | 'epoch' }
 }
 
@@ -71,7 +68,6 @@ export type Coordinated = Body<'coordinated'>
 export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
-export type GossipRequest = Body<'gossip'>
 export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
@@ -88,4 +84,4 @@ export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
-export type NodeCondition = Omit<Ping, 'kind' | 'metadataDigest' | 'tableDigest' | 'alert'>
+export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert'>

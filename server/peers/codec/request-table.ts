@@ -30,7 +30,6 @@ interface RequestRule {
 export const requestTable = {
   ping:            { response: 'pong',             channel: 'small',  epoch: 'any',        cause: 'heartbeat' },
   gossip:          { response: 'gossiped',         channel: 'small',  epoch: 'any',        cause: 'metadata' },
-  syncTable:       { response: 'tableSynced',      channel: 'small',  epoch: 'any',        cause: 'metadata' },
   askSchedule:     { response: 'scheduleState',    channel: 'small',  epoch: 'any',        cause: 'admin' },
   askStatus:       { response: 'nodeStatus',       channel: 'small',  epoch: 'any',        cause: 'admin' },
   askLoad:         { response: 'load',             channel: 'small',  epoch: 'any',        cause: 'admin' },

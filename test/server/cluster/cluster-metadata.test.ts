@@ -8,12 +8,13 @@ import {
   emptyMetadata,
   type Member,
   mergeMetadata,
-  metadataDigest,
+  metadataKind,
   validateMetadata
 } from '../../../server/cluster/cluster-metadata.ts'
 import { clusterId, documents, memberOf } from '../../ring/arbitraries.ts'
 
 const empty = emptyMetadata
+const bytesOf = (metadata: ClusterMetadata) => String(metadataKind.encode(metadata))
 
 function documentWith(...members: readonly Member[]): ClusterMetadata {
   return { ...empty, members: new Map(members.map((member) => [member.id, member])) }
@@ -90,12 +91,12 @@ describe('merging cluster metadata', () => {
   })
 })
 
-describe('the digest of cluster metadata', () => {
+describe('the encoding of cluster metadata', () => {
   it('is equal only for equal metadata', () => {
     fc.assert(
       fc.property(documents, documents, (a, b) => {
         const equal = isDeepEqual(a, b)
-        assert.equal(metadataDigest(a) === metadataDigest(b), equal)
+        assert.equal(bytesOf(a) === bytesOf(b), equal)
       })
     )
   })
@@ -107,17 +108,22 @@ describe('the digest of cluster metadata', () => {
           ...metadata,
           members: new Map([...metadata.members].reverse())
         }
-        assert.equal(metadataDigest(turned), metadataDigest(metadata))
+        assert.equal(bytesOf(turned), bytesOf(metadata))
       })
     )
   })
 
-  it('is 32 hexadecimal digits', () => {
-    assert.match(metadataDigest(empty), /^[0-9a-f]{32}$/)
+  it('is decoded to metadata with the same encoding', () => {
+    fc.assert(
+      fc.property(documents, (metadata) => {
+        const decoded = metadataKind.decode(metadataKind.encode(metadata), '')
+        assert.equal(bytesOf(decoded), bytesOf(metadata))
+      })
+    )
   })
 
   it('changes with every single field', () => {
-    const before = metadataDigest(documentWith(memberOf('a', { state: 'removed' })))
+    const before = bytesOf(documentWith(memberOf('a', { state: 'removed' })))
     const changes: readonly Partial<Member>[] = [
       { version: 2 },
       { state: 'leaving' },
@@ -129,7 +135,7 @@ describe('the digest of cluster metadata', () => {
     ]
     for (const change of changes) {
       const changed = memberOf('a', { state: 'removed', ...change })
-      assert.notEqual(metadataDigest(documentWith(changed)), before, JSON.stringify(change))
+      assert.notEqual(bytesOf(documentWith(changed)), before, JSON.stringify(change))
     }
   })
 })
@@ -186,6 +192,12 @@ describe('validating cluster metadata', () => {
       )
     })
   }
+
+  it('is part of decoding a record', () => {
+    const bytes = metadataKind.encode(hostileMember({ state: 'asleep' }))
+    assert.throws(() => metadataKind.decode(bytes, ''), /there is no state "asleep"/)
+    assert.throws(() => metadataKind.decode(metadataKind.encode(empty), 'key'), DecodeError)
+  })
 
   it('refuses more members than the decoding limit', () => {
     const members = membersNamed('n', metadataMembersMax + 1)

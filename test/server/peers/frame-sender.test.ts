@@ -28,9 +28,9 @@ test('expired requests are dropped when the connection drains', () => {
     synced: false,
     sender: ''
   } as const
-  const gossip = { kind: 'gossip', metadata: null, knownDigest: '' } as const
+  const other = { kind: 'askSchedule' } as const
   for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
-  for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: gossip }))
+  for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: other }))
   assert.deepEqual(sent, [1])
   assert.ok(sender.isOverfull)
 
@@ -51,7 +51,7 @@ test('the frames of a batch leave in one message, before the tick ends', () => {
     close: () => {}
   }
   const sender = new FrameSender(connection, { ...timers, atEndOfTick: () => {} })
-  const body = { kind: 'gossip', metadata: null, knownDigest: '' } as const
+  const body = { kind: 'askSchedule' } as const
   sender.batch(() => {
     for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
   })

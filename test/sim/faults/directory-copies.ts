@@ -51,7 +51,7 @@ export class DirectoryCopies {
     const { node } = original
     // A copy of a directory without metadata is an empty node, which may replace a member.
     if (!node?.isReady) return
-    await node.cluster.persisted.catch(() => {})
+    await node.cluster.table.persisted.catch(() => {})
     if (this.#stopped || original.node !== node || original.isPaused) return
     this.#options.note(`${original.id} restarts while a copy of it starts at ${copy.address}`)
     copy.crash()

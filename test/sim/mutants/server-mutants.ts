@@ -42,9 +42,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: bucketsThatChange,
     edits: [
       {
-        file: 'server/peers/metadata-gossip.ts',
-        find: 'remote, pong.tableDigest, finish',
-        replace: 'remote, cluster.table.digest, finish'
+        file: 'server/peers/gossip.ts',
+        find: '!equalBytes(digest, cluster.table.digest)',
+        replace: 'digest.length === 0'
       }
     ]
   },

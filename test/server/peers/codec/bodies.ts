@@ -3,7 +3,6 @@ import fc from 'fast-check'
 import { type ErrorCode, errorCodes } from '../../../../core/errors.ts'
 import type { FrameSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { Frame, Request, Response } from '../../../../server/peers/codec/frames.ts'
-import { documents } from '../../../ring/arbitraries.ts'
 
 const bytes = fc.oneof(
   fc.constant(new Uint8Array()),
@@ -125,7 +124,6 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
 )
 
 const heartbeat = {
-  metadataDigest: text,
   tableDigest: bytes,
   acceptsWrites: bool,
   behind: bool,
@@ -195,8 +193,6 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('gossip'), metadata: fc.option(documents), knownDigest: text }, plain),
-  fc.record({ kind: kind('gossiped'), metadata: fc.option(documents), tableDigest: bytes }, plain),
   fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
   fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
   fc.record(
@@ -251,10 +247,10 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('scheduleState'), hasSchedule: bool, isRunning: bool }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),
   fc.record(
-    { kind: kind('syncTable'), ...tablePage, wantsPage: bool, groupDigests: bytes, after: text },
+    { kind: kind('gossip'), ...tablePage, wantsPage: bool, groupDigests: bytes, after: text },
     plain
   ),
-  fc.record({ kind: kind('tableSynced'), ...tablePage, next: text, digest: bytes }, plain)
+  fc.record({ kind: kind('gossiped'), ...tablePage, next: text, digest: bytes }, plain)
 )
 
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>

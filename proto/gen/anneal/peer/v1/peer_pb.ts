@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIr0CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkSFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki2REKBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABIvCgpzeW5jX3RhYmxlGA8gASgLMhkuYW5uZWFsLnBlZXIudjEuU3luY1RhYmxlSAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASMwoMdGFibGVfc3luY2VkGCAgASgLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVTeW5jZWRIABJBChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyIy5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlc3BvbnNlSAASLAoIcHJvZ3Jlc3MYIiABKAsyGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzc0gAEjkKD2xlYXZlc19jb21wYXJlZBgjIAEoCzIeLmFubmVhbC5wZWVyLnYxLkxlYXZlc0NvbXBhcmVkSAASLwoKYXNrX3N0YXR1cxhkIAEoCzIZLmFubmVhbC5wZWVyLnYxLkFza1N0YXR1c0gAEjEKC25vZGVfc3RhdHVzGGUgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1c0gAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSAASNQoNY291bnRfYnVja2V0cxhqIAEoCzIcLmFubmVhbC5wZWVyLnYxLkNvdW50QnVja2V0c0gAEjkKD2J1Y2tldHNfY291bnRlZBhrIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHki1QEKBFBpbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSDQoFYWxlcnQYKCABKAgiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwi2AEKBFBvbmcSFwoPbWV0YWRhdGFfZGlnZXN0GAEgASgJEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIUCgx0YWJsZV9kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2siSgoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIIl8KCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIQCgh1c2VfYnVsaxgDIAEoCBIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCJYCglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLbAQoFUmVsYXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEjEKCXJlY2VpdmVycxgFIAMoCzIeLmFubmVhbC5wZWVyLnYxLlJlbGF5LlJlY2VpdmVyEhIKCnRpbWVvdXRfbXMYBiABKA0SDwoHYXdhaXRlZBgHIAEoCBIRCglsaW5nZXJfbXMYCCABKA0aKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCLRAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBIPCgdhdHRlbXB0GBMgASgMEhcKD3N0YXJ0X3dpdGhpbl9tcxgUIAEoDRIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZyJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwifQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg4KBnByZWZpeBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDAoEZnJvbRgEIAEoDBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgASgJIkMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRuZXh0GAIgASgMIkgKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBILCgNyb3cYBCABKAwiUQoGR29zc2lwEjEKCG1ldGFkYXRhGAEgASgLMh8uYW5uZWFsLnBlZXIudjEuQ2x1c3Rlck1ldGFkYXRhEhQKDGtub3duX2RpZ2VzdBgCIAEoCSJTCghHb3NzaXBlZBIxCghtZXRhZGF0YRgBIAEoCzIfLmFubmVhbC5wZWVyLnYxLkNsdXN0ZXJNZXRhZGF0YRIUCgx0YWJsZV9kaWdlc3QYAiABKAwilwEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEgoKAmlkGAMgASgJEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIn4KBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0iXwoGQnVja2V0Eg8KB3ZlcnNpb24YAiABKAQSDgoGd3JpdGVyGAMgASgJEjQKCnByb3BlcnRpZXMYBCABKAsyIC5hbm5lYWwucGVlci52MS5CdWNrZXRQcm9wZXJ0aWVzInoKEEJ1Y2tldFByb3BlcnRpZXMSEAoIY29uZmxpY3QYASABKAkSGAoLdHRsX3NlY29uZHMYAiABKARIAIgBARIOCgFyGAMgASgJSAGIAQESDgoBdxgEIAEoCUgCiAEBQg4KDF90dGxfc2Vjb25kc0IECgJfckIECgJfdyI3CgtUYWJsZVJlY29yZBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDCKHAQoJU3luY1RhYmxlEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEhIKCndhbnRzX3BhZ2UYAyABKAgSFQoNZ3JvdXBfZGlnZXN0cxgEIAEoDBINCgVhZnRlchgFIAEoCSJtCgtUYWJsZVN5bmNlZBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDCKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIqMBCg9SZWdpb25TdGF0ZW1lbnQSDwoHdmVjdG9ycxgBIAMoDBI3CgdyZWdpb25zGAIgAygLMiYuYW5uZWFsLnBlZXIudjEuUmVnaW9uU3RhdGVtZW50LlJlZ2lvbhpGCgZSZWdpb24SDAoEbmFtZRgBIAEoCRIWCg5nYXRoZXJlZF9pbmRleBgCIAEoDRIWCg5jb21wbGV0ZV9pbmRleBgDIAEoDSKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIr0CCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDmRpcmVjdG9yeV9tYXJrGA8gASgJEhIKCm1vdmVkX2Zyb20YECABKAkSFgoOc2VjcmV0X2RpZ2VzdHMYPCADKAwiPgoHV2VsY29tZRIkCgVoZWxsbxgBIAEoCzIVLmFubmVhbC5wZWVyLnYxLkhlbGxvEg0KBXByb29mGAIgASgMIhYKBVByb29mEg0KBXByb29mGAEgASgMIhwKCEFjY2VwdGVkEhAKCGNsb2NrX21zGAEgASgBIicKB1JlZnVzZWQSDAoEY29kZRgBIAEoCRIOCgZkZXRhaWwYAiABKAki8xAKBUZyYW1lEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgJEiQKBHBpbmcYAyABKAsyFC5hbm5lYWwucGVlci52MS5QaW5nSAASJAoEcmVhZBgEIAEoCzIULmFubmVhbC5wZWVyLnYxLlJlYWRIABIuCglyZXBsaWNhdGUYBSABKAsyGS5hbm5lYWwucGVlci52MS5SZXBsaWNhdGVIABIwCgpjb29yZGluYXRlGAYgASgLMhouYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZUgAEioKB2luc3BlY3QYByABKAsyFy5hbm5lYWwucGVlci52MS5JbnNwZWN0SAASLQoJbGlzdF9rZXlzGAggASgLMhguYW5uZWFsLnBlZXIudjEuTGlzdEtleXNIABIoCgZnb3NzaXAYCSABKAsyFi5hbm5lYWwucGVlci52MS5Hb3NzaXBIABIvCgpzdG9yZV9oaW50GAsgASgLMhkuYW5uZWFsLnBlZXIudjEuU3RvcmVIaW50SAASNgoKcGVlcl9jaGVjaxgMIAEoCzIgLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcXVlc3RIABIoCgZyZXBvcnQYDSABKAsyFi5hbm5lYWwucGVlci52MS5SZXBvcnRIABI6CgxhbnRpX2VudHJvcHkYECABKAsyIi5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlcXVlc3RIABIzCgxhc2tfcHJvZ3Jlc3MYESABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tQcm9ncmVzc0gAEjcKDmNvbXBhcmVfbGVhdmVzGBIgASgLMh0uYW5uZWFsLnBlZXIudjEuQ29tcGFyZUxlYXZlc0gAEiQKBGluaXQYEyABKAsyFC5hbm5lYWwucGVlci52MS5Jbml0SAASJAoEcG9uZxgUIAEoCzIULmFubmVhbC5wZWVyLnYxLlBvbmdIABIvCgpyZWFkX3JlcGx5GBUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVhZFJlcGx5SAASNAoMYWNrbm93bGVkZ2VkGBYgASgLMhwuYW5uZWFsLnBlZXIudjEuQWNrbm93bGVkZ2VkSAASMgoLY29vcmRpbmF0ZWQYFyABKAsyGy5hbm5lYWwucGVlci52MS5Db29yZGluYXRlZEgAEi4KCWluc3BlY3RlZBgYIAEoCzIZLmFubmVhbC5wZWVyLnYxLkluc3BlY3RlZEgAEjEKC2tleXNfbGlzdGVkGBkgASgLMhouYW5uZWFsLnBlZXIudjEuS2V5c0xpc3RlZEgAEiwKCGdvc3NpcGVkGBogASgLMhguYW5uZWFsLnBlZXIudjEuR29zc2lwZWRIABI6ChBwZWVyX2NoZWNrX3JlcGx5GBwgASgLMh4uYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVwbHlIABIsCghyZXBvcnRlZBgdIAEoCzIYLmFubmVhbC5wZWVyLnYxLlJlcG9ydGVkSAASKgoHZmFpbHVyZRgeIAEoCzIXLmFubmVhbC5wZWVyLnYxLkZhaWx1cmVIABJBChJhbnRpX2VudHJvcHlfcmVwbHkYISABKAsyIy5hbm5lYWwucGVlci52MS5BbnRpRW50cm9weVJlc3BvbnNlSAASLAoIcHJvZ3Jlc3MYIiABKAsyGC5hbm5lYWwucGVlci52MS5Qcm9ncmVzc0gAEjkKD2xlYXZlc19jb21wYXJlZBgjIAEoCzIeLmFubmVhbC5wZWVyLnYxLkxlYXZlc0NvbXBhcmVkSAASLwoKYXNrX3N0YXR1cxhkIAEoCzIZLmFubmVhbC5wZWVyLnYxLkFza1N0YXR1c0gAEjEKC25vZGVfc3RhdHVzGGUgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZVN0YXR1c0gAEisKCGFza19sb2FkGGggASgLMhcuYW5uZWFsLnBlZXIudjEuQXNrTG9hZEgAEiQKBGxvYWQYaSABKAsyFC5hbm5lYWwucGVlci52MS5Mb2FkSAASNQoNY291bnRfYnVja2V0cxhqIAEoCzIcLmFubmVhbC5wZWVyLnYxLkNvdW50QnVja2V0c0gAEjkKD2J1Y2tldHNfY291bnRlZBhrIAEoCzIeLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHkivAEKBFBpbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhQKDHRhYmxlX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCK/AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrIkoKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCCJfCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSEAoIdXNlX2J1bGsYAyABKAgSDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiWAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIOCgZzZW5kZXIYMiABKAki2wEKBVJlbGF5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIxCglyZWNlaXZlcnMYBSADKAsyHi5hbm5lYWwucGVlci52MS5SZWxheS5SZWNlaXZlchISCgp0aW1lb3V0X21zGAYgASgNEg8KB2F3YWl0ZWQYByABKAgSEQoJbGluZ2VyX21zGAggASgNGioKCFJlY2VpdmVyEgwKBG5vZGUYASABKAkSEAoIaGludF9mb3IYAiABKAkiGQoHUmVsYXllZBIOCgZzdG9yZWQYASABKA0iSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwi0QMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSDwoHYXR0ZW1wdBgTIAEoDBIXCg9zdGFydF93aXRoaW5fbXMYFCABKA0SFQoNZXhwaXJlc19hdF9tcxhaIAEoBBIpCghzaWJsaW5ncxhbIAMoCzIXLmFubmVhbC5wZWVyLnYxLlNpYmxpbmciaQoHU2libGluZxINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSIgoEbWV0YRgDIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESFQoNZXhwaXJlc19hdF9tcxgEIAEoBCIjCgRNZXRhEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkioAEKC0Nvb3JkaW5hdGVkEg8KB2NvbnRleHQYASABKAwSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIn0KCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBIOCgZwcmVmaXgYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEgwKBGZyb20YBCABKAwSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAEoCSJDCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbmV4dBgCIAEoDCJICglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSCwoDcm93GAQgASgMIpcBCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchIKCgJpZBgDIAEoCRInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCJ+CgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNIl8KBkJ1Y2tldBIPCgd2ZXJzaW9uGAIgASgEEg4KBndyaXRlchgDIAEoCRI0Cgpwcm9wZXJ0aWVzGAQgASgLMiAuYW5uZWFsLnBlZXIudjEuQnVja2V0UHJvcGVydGllcyJ6ChBCdWNrZXRQcm9wZXJ0aWVzEhAKCGNvbmZsaWN0GAEgASgJEhgKC3R0bF9zZWNvbmRzGAIgASgESACIAQESDgoBchgDIAEoCUgBiAEBEg4KAXcYBCABKAlIAogBAUIOCgxfdHRsX3NlY29uZHNCBAoCX3JCBAoCX3ciNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwihAEKBkdvc3NpcBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBISCgp3YW50c19wYWdlGAMgASgIEhUKDWdyb3VwX2RpZ2VzdHMYBCABKAwSDQoFYWZ0ZXIYBSABKAkiagoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwirQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCI9ChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDCIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_topology]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -380,12 +380,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "report";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.SyncTable sync_table = 15;
-     */
-    value: SyncTable;
-    case: "syncTable";
-  } | {
-    /**
      * @generated from field: anneal.peer.v1.AntiEntropyRequest anti_entropy = 16;
      */
     value: AntiEntropyRequest;
@@ -468,12 +462,6 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Failure;
     case: "failure";
-  } | {
-    /**
-     * @generated from field: anneal.peer.v1.TableSynced table_synced = 32;
-     */
-    value: TableSynced;
-    case: "tableSynced";
   } | {
     /**
      * @generated from field: anneal.peer.v1.AntiEntropyResponse anti_entropy_reply = 33;
@@ -603,13 +591,6 @@ export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
  */
 export type Ping = Message<"anneal.peer.v1.Ping"> & {
   /**
-   * The digest of the sender's cluster metadata. A mismatch triggers Gossip.
-   *
-   * @generated from field: string metadata_digest = 1;
-   */
-  metadataDigest: string;
-
-  /**
    * @generated from field: bool accepts_writes = 2;
    */
   acceptsWrites: boolean;
@@ -636,7 +617,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
   stopping: boolean;
 
   /**
-   * The digest of the gossiped table; empty if the table is. A mismatch triggers SyncTable.
+   * The digest of the gossiped table. A mismatch triggers Gossip.
    *
    * @generated from field: bytes table_digest = 6;
    */
@@ -728,11 +709,6 @@ export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
  * @generated from message anneal.peer.v1.Pong
  */
 export type Pong = Message<"anneal.peer.v1.Pong"> & {
-  /**
-   * @generated from field: string metadata_digest = 1;
-   */
-  metadataDigest: string;
-
   /**
    * @generated from field: bool accepts_writes = 2;
    */
@@ -1488,60 +1464,8 @@ export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
- * Sends cluster metadata. The response is the receiver's metadata after merging.
+ * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
  *
- * @generated from message anneal.peer.v1.Gossip
- */
-export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
-  /**
-   * Absent if the sender only wants the receiver's metadata.
-   *
-   * @generated from field: anneal.peer.v1.ClusterMetadata metadata = 1;
-   */
-  metadata?: ClusterMetadata | undefined;
-
-  /**
-   * The digest of the metadata that the sender need not be sent, as in Ping.
-   *
-   * @generated from field: string known_digest = 2;
-   */
-  knownDigest: string;
-};
-
-/**
- * Describes the message anneal.peer.v1.Gossip.
- * Use `create(GossipSchema)` to create a new message.
- */
-export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
-
-/**
- * @generated from message anneal.peer.v1.Gossiped
- */
-export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
-  /**
-   * Absent if it has the `known_digest`.
-   *
-   * @generated from field: anneal.peer.v1.ClusterMetadata metadata = 1;
-   */
-  metadata?: ClusterMetadata | undefined;
-
-  /**
-   * As in Pong.
-   *
-   * @generated from field: bytes table_digest = 2;
-   */
-  tableDigest: Uint8Array;
-};
-
-/**
- * Describes the message anneal.peer.v1.Gossiped.
- * Use `create(GossipedSchema)` to create a new message.
- */
-export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
-
-/**
  * @generated from message anneal.peer.v1.ClusterMetadata
  */
 export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
@@ -1573,7 +1497,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1625,7 +1549,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -1656,7 +1580,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.BucketProperties
@@ -1688,10 +1612,10 @@ export type BucketProperties = Message<"anneal.peer.v1.BucketProperties"> & {
  * Use `create(BucketPropertiesSchema)` to create a new message.
  */
 export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
- * One record of the gossiped table. The value is a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
+ * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
  *
  * @generated from message anneal.peer.v1.TableRecord
  */
@@ -1717,17 +1641,17 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
  * The records are in 256 groups by a hash of kind and key: see server/cluster/table/gossiped-table.ts.
  *
- * @generated from message anneal.peer.v1.SyncTable
+ * @generated from message anneal.peer.v1.Gossip
  */
-export type SyncTable = Message<"anneal.peer.v1.SyncTable"> & {
+export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
   /**
-   * The receiver refuses a sender of another cluster.
+   * As in ClusterMetadata. Only the metadata passes unless both nodes are in one cluster and neither is removed.
    *
    * @generated from field: string cluster_id = 1;
    */
@@ -1759,18 +1683,18 @@ export type SyncTable = Message<"anneal.peer.v1.SyncTable"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.SyncTable.
- * Use `create(SyncTableSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.Gossip.
+ * Use `create(GossipSchema)` to create a new message.
  */
-export const SyncTableSchema: GenMessage<SyncTable> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
- * @generated from message anneal.peer.v1.TableSynced
+ * @generated from message anneal.peer.v1.Gossiped
  */
-export type TableSynced = Message<"anneal.peer.v1.TableSynced"> & {
+export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
   /**
-   * As in SyncTable.
+   * As in Gossip.
    *
    * @generated from field: string cluster_id = 1;
    */
@@ -1799,11 +1723,11 @@ export type TableSynced = Message<"anneal.peer.v1.TableSynced"> & {
 };
 
 /**
- * Describes the message anneal.peer.v1.TableSynced.
- * Use `create(TableSyncedSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.Gossiped.
+ * Use `create(GossipedSchema)` to create a new message.
  */
-export const TableSyncedSchema: GenMessage<TableSynced> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -1874,7 +1798,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1905,7 +1829,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1932,7 +1856,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2008,7 +1932,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2068,7 +1992,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2094,7 +2018,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2125,7 +2049,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42, 0);
+  messageDesc(file_anneal_peer_v1_peer, 40, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2151,7 +2075,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2180,7 +2104,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43, 0);
+  messageDesc(file_anneal_peer_v1_peer, 41, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2212,7 +2136,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

@@ -360,7 +360,7 @@ export type Progress = Message<"anneal.peer.v1.Progress"> & {
   autoJoin: boolean;
 
   /**
-   * As in Ping.
+   * A hash of the node's encoded ClusterMetadata.
    *
    * @generated from field: string metadata_digest = 11;
    */

@@ -1,0 +1,168 @@
+import { equalBytes, noBytes } from '../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
+import type { Body } from './codec/frames.ts'
+import type { Outcome } from './peer-link.ts'
+import type { RemoteNode } from './remote-node.ts'
+
+type Gossip = Body<'gossip'>
+type Gossiped = Body<'gossiped'>
+
+/** The other side of an exchange. */
+export interface GossipPeer {
+  readonly id: string
+  ask(request: Gossip): Promise<Outcome>
+}
+
+/**
+ * - `silent`: the peer did not respond.
+ * - `refused`: it responded with a failure, or with records that cannot be used.
+ * - `foreign`: the two nodes have entered different clusters since their handshake.
+ */
+type GossipFailure = 'silent' | 'refused' | 'foreign'
+
+interface Pulled {
+  /** False if only the metadata could pass, because one of the two nodes is empty or removed. */
+  readonly isWhole: boolean
+  /** The encoded metadata of the peer. */
+  readonly metadata: Uint8Array
+}
+
+const timeoutMs = 5000
+
+/**
+ * Runs one round of gossip with a peer, and calls `done` when it has ended or failed. A round that is in progress may have
+ * missed the caller's updates, so another one follows it.
+ */
+export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
+  if (remote.nextGossip !== null) return void remote.nextGossip.push(done)
+  const waiting: (() => void)[] = []
+  remote.nextGossip = waiting
+  const wakeAll = () => {
+    for (const wake of waiting) wake()
+  }
+  void runRound(cluster, remote).then(() => {
+    remote.nextGossip = null
+    if (waiting.length > 0) gossip(cluster, remote, wakeAll)
+    done()
+  })
+}
+
+/** Starts a round if the digest in a heartbeat reply differs from this node's, or if no round has succeeded yet. */
+export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, digest: Uint8Array) {
+  if (remote.nextGossip !== null) return
+  if (!remote.hasGossiped || !equalBytes(digest, cluster.table.digest)) gossip(cluster, remote)
+}
+
+/**
+ * Pulls the records that differ, and pushes the metadata if the peer's is older. The pull comes first, so that a new node
+ * knows the cluster before it announces itself. The peer pulls the other records in a round of its own.
+ */
+async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void> {
+  const { small } = remote
+  const greeting = small.peer
+  if (greeting === null || cluster.isRemoved(greeting.nodeId)) return
+  const peer: GossipPeer = {
+    id: greeting.nodeId,
+    ask: (request) => new Promise((resolve) => small.request(request, timeoutMs, resolve))
+  }
+  let pulled = await pullRecords(cluster, peer)
+  if (pulled === 'foreign') {
+    for (const link of remote.links) link.backOff('the peer belongs to another cluster')
+  }
+  if (typeof pulled === 'string') return
+  cluster.announceSelf()
+  const isRemoved = cluster.self?.state === 'removed'
+  if (!isRemoved && !equalBytes(pulled.metadata, cluster.metadataRecord.value)) {
+    if (typeof (await pushRecords(cluster, peer, [cluster.metadataRecord])) === 'string') return
+    // An empty peer has now entered the cluster.
+    if (!pulled.isWhole && cluster.id !== null) pulled = await pullRecords(cluster, peer)
+  }
+  if (typeof pulled === 'string' || small.peer !== greeting) return
+  // An empty or removed node gets only the metadata, so it would wait in vain for more.
+  remote.hasGossiped ||= pulled.isWhole || cluster.id === null || isRemoved
+}
+
+/** Sends records to a peer, and merges the forms that supersede them there. Resolves once the peer has them on disk. */
+export function pushRecords(
+  cluster: ClusterState,
+  peer: GossipPeer,
+  records: readonly EncodedRecord[]
+): Promise<Gossiped | GossipFailure> {
+  return exchange(cluster, peer, { records, wantsPage: false, groupDigests: noBytes, after: '' })
+}
+
+/** Fetches the groups of records that differ, page by page. */
+export async function pullRecords(
+  cluster: ClusterState,
+  peer: GossipPeer
+): Promise<Pulled | GossipFailure> {
+  const { table, id: clusterId } = cluster
+  let metadata = cluster.metadataRecord.value
+  for (let after = ''; ; ) {
+    const request = { records: [], wantsPage: true, groupDigests: table.groupDigests, after }
+    const page = await exchange(cluster, peer, request)
+    if (typeof page === 'string') return page
+    metadata = page.records.find(isMetadata)?.value ?? metadata
+    if (page.next === '') {
+      const isWhole = page.clusterId === clusterId && cluster.self?.state !== 'removed'
+      if (isWhole) table.noteCaughtUp()
+      return { isWhole, metadata }
+    }
+    // A peer that repeats a page would keep this round open for ever.
+    if (page.next <= after || page.records.length === 0) return 'refused'
+    after = page.next
+  }
+}
+
+/**
+ * Answers a peer, once the records that it has sent are durable. Only the metadata passes to or from a node that is not in
+ * this cluster.
+ *
+ * Errors: `not_ready`, `overloaded`, DecodeError.
+ */
+export async function answerGossip(
+  cluster: ClusterState,
+  request: Gossip,
+  senderId: string
+): Promise<Gossiped> {
+  const { table } = cluster
+  const sender = { id: senderId, clusterId: request.clusterId }
+  if (request.records.length > 0) {
+    if (!cluster.sharesTableWith(sender) && !request.records.every(isMetadata)) {
+      const problem = `node ${senderId} is not in the cluster of this node, so its records are refused`
+      throw new AnnealError('not_ready', problem)
+    }
+    if (!cluster.receive(request.records, sender)) {
+      throw new AnnealError('overloaded', 'this node has no room for more records of this kind')
+    }
+    // Wait even if the merge changes nothing: the same change may still be on its way to disk.
+    await table.persisted
+  }
+  const { records, next } = request.wantsPage
+    ? table.page(request.groupDigests, request.after)
+    : { records: table.superseding(request.records), next: '' }
+  const response = { kind: 'gossiped', clusterId: cluster.id ?? '', digest: table.digest } as const
+  return cluster.sharesTableWith(sender)
+    ? { ...response, records, next }
+    : { ...response, records: records.filter(isMetadata), next: '' }
+}
+
+async function exchange(
+  cluster: ClusterState,
+  peer: GossipPeer,
+  fields: Omit<Gossip, 'kind' | 'clusterId'>
+): Promise<Gossiped | GossipFailure> {
+  const outcome = await peer.ask({ kind: 'gossip', clusterId: cluster.id ?? '', ...fields })
+  if (outcome.kind === 'noResponse') return 'silent'
+  if (outcome.kind !== 'gossiped' || cluster.isRemoved(peer.id)) return 'refused'
+  if (cluster.isForeign(outcome.clusterId)) return 'foreign'
+  try {
+    cluster.receive(outcome.records, { id: peer.id, clusterId: outcome.clusterId })
+  } catch (thrown) {
+    if (!(thrown instanceof DecodeError)) throw thrown
+    return 'refused'
+  }
+  return outcome
+}
