@@ -1,4 +1,5 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
+import { mark } from '../../core/coverage-marks.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -131,6 +132,7 @@ export class Ingest {
     if (isSure === null) return { ...unchecked, votes: dots.map(() => 'unknown') }
     const checked = this.#votesNow(key, dots)
     if (isSure) return checked
+    mark('a replica that may have lost rows votes unsure')
     const votes = checked.votes.map((one) => (one === 'lacks' ? 'unsure' : one))
     return { ...checked, votes }
   }

@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type { PeerCheckReply, PeerCheckRequest } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -67,6 +68,8 @@ export class PeerCheck {
     const asked = peers.map(async (id) => this.#weigh(await this.askOne(id, key, dots), watermark))
     this.#inFlight++
     const answers = await Promise.all(asked).finally(() => this.#inFlight--)
+    if (answers.some((votes) => votes[0] === 'unfilled'))
+      mark('an unfilled replica abstains from a peer check')
     const ofSender = answers.find((_, i) => peers[i] === sender)
     const ofOthers = answers.filter((_, i) => peers[i] !== sender)
     if (own !== null) ofOthers.push(own)
@@ -109,6 +112,7 @@ export class PeerCheck {
     // An unknown entry may be an archive of the very entries that seem to be missing.
     const { reports } = this.#options
     const isOpaque = [...answer.floor].some(([id, at]) => at === ended && reports.upTo(id) === null)
+    if (isOpaque) mark('a floor with an unknown archive shows no old disk')
     return replace('has', isOpaque ? 'unknown' : 'lowFloor')
   }
 }

@@ -1,4 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
+import { mark } from '../../core/coverage-marks.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -177,6 +178,7 @@ export class Handover {
 
   #delete(key: ObjectKey, isSafe: boolean): void {
     const { selfId, store, hints } = this.#options
+    if (!isSafe) mark('a leftover row is handed over before it is deleted')
     const remove = (row: Row | null) => ({
       next: { versions: [], localActor: null },
       result: isSafe || row === null ? null : store.withValues(key, row.versions)

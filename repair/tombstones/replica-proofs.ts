@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
 import { includes, makePair, type Pair, PairProofs } from './pair-proofs.ts'
@@ -58,7 +59,10 @@ export class ReplicaProofs {
 
   /** The minimum that the pairs have proven, counting the proofs in `others` too. */
   provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
-    if (this.#options.isChanging()) return noWatermark
+    if (this.#options.isChanging()) {
+      mark('no watermark rises during a change')
+      return noWatermark
+    }
     const vectors = pairs.map((pair) =>
       [this.recorded, ...others]
         .map((proofs) => this.#reports.vectorAt(proofs.tableOf(pair, partition), partition))

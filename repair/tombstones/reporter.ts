@@ -1,4 +1,5 @@
 import { asBuffer } from '../../core/bytes.ts'
+import { mark } from '../../core/coverage-marks.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
@@ -80,6 +81,7 @@ export class Reporter {
       if (this.#reports.orphans.has(id)) {
         // The first answers only show that no member runs the orphan. The next ones locate its hints.
         if (areHintsKnown) table.set(id, plainReport(member, 0))
+        else mark('an orphan waits until its hints are located')
         continue
       }
       const last = isRunning ? dotGenerator.counter : ended

@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import type { Timers } from '../../core/ports.ts'
 
 interface StartupReadGateOptions {
@@ -46,6 +47,7 @@ export class StartupReadGate {
   /** Resolves when the gate opens, or after a second. Null if it is open already. */
   opened(partition: number, asking: string | null = null): Promise<void> | null {
     if (!this.isClosed(partition, asking)) return null
+    mark('a read waits for the watermarks of the peers')
     const { timers } = this.#options
     return new Promise((resolve) => {
       const end = () => {

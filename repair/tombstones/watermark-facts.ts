@@ -1,5 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ownBytes } from '../../core/bytes.ts'
+import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
@@ -179,6 +180,7 @@ export class WatermarkFacts {
       throw new AnnealError('not_ready', 'the session took too long to record its proof; retry')
     }
     if (this.#watermarks.reports.missingArchives(table).length > 0) {
+      mark('a table with missing archives is not proven')
       throw new AnnealError('not_ready', `reports from node ${peer} are still incomplete; retry`)
     }
     keep(this.#tables, name, table)

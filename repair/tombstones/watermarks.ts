@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
@@ -235,6 +236,7 @@ export class Watermarks {
       this.#vectors.set('floor', partition, floor.size === 0 ? null : floor)
       this.#forgetChain(partition)
       if (isKept(partition)) continue
+      mark('a replica that gives a partition up forgets its watermark')
       this.#vectors.set('watermark', partition, null)
       this.#vectors.set('doubt', partition, null)
       this.#equalWith.delete(partition)
@@ -275,7 +277,10 @@ export class Watermarks {
    */
   noteUnchecked(partition: number, dot: Dot): void {
     const ahead = this.#ahead.get(partition)
-    if (ahead !== undefined && isAtOrBelow(ahead, dot)) this.#voidSessions(partition)
+    if (ahead !== undefined && isAtOrBelow(ahead, dot)) {
+      mark('an unchecked version voids the running sessions')
+      this.#voidSessions(partition)
+    }
   }
 
   /** A session during which this number changes proves nothing. */

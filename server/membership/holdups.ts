@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import { hasReached, includesMember, layoutsSince, type Placement } from '../../ring/layout.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { hasMajority, isMoving, targetOf } from '../../ring/topology.ts'
@@ -57,10 +58,14 @@ function nodesAwaited(
     (layout) => !hasMajority(layout, partition, (id) => answers.has(id), lost)
   )
   if (unmet.length > 0) {
+    mark('a change waits for a majority of an older layout')
     const replicas = new Set(unmet.flatMap((layout) => layout.replicas[partition] ?? []))
     return [...replicas].filter((id) => !answers.has(id) && !lost.has(id))
   }
-  if (!hasMajority(target, partition, isDone)) return wanted.filter((id) => !isDone(id))
+  if (!hasMajority(target, partition, isDone)) {
+    mark('a change waits for a majority of the new replicas')
+    return wanted.filter((id) => !isDone(id))
+  }
   const isFilling = ring.phase === 'filling'
   const working = isFilling ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
   // The change keeps waiting for a new node that has died. The operator decides, because a cancel still costs nothing.
@@ -98,6 +103,7 @@ function handoverHoldups(situation: Situation): Holdups {
     // The epoch does not show a concurrent layout of a lower number, whose members would have to be asked too.
     const isDone = answer?.hasHandedOver && answer.metadataDigest === metadataDigest
     if (isGone || !mayHold || isDone) continue
+    mark('a change waits for a handover')
     const former = Array.from({ length: ring.partitions }, (_, i) => i).filter(
       (i) => !ring.holds(i, id) && counted.some(({ replicas }) => replicas[i]?.includes(id))
     )

@@ -1,3 +1,4 @@
+import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
@@ -86,6 +87,7 @@ export class LocalHints {
     const announcements = targets.map((target) => {
       const period = hints.places.periodOf(target, partitionOf(key))
       if (period === null) return null
+      mark('a hint is announced before it counts')
       if (!this.#announcements.has(period)) this.#announcements.set(period, announce())
       return this.#announcements.get(period)
     })

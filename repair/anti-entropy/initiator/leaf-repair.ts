@@ -1,3 +1,4 @@
+import { mark } from '../../../core/coverage-marks.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
 import { decodeDeltas, encodeDeltas } from '../columns.ts'
 import { contentOf, entryBytes } from '../leaf-content.ts'
@@ -113,6 +114,7 @@ export class LeafRepair {
       this.#young.add(leaf)
       this.#youngMs = Math.max(this.#youngMs, youngMs)
       if (round === 'last' && isReported) {
+        mark('a recent difference prevents a proof')
         progress.obstacle = 'rows that differ are still being written'
       }
     }

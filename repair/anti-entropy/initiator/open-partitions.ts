@@ -1,4 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
+import { mark } from '../../../core/coverage-marks.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { allows } from '../../standing.ts'
 import { encodeRanges } from '../columns.ts'
@@ -115,9 +116,11 @@ function applyStatuses(
         progress.end('busy', 'the peer is comparing the partition with another node')
         break
       case RootStatus.UNFILLED:
+        mark('an unfilled replica refuses a session')
         progress.end('later', peerIsUnfilled)
         break
       case RootStatus.BEHIND:
+        mark('a replica that is behind refuses a session')
         progress.end('later', 'the peer is behind the other replicas')
         break
       default:

@@ -1,4 +1,5 @@
 import { noBytes } from '../../../core/bytes.ts'
+import { mark } from '../../../core/coverage-marks.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, Clock, Timers } from '../../../core/ports.ts'
 import { counterpart } from '../../../ring/counterpart.ts'
@@ -191,7 +192,10 @@ export class Relays {
   #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
     const { peers, cluster } = this.#options
     const { channel, cause, batchMs, pace } = crossing
-    if (cluster.ring !== crossing.ring) return done(ringChanged)
+    if (cluster.ring !== crossing.ring) {
+      mark('a relay is not asked in another ring epoch')
+      return done(ringChanged)
+    }
     const lingerMs = batchMs * (1 - relayShare)
     const timeoutMs = Math.max(crossing.timeoutMs, farTimeoutMsMin) + batchMs
     peers.request(node, channel, body, timeoutMs, done, {

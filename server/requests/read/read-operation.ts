@@ -1,4 +1,5 @@
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
+import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Conclusions } from '../../../repair/ingest/ingest-rule.ts'
@@ -167,6 +168,7 @@ export class ReadOperation {
     // A fallback's answer already contains all its hints for the key.
     const holders = this.#plan.hintHolders?.get(replica)?.filter((id) => id !== node)
     if (holders === undefined) return this.#readReplica(replica)
+    mark('a read asks the hint holders before a replica')
     this.#after(Promise.all(holders.map((id) => this.#awaitHolder(id, replica))), (failures) => {
       const failure = failures.find((answer) => answer !== null)
       if (failure === undefined) this.#readReplica(replica)
@@ -254,6 +256,7 @@ export class ReadOperation {
   }
 
   #onAnswer(replica: string, answer: ReadAnswer): void {
+    if (this.#state === 'verifying') mark('an answer arrives during the peer check of a read')
     const { selfId, isUp } = this.#context
     if (replica === selfId && answer.kind === 'versions') this.#own = answer
     // A fallback is the last resort: any replica that is up knows more.
@@ -282,6 +285,7 @@ export class ReadOperation {
     if (atLeast !== null && !this.#covers(versions, atLeast)) return this.#widen(versions, atLeast)
     const suspects = this.#suspects()
     if (!this.#needsPeerCheck(suspects)) return this.#respond(versions)
+    mark('a read checks whether a version was deleted')
     this.#verify(this.#checkSuspects(suspects), () => {
       if (suspects.some(({ version }) => this.#conclusionOf(version.dot) === 'refuse')) {
         const message =
@@ -404,7 +408,10 @@ export class ReadOperation {
     const suspects = this.#suspects()
     const dots = suspects.flatMap(({ version }) => (version.tombstone ? [] : [version.dot]))
     const push = () => {
-      if (dots.some((dot) => this.#conclusionOf(dot) !== 'take')) return done?.()
+      if (dots.some((dot) => this.#conclusionOf(dot) !== 'take')) {
+        mark('read repair holds back a version that may be deleted')
+        return done?.()
+      }
       metrics.staleReplicas.inc(targets.length)
       readRepair.repair(this.#key, merged, targets, done)
     }

@@ -1,6 +1,7 @@
 /** Both ends of the request that forwards a write to its coordinator. */
 
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
+import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -91,7 +92,10 @@ export function acceptForwarded(
   const nowMs = clock.monotonic()
   // A sender that lost its link to a paused node gave up then, before its timeout.
   const marginMs = peers.wasPaused ? Math.max(0, request.startWithinMs - ageAfterPauseMsMax) : 0
-  if (nowMs > request.notAfterMs - marginMs) throw startedTooLate(selfId)
+  if (nowMs > request.notAfterMs - marginMs) {
+    mark('a forwarded write arrives too late')
+    throw startedTooLate(selfId)
+  }
   checkForeignContent(request)
   if (request.siblings.length > (request.tombstone ? 0 : siblingsCeiling)) {
     throw new DecodeError(`a write with ${request.siblings.length} further siblings`)

@@ -1,3 +1,4 @@
+import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
@@ -84,6 +85,7 @@ export class WriteCoordinator {
     return writing.catch(async (thrown: unknown) => {
       if (AnnealError.from(thrown).code !== 'stale') throw thrown
       const deadlineMs = this.#context.clock.monotonic() + options.timeoutMs
+      mark('a coordinator fetches the heads of a context')
       const resolved = await this.#fetchHeads(key, write, options)
       const timeoutMs = Math.ceil(deadlineMs - this.#context.clock.monotonic())
       if (timeoutMs <= 0) throw timedOutBeforeStart(options.timeoutMs)
@@ -141,7 +143,10 @@ export class WriteCoordinator {
     }
     // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
     const isLate = options.notAfterMs !== undefined && clock.monotonic() > options.notAfterMs
-    if (isLate || peers.wasPausedSince(options.wantedMs)) throw startedTooLate(selfId)
+    if (isLate || peers.wasPausedSince(options.wantedMs)) {
+      mark('a write is not started after a pause')
+      throw startedTooLate(selfId)
+    }
     if (hints === null || handoff === null) return local.applyWrite(key, write, rules)
     const { own, kept } = handoff
     if (asFallback) return hints.applyWrite(key, write, rules, own === null ? kept : [own, ...kept])

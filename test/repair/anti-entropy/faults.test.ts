@@ -86,6 +86,16 @@ describe('lost, duplicated and late messages', () => {
 })
 
 describe('messages of another session or snapshot', () => {
+  test('do not open a finished session again, which would count against the limit', async () => {
+    const { pair } = diverged(10)
+    const sent: RequestFrame[] = []
+    pair.onRequest = (body) => sent.push({ ...body, payload: Buffer.from(body.payload) })
+    await pair.run({ partitions })
+    await pair.run({ partitions })
+    pair.deliver(sent[0] ?? assert.fail(), () => {})
+    assert.equal(pair.responder.sessions, 0)
+  })
+
   test('change nothing when they are replayed', async () => {
     const { ours, theirs, pair } = diverged(200)
     const sent: RequestFrame[] = []

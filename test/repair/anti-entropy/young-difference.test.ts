@@ -4,6 +4,7 @@ import { planTransfers } from '../../../repair/anti-entropy/initiator/transfer-p
 import { youngMsOf } from '../../../repair/anti-entropy/leaf-content.ts'
 import { hashContent, type Version } from '../../../storage/versions/version.ts'
 import { emptyVector, makeActor } from '../../../storage/versions/version-vector.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
 import { Pair, stepOf } from './pair.ts'
 
@@ -126,7 +127,8 @@ describe('a difference that stays young', () => {
     }
   }
 
-  it('prevents the proof if the report table covers it', async () => {
+  it('prevents the proof if the report table covers it', async (t) => {
+    expectMarks(t, 'a recent difference prevents a proof')
     assert.deepEqual(await compareWhileWritten(true), { verdict: 'differs', proofs: [0, 0] })
   })
 

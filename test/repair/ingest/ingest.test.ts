@@ -22,6 +22,7 @@ import {
   writeOf
 } from '../../storage/open-store.ts'
 import { causalHistories, statesOf } from '../../storage/versions/causal-history.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { type OpenedReplica, openReplica, standingsOf } from '../open-replica.ts'
 
 const key = keyOf('k')
@@ -46,7 +47,8 @@ function prove({ watermarks }: OpenedReplica, versions: Versions): ReportTable {
   return table
 }
 
-test('a session proves nothing if an empty replica takes an old version from elsewhere meanwhile', async () => {
+test('a session proves nothing if an empty replica takes an old version from elsewhere meanwhile', async (t) => {
+  expectMarks(t, 'an unchecked version voids the running sessions')
   const { watermarks, ingest } = await openReplica(await memoryDatabase())
   const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
   watermarks.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
@@ -200,7 +202,8 @@ describe('a node that is asked about a version that it lacks', () => {
     assert.deepEqual(await asked(async () => true), ['lacks'])
   })
 
-  test('votes "unsure" if it may have lost rows in a crash', async () => {
+  test('votes "unsure" if it may have lost rows in a crash', async (t) => {
+    expectMarks(t, 'a replica that may have lost rows votes unsure')
     assert.deepEqual(await asked(async () => false), ['unsure'])
   })
 

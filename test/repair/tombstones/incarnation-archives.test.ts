@@ -16,6 +16,7 @@ import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { keyOf } from '../../storage/open-store.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { noReports, scriptedPeerCheck, standingsOf } from '../open-replica.ts'
 
 const reports = noReports()
@@ -55,7 +56,8 @@ test('join, meet and descends treat an archive like its entries', () => {
   )
 })
 
-test('a node neither accepts nor proves an archive until it has all of it', () => {
+test('a node neither accepts nor proves an archive until it has all of it', (t) => {
+  expectMarks(t, 'a table with missing archives is not proven')
   const replicasOf = () => ['n1', 'n2']
   const watermarks = new Watermarks({
     isChanging: () => false,
@@ -81,7 +83,8 @@ test('a node neither accepts nor proves an archive until it has all of it', () =
   assert.equal(watermarks.atOrBelow(0, dot), true)
 })
 
-test('a holder whose floor has an unknown archive is not taken for an old disk', async () => {
+test('a holder whose floor has an unknown archive is not taken for an old disk', async (t) => {
+  expectMarks(t, 'a floor with an unknown archive shows no old disk')
   const answer = { vote: 'has', floor: new Map([[first, ended]]) } as const
   const check = scriptedPeerCheck(['n1', 'n2'], new Map([['n2', answer]]), [])
   const conclusions = await check.ask(keyOf('key'), [dot], 'n2', new Map([['incarn.1', ended]]))

@@ -4,6 +4,7 @@ import { RemoteHints } from '../../../repair/tombstones/remote-hints.ts'
 import { Reporter, type ReporterOptions } from '../../../repair/tombstones/reporter.ts'
 import { counterOf, ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { noReports } from '../open-replica.ts'
 
 const reportOf = (member: string, upTo: number) => ({ member, upTo, lower: new Map() })
@@ -97,7 +98,8 @@ describe('a report', () => {
     assert.deepEqual([counter('orphaned'), counter('owner n3')], [ended, 1])
   })
 
-  test('stays below a hint that an orphan left between the answers of two peers', () => {
+  test('stays below a hint that an orphan left between the answers of two peers', (t) => {
+    expectMarks(t, 'an orphan waits until its hints are located')
     const { reports, remoteHints, reportAfter, counter } = open()
     reports.orphans.add('orphaned')
     reportAfter('n2')

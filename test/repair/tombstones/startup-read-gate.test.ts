@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { StartupReadGate } from '../../../repair/tombstones/startup-read-gate.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 
 interface Opened {
   readonly startupGate: StartupReadGate
@@ -53,7 +54,8 @@ describe('the startup read gate', () => {
     assert.equal(startupGate.isClosed(0, 'c'), false)
   })
 
-  it('delays a read until all replicas are heard or the timeout passes', async () => {
+  it('delays a read until all replicas are heard or the timeout passes', async (t) => {
+    expectMarks(t, 'a read waits for the watermarks of the peers')
     const { startupGate, reachable, timers } = openGate()
     assert.equal(startupGate.opened(0), null)
     reachable.add('b').add('c')

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 async function deleteAndCollect(cluster: ScriptedCluster): Promise<void> {
@@ -7,7 +8,8 @@ async function deleteAndCollect(cluster: ScriptedCluster): Promise<void> {
   await cluster.until('the tombstone is collected', () => cluster.holders.length === 0)
 }
 
-it('an old disk does not give a deleted value to a new replica', async () => {
+it('an old disk does not give a deleted value to a new replica', async (t) => {
+  expectMarks(t, 'a replica that is behind refuses a session')
   const cluster = await ScriptedCluster.open(3, 1, [])
   const pause = (id: string) => cluster.sim.settle(cluster.node(id).repair.service.pause())
   await cluster.write('n1', 'x', 'all')
@@ -28,7 +30,8 @@ it('an old disk does not give a deleted value to a new replica', async () => {
   assert.deepEqual(cluster.holders, ['n1'])
 })
 
-it('a replica that is not filled does not keep the others from deciding that a value was deleted', async () => {
+it('a replica that is not filled does not keep the others from deciding that a value was deleted', async (t) => {
+  expectMarks(t, 'an unfilled replica abstains from a peer check')
   const ids = ['n1', 'n2', 'n3', 'n4']
   const cluster = await ScriptedCluster.open(4, 0, [])
   const { ring } = cluster.node('n1').cluster
@@ -71,3 +74,24 @@ for (const standing of ['trusted', 'damaged']) {
     assert.equal(store.read(key), null)
   })
 }
+
+it('a new replica is filled only once it has the reports of its source, and is never behind', async (t) => {
+  const cluster = await ScriptedCluster.open(3, 1, [])
+  await cluster.write('n1', 'x', 'all')
+  await cluster.sim.time.advance(30_000)
+  const { peers, replica } = cluster.node('n4')
+  const request = peers.request.bind(peers)
+  const withoutReports: typeof request = (id, channel, body, timeoutMs, done, options) =>
+    body.kind === 'report'
+      ? done({ kind: 'noResponse', reason: 'timeout' })
+      : request(id, channel, body, timeoutMs, done, options)
+  const { mock } = t.mock.method(peers, 'request', withoutReports)
+  await cluster.change('n1', { replace: { n2: 'n4' } })
+  await cluster.sim.time.advance(10_000)
+  assert.equal(cluster.phaseOf('n1'), 'filling')
+  mock.restore()
+  await cluster.until('the change has settled', () => {
+    assert.notEqual(replica.standings.standingOf(partition), 'behind')
+    return cluster.phaseOf('n4') === 'settled'
+  })
+})

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { longMs, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 const [old, fresh] = [
@@ -67,7 +68,8 @@ describe('a write that the old replicas confirm after the new ones were filled',
     assert.equal(await readOnceComplete(cluster), 'x')
   })
 
-  it('holds the change up while only one new replica has caught up', async () => {
+  it('holds the change up while only one new replica has caught up', async (t) => {
+    expectMarks(t, 'a change waits for a majority of the new replicas')
     const cluster = await halfFilled()
     await cluster.restart('n6')
     await cluster.untilPhase('joint', ['n1'])
@@ -77,7 +79,8 @@ describe('a write that the old replicas confirm after the new ones were filled',
   })
 })
 
-it('of two changes on both sides of a partition, only that of the majority goes ahead', async () => {
+it('of two changes on both sides of a partition, only that of the majority goes ahead', async (t) => {
+  expectMarks(t, 'a change waits for a majority of an older layout')
   const cluster = await ScriptedCluster.open(3, 2)
   await cluster.write('n1', 'x', 'all')
   await cluster.cut(['n1', 'n4'], ['n2', 'n3', 'n5'])

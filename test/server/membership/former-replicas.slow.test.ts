@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { key, noRepair, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 const onlyAntiEntropy = ['hints.enabled=false', 'readRepair.mode=off']
@@ -31,7 +32,8 @@ async function withLastCopyOnFormerReplica() {
 }
 
 describe('a former replica with the last copy of a write', () => {
-  it('hands it over, and no watermark passes it before all replicas have it', async () => {
+  it('hands it over, and no watermark passes it before all replicas have it', async (t) => {
+    expectMarks(t, 'no watermark rises during a change')
     const { cluster, dot } = await withLastCopyOnFormerReplica()
     await cluster.cut(['n1'], ['n4'])
     await cluster.restart('n1')
@@ -47,7 +49,8 @@ describe('a former replica with the last copy of a write', () => {
     assert.equal(await cluster.read('n4', 'all'), 'x')
   })
 
-  it('keeps it until a majority of the replicas has it', async () => {
+  it('keeps it until a majority of the replicas has it', async (t) => {
+    expectMarks(t, 'a change waits for a handover')
     const { cluster } = await withLastCopyOnFormerReplica()
     await cluster.fillDisks('n3', 'n4')
     await cluster.restart('n1')
@@ -57,7 +60,8 @@ describe('a former replica with the last copy of a write', () => {
   })
 })
 
-it('a row that only one of the replicas has is sent to the others before it is deleted', async () => {
+it('a row that only one of the replicas has is sent to the others before it is deleted', async (t) => {
+  expectMarks(t, 'a leftover row is handed over before it is deleted')
   const cluster = await ScriptedCluster.open(3, 1)
   await cluster.change('n2', { leave: ['n1'], join: ['n4'] })
   await cluster.untilPhase('settled')
@@ -89,7 +93,8 @@ it('a former replica deletes a row that turns out to be damaged', async () => {
   assert.deepEqual(host.disk.rowsOf('o'), [])
 })
 
-it('a node has not left while it keeps a hint', async () => {
+it('a node has not left while it keeps a hint', async (t) => {
+  expectMarks(t, 'a change waits for a handover')
   const cluster = await ScriptedCluster.open(4, 0, ['repair.enabled=false'])
   const { ring } = cluster.node('n1').cluster
   const [coordinator = '', , down = '', fallback = ''] = ring.preferenceList(partition)
@@ -132,7 +137,8 @@ describe('a replica that gives a partition up', () => {
     assert.equal(await cluster.read(id, 1), 'x')
   })
 
-  it('forgets its watermark', async () => {
+  it('forgets its watermark', async (t) => {
+    expectMarks(t, 'a replica that gives a partition up forgets its watermark')
     const cluster = await ScriptedCluster.open(4, 0, ['replication.n=4'])
     const hasWatermark = (id: string) =>
       cluster.node(id).replica.watermarks.vector(partition).size > 0

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { expectMarks } from '../../support/expect-marks.ts'
 import { key, partition, ScriptedCluster } from './scripted-cluster.ts'
 
 const [old, fresh] = [
@@ -30,7 +31,8 @@ describe('while all three replicas are replaced', () => {
     }
   })
 
-  it('new replicas do not fill each other', async () => {
+  it('new replicas do not fill each other', async (t) => {
+    expectMarks(t, 'an unfilled replica refuses a session')
     const cluster = await ScriptedCluster.open(3, 3)
     await cluster.write('n1', 'x', 'all')
     await cluster.cut(old, ['n4', 'n5'])

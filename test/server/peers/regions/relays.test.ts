@@ -12,6 +12,7 @@ import { Relays } from '../../../../server/peers/regions/relays.ts'
 import { RoundTrip } from '../../../../server/peers/round-trip.ts'
 import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
 import { VirtualTime } from '../../../sim/world/virtual-time.ts'
+import { expectMarks } from '../../../support/expect-marks.ts'
 
 const object = { bucket: noBytes, key: noBytes, object: noBytes, synced: true }
 const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
@@ -73,7 +74,8 @@ describe('the sender', () => {
     assert.deepEqual(outcomes, ['us2 noResponse', 'us3 acknowledged'])
   })
 
-  it('sends nothing further once the ring has changed', () => {
+  it('sends nothing further once the ring has changed', (t) => {
+    expectMarks(t, 'a relay is not asked in another ring epoch')
     const { sent, shown, outcomes, changeRing } = send()
     changeRing()
     sent[0]?.answer(lost)

@@ -126,6 +126,27 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
+  it('sends no request after its deadline if the ring changes while it waits', async (t) => {
+    const latencyMs = { minMs: 150, maxMs: 150 }
+    const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
+    assert.equal(await cluster.start(), true)
+    const { requests, topology, cluster: metadata, peers } = cluster.nodeAt(0)
+    await cluster.settle(topology.stage({ replicas: 2 }))
+    const { digest } = await cluster.settle(topology.plan())
+    const committing = topology.commit({ digest, force: true })
+    const { mock } = t.mock.method(peers, 'ask')
+    // One of these listings is waiting when the change comes into force.
+    while (metadata.ring.phase !== 'handover') {
+      const listing = requests.keyScan.page({ ...everything, r: 'all', timeoutMs: 100 })
+      await assert.rejects(cluster.settle(listing), { code: 'timeout' })
+    }
+    const scans = mock.calls.filter(({ arguments: [, , body] }) => body.kind === 'listKeys')
+    assert.ok(scans.length > 0)
+    for (const scan of scans) assert.notEqual(scan.arguments[3], 0, 'the request has time left')
+    await cluster.settle(committing)
+    await stop(cluster)
+  })
+
   it('respects its limit and misses no key if the replicas hold different keys', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)

@@ -7,6 +7,7 @@ import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { RequestOptions } from '../../../../server/requests/data-service.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { expectMarks } from '../../../support/expect-marks.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('new') }
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -102,7 +103,8 @@ async function show(node: Node, options: RequestOptions = {}): Promise<string> {
 }
 
 describe('replicas that come back', () => {
-  it('do not hide a hinted write from any kind of read', async () => {
+  it('do not hide a hinted write from any kind of read', async (t) => {
+    expectMarks(t, 'a read asks the hint holders before a replica')
     const outage = await Outage.begin(1)
     await outage.overwrite({ w: 'all' })
     await outage.swapReplicas()
@@ -111,7 +113,8 @@ describe('replicas that come back', () => {
     }
   })
 
-  it('do not return or list a deleted key', async () => {
+  it('do not return or list a deleted key', async (t) => {
+    expectMarks(t, 'a read asks the hint holders before a replica')
     const outage = await Outage.begin(2)
     const { cluster, stayed, fallbacks } = outage
     const request = { context: await outage.seen() }
@@ -151,7 +154,8 @@ describe('replicas that come back', () => {
     for (const node of outage.fallbacks) await assert.rejects(listed(outage, node), refusal)
   })
 
-  it('have their hints announced to all nodes before the write is acknowledged', async () => {
+  it('have their hints announced to all nodes before the write is acknowledged', async (t) => {
+    expectMarks(t, 'a hint is announced before it counts')
     const outage = await Outage.begin(4)
     const { cluster, fallbacks } = outage
     const [one, two] = fallbacks
@@ -205,7 +209,8 @@ describe('replicas that come back', () => {
     assert.deepEqual(await outage.shown(), ['new'])
   })
 
-  it('are read only after their hint holder has answered', async () => {
+  it('are read only after their hint holder has answered', async (t) => {
+    expectMarks(t, 'a read asks the hint holders before a replica')
     const outage = await Outage.begin(7)
     const { cluster, fallbacks } = outage
     await outage.overwrite({ w: 'all' })

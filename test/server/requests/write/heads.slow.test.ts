@@ -5,6 +5,7 @@ import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const quiet = ['repair.enabled=false', 'hints.enabled=false', 'readRepair.mode=off']
@@ -54,7 +55,8 @@ async function writtenWithout(late: SimNode, first: SimNode, cluster: SimCluster
 }
 
 describe('a write whose context is shortened to its heads', () => {
-  it('makes a coordinator that lacks the heads fetch them', async () => {
+  it('makes a coordinator that lacks the heads fetch them', async (t) => {
+    expectMarks(t, 'a coordinator fetches the heads of a context')
     const { cluster, replicas } = await oldCluster(3, quiet)
     const [first, , late] = replicas
     assert.ok(first && late)
@@ -115,6 +117,7 @@ describe('a write whose context is shortened to its heads', () => {
   })
 
   it('is accepted by a coordinator that has collected a head before the others', async (t) => {
+    expectMarks(t, 'a coordinator fetches the heads of a context')
     const settings = ['tombstones.graceMs=0', 'repair.intervalMs=2000']
     const { cluster, replicas } = await oldCluster(3, settings)
     const [first, , late] = replicas
@@ -137,6 +140,7 @@ describe('a shortened context and a bucket that keeps only the latest write', ()
     running(node).cluster.setBucket('b', { conflict: 'lww', ttlSeconds: null, r: null, w: null })
 
   it('supersedes what its heads did, although the coordinator takes the bucket for lww', async (t) => {
+    expectMarks(t, 'a coordinator fetches the heads of a context')
     const { cluster, replicas } = await oldCluster(3, quiet)
     const [first, second, late] = replicas
     assert.ok(first && second && late)

@@ -9,6 +9,7 @@ import { hashContent, type Version } from '../../../../storage/versions/version.
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
+import { expectMarks } from '../../../support/expect-marks.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), timeoutMs: 2000 }
@@ -167,7 +168,8 @@ describe('a write whose node is paused after checking that the client waits', ()
 
 describe('a write forwarded right after two nodes connect', () => {
   for (const how of ['is paused', 'is reached slowly'] as const) {
-    it(`is not stored late by a node that ${how}`, async () => {
+    it(`is not stored late by a node that ${how}`, async (t) => {
+      expectMarks(t, 'a forwarded write arrives too late')
       const { cluster, replicas } = await clusterWithDisks()
       const [first = assert.fail()] = replicas
       const other = cluster.nodes.find((node) => !replicas.includes(node)) ?? assert.fail()
@@ -191,7 +193,8 @@ describe('a write forwarded right after two nodes connect', () => {
   }
 })
 
-it('a delete abandoned during a pause does not remove later writes', async () => {
+/** Pauses a node in the middle of a delete, and checks that the delete fails and spares a write from the pause. */
+async function pauseDelete(timeoutMs: number, pauseMs: number, code: string): Promise<void> {
   const latencyMs = { minMs: 50, maxMs: 50 }
   const cluster = new SimCluster({ seed: 1, nodes: 3, latencyMs })
   assert.ok(await cluster.start(60_000))
@@ -200,13 +203,11 @@ it('a delete abandoned during a pause does not remove later writes', async () =>
   const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
   await cluster.settle(changeBucket(here, 'b', properties))
   await cluster.settle(here.data.put('b', 'k', { ...request, w: 'all' }))
-  const givenUp = assert.rejects(here.data.delete('b', 'k', { timeoutMs: 2000 }), {
-    code: 'timeout'
-  })
+  const givenUp = assert.rejects(here.data.delete('b', 'k', { timeoutMs }), { code })
   // The delete is now reading the key.
   await cluster.time.advance(20)
   first?.pause()
-  await cluster.time.advance(30_000)
+  await cluster.time.advance(pauseMs)
   await cluster.settle(elsewhere.put('b', 'k', { ...request, value: Buffer.from('new') }))
   first?.resume()
   await cluster.settle(givenUp)
@@ -216,6 +217,14 @@ it('a delete abandoned during a pause does not remove later writes', async () =>
     siblings.map(({ value }) => String(value)),
     ['new']
   )
+}
+
+it('a delete that times out during a pause does not remove later writes', () =>
+  pauseDelete(2000, 30_000, 'timeout'))
+
+it('a delete with time left after a pause does not remove later writes', async (t) => {
+  expectMarks(t, 'a write is not started after a pause')
+  await pauseDelete(60_000, 2500, 'overloaded')
 })
 
 it('a write is not forwarded to a stopping replica', async () => {
