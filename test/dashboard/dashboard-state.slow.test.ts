@@ -4,7 +4,7 @@ import { DashboardState } from '../../dashboard/dashboard-state.ts'
 import { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 test('a large cluster is described rarely, but soon after a repair starts on another node', async () => {
-  const cluster = await OperatedCluster.start({ founders: 12, keys: 1 })
+  const cluster = await OperatedCluster.start({ initialMembers: 12, keys: 1 })
   const { time } = cluster.sim
   let refreshes = 0
   const state = new DashboardState(cluster.node('n1'), () => refreshes++)

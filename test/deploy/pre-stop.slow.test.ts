@@ -39,7 +39,7 @@ test('a pod leaves only if its StatefulSet no longer includes it', { skip }, asy
   }
 })
 
-/** Returns five pods with the settings of the StatefulSet. The first three are the founders. */
+/** Returns five pods with the settings of the StatefulSet. The first three are the initial members. */
 async function createPods(t: TestContext): Promise<ServerProcess[]> {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-pods-'))
   const addresses = (await freePorts(10)).map((port) => `127.0.0.1:${port}`)
@@ -60,8 +60,8 @@ async function createPods(t: TestContext): Promise<ServerProcess[]> {
 test('scaled pods join, leave together and join again, and no key is lost', { skip }, async (t) => {
   const api = await startKubernetes(t)
   const pods = await createPods(t)
-  const [founders, added] = [pods.slice(0, 3), pods.slice(3)]
-  const [first] = founders
+  const [initialMembers, added] = [pods.slice(0, 3), pods.slice(3)]
+  const [first] = initialMembers
   assert.ok(first !== undefined)
   const client = new AnnealClient({ nodes: [first.url], timeoutMs: 60_000 })
   const settlesWith = (size: number) =>
@@ -69,7 +69,7 @@ test('scaled pods join, leave together and join again, and no key is lost', { sk
       const { members, change } = await client.membership()
       return change === null && members.filter(({ waiting }) => !waiting).length === size
     })
-  await Promise.all(founders.map((pod) => pod.start()))
+  await Promise.all(initialMembers.map((pod) => pod.start()))
   const keys = Array.from({ length: 100 }, (_, index) => `k${index}`)
   await client.batch(keys.map((key) => ({ op: 'put', bucket: 'b', key, value: key })))
 

@@ -4,7 +4,7 @@ import { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 test('the entropy budget follows a cut between two regions, from every node', async () => {
   const cluster = await OperatedCluster.start({
-    founders: 4,
+    initialMembers: 4,
     nodes: 4,
     keys: 1,
     regions: ['eu', 'eu', 'us', 'us'],

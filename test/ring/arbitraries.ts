@@ -32,8 +32,8 @@ export function memberOf(id: string, fields: Partial<Member> = {}): Member {
   }
 }
 
-/** Founders with ascending ids, assigned to the zones round-robin. */
-export function foundersOf(count: number, zones = 1): Member[] {
+/** Initial members with ascending ids, assigned to the zones round-robin. */
+export function initialMembersOf(count: number, zones = 1): Member[] {
   return Array.from({ length: count }, (_, index) =>
     memberOf(`n${String(index).padStart(3, '0')}`, { zone: `z${index % zones}` })
   )

@@ -30,15 +30,15 @@ function contentOf(ring: Ring): unknown {
   return { epoch, owners, memberIds, preferenceLists, replicas: replicaSets(ring) }
 }
 
-/** Up to 10 founders in up to 5 zones of any sizes. */
-const founderSets = fc
+/** Up to 10 initial members in up to 5 zones of any sizes. */
+const initialMemberSets = fc
   .array(fc.nat({ max: 4 }), { minLength: 1, maxLength: 10 })
   .map((zones) => zones.map((zone, index) => memberOf(`n${index}`, { zone: `z${zone}` })))
 
 describe('ring', () => {
   it('depends on the records, not on their order', () => {
     fc.assert(
-      fc.property(founderSets, fc.nat(), (members, turn) => {
+      fc.property(initialMemberSets, fc.nat(), (members, turn) => {
         const turned = members.toSorted((a, b) => order(a, turn) - order(b, turn))
         assert.deepEqual(contentOf(ringOf(turned)), contentOf(ringOf(members)))
       }),
@@ -55,7 +55,7 @@ describe('ring', () => {
 
   it('puts replicas into as many zones as there are', () => {
     fc.assert(
-      fc.property(founderSets, fc.integer({ min: 1, max: 5 }), (members, n) => {
+      fc.property(initialMemberSets, fc.integer({ min: 1, max: 5 }), (members, n) => {
         const zoneById = new Map(members.map(({ id, zone }) => [id, zone]))
         const zoneCount = new Set(zoneById.values()).size
         for (const replicas of replicaSets(ringOf(members, n))) {

@@ -107,7 +107,11 @@ test('replicas that differ are merged', async (t) => {
 })
 
 test('a write that only a fallback still holds is in the backup', async (t) => {
-  const cluster = await OperatedCluster.start({ founders: 5, keys: 1, settings: withoutRepair })
+  const cluster = await OperatedCluster.start({
+    initialMembers: 5,
+    keys: 1,
+    settings: withoutRepair
+  })
   const target = temporaryTarget(t)
   const { data, requests } = cluster.node('n1')
   const { replicas } = await cluster.sim.settle(requests.inspectKey(data.checkKey('b', 'k'), false))

@@ -55,7 +55,7 @@ function restore(cluster: OperatedCluster, request: RestoreRequest & ReadRequest
 const empty = (settings: readonly string[] = []) =>
   OperatedCluster.start({
     seed: 2,
-    founders: 2,
+    initialMembers: 2,
     keys: 0,
     partitions: 32,
     settings: ['replication.n=2', ...settings]

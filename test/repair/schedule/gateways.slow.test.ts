@@ -13,7 +13,7 @@ const request = {
 /** n1 and n2 are in one region, n3 and n4 in another. */
 async function start() {
   const cluster = await OperatedCluster.start({
-    founders: 4,
+    initialMembers: 4,
     nodes: 4,
     keys: 1,
     regions: ['eu', 'eu', 'us', 'us'],

@@ -6,16 +6,16 @@ import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 const minuteMs = 60_000
 const keys = 120
 
-async function start(founders: number, regions: readonly string[] = [], more: string[] = []) {
+async function start(initialMembers: number, regions: readonly string[] = [], more: string[] = []) {
   const copies = regions.map((region) => `${region}=3`).join()
   const settings = ['repair.intervalMs=60000', ...more]
   if (regions.length > 0) settings.push(`replication.regions=${copies}`)
   const cluster = await OperatedCluster.start({
-    founders,
-    nodes: founders,
+    initialMembers,
+    nodes: initialMembers,
     keys,
     settings,
-    regions: regions.flatMap((region) => Array(founders / regions.length).fill(region))
+    regions: regions.flatMap((region) => Array(initialMembers / regions.length).fill(region))
   })
   const { running, sim } = cluster
   const regionOf = (id: string) => running[0]?.regionOf(id)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Ring } from '../../../ring/ring.ts'
 import type { Member } from '../../../server/cluster/cluster-metadata.ts'
-import { foundedRing, foundersOf, memberOf } from '../arbitraries.ts'
+import { foundedRing, initialMembersOf, memberOf } from '../arbitraries.ts'
 
 const partitions = 256
 const n = 3
@@ -45,7 +45,7 @@ function assertReplicasWithin(ring: Ring, slack: number): void {
 }
 
 describe('layout 0 of 3 to 64 equal members', () => {
-  const founded = Array.from({ length: 62 }, (_, index) => ringOf(foundersOf(index + 3)))
+  const founded = Array.from({ length: 62 }, (_, index) => ringOf(initialMembersOf(index + 3)))
 
   it('makes each of up to 31 members the owner of the floor or the ceiling of an even share', () => {
     for (const ring of founded) if (ring.memberIds.length <= 31) assertEven(ring)
@@ -58,7 +58,7 @@ describe('layout 0 of 3 to 64 equal members', () => {
   it('keeps replicas within 10 % of even in equal zones', () => {
     for (const zones of [2, 3, 4]) {
       for (let each = 1; each * zones <= 24; each++) {
-        assertReplicasWithin(ringOf(foundersOf(each * zones, zones)), 0.1)
+        assertReplicasWithin(ringOf(initialMembersOf(each * zones, zones)), 0.1)
       }
     }
   })

@@ -5,7 +5,7 @@ import type { Claimant } from '../../../ring/claim/claimant.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'
 import { ZoneRule } from '../../../ring/claim/shares.ts'
 import type { Replication } from '../../../ring/replication.ts'
-import { foundedRing, foundersOf, memberOf } from '../arbitraries.ts'
+import { foundedRing, initialMembersOf, memberOf } from '../arbitraries.ts'
 
 type Table = readonly (readonly string[])[]
 
@@ -142,17 +142,17 @@ describe('rebalance, for any change', () => {
 for (const zones of [1, 3]) {
   describe(`rebalance in ${zones} zone(s)`, () => {
     it('grows from 3 to 64 by copies to the joiner, and shrinks by copies of the leaver', () => {
-      let table: Table = found(foundersOf(3, zones))
+      let table: Table = found(initialMembersOf(3, zones))
       const step = (count: number) => {
         const before = table
-        table = change(before, foundersOf(count, zones))
-        assertBalanced(table, foundersOf(count, zones))
+        table = change(before, initialMembersOf(count, zones))
+        assertBalanced(table, initialMembersOf(count, zones))
         return before
       }
-      for (const [index, { id }] of [...foundersOf(64).entries()].slice(3)) {
+      for (const [index, { id }] of [...initialMembersOf(64).entries()].slice(3)) {
         assert.deepEqual([...new Set(added(step(index + 1), table).flat())], [id])
       }
-      for (const [index, { id }] of [...foundersOf(64).entries()].slice(3).reverse()) {
+      for (const [index, { id }] of [...initialMembersOf(64).entries()].slice(3).reverse()) {
         const before = step(index)
         assert.equal(added(before, table).flat().length, loadOf(before, id))
       }
@@ -160,16 +160,16 @@ for (const zones of [1, 3]) {
 
     it('moves at most 1.25 fair shares in the first join to equal zones', () => {
       for (let count = 3; count <= 63; count += 3) {
-        const former = foundersOf(count, zones)
-        const next = { members: foundersOf(count + 1, zones), replication: three }
+        const former = initialMembersOf(count, zones)
+        const next = { members: initialMembersOf(count + 1, zones), replication: three }
         const moved = added(found(former), rebalance(found(former), next, new Map(), former)).flat()
         assert.ok(moved.length <= (1.25 * 768) / (count + 1), `${moved.length} after ${count}`)
       }
     })
 
     it('doubles 12 members: a replica of every partition stays, peers vary, owners are even', () => {
-      const before = found(foundersOf(12, zones))
-      const members = foundersOf(24, zones)
+      const before = found(initialMembersOf(12, zones))
+      const members = initialMembersOf(24, zones)
       const after = change(before, members)
       assertValid(after, members, 3)
       assert.equal(added(before, after).flat().length, 384)
@@ -182,7 +182,7 @@ for (const zones of [1, 3]) {
     })
 
     it('moves at most 1.1 shares of the member that comes or goes, through 60 changes', () => {
-      let members = foundersOf(12, zones)
+      let members = initialMembersOf(12, zones)
       let table = change(found(members), members)
       for (let turn = 0; turn < 30; turn++) {
         const leaver = members[(turn * 5) % 12] ?? memberOf('')
@@ -199,7 +199,7 @@ for (const zones of [1, 3]) {
     })
 
     it('only adds copies for a higher count, and only drops copies for a lower one', () => {
-      const members = foundersOf(12, zones)
+      const members = initialMembersOf(12, zones)
       const before = change(found(members), members)
       assert.deepEqual(added(change(before, members, 5), before).flat(), [])
       assert.deepEqual(added(before, change(before, members, 2)).flat(), [])
@@ -209,7 +209,7 @@ for (const zones of [1, 3]) {
 
 describe('rebalance', () => {
   it('follows a new weight, also beside a replacement', () => {
-    const former = foundersOf(8)
+    const former = initialMembersOf(8)
     const members = former.map((one, at) => ({
       ...one,
       id: at === 7 ? 'new' : one.id,
@@ -222,7 +222,7 @@ describe('rebalance', () => {
   })
 
   it('restores the zone rule after a replacement in another zone', () => {
-    const former = foundersOf(6, 3)
+    const former = initialMembersOf(6, 3)
     const members = [...former.slice(1), memberOf('new', { zone: 'z1' })]
     const next = { members, replication: three }
     assertValid(rebalance(found(former), next, new Map([['n000', 'new']]), former), members, 3)
@@ -230,7 +230,7 @@ describe('rebalance', () => {
 
   it('solves each region on its own, and gives nothing to a region without a count', () => {
     const inRegion = (region: string, count: number) =>
-      foundersOf(count).map((one, at) => ({
+      initialMembersOf(count).map((one, at) => ({
         ...one,
         id: region + at,
         region,

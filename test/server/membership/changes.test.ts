@@ -27,7 +27,7 @@ test('two nodes join in one change, which moves the rows that its plan named', a
 })
 
 test('a replacement gets exactly the partitions of the dead node, which cannot return', async () => {
-  const cluster = await OperatedCluster.start({ founders: 5 })
+  const cluster = await OperatedCluster.start({ initialMembers: 5 })
   const replicas = () =>
     Array.from({ length: 16 }, (_, i) => cluster.node('n1').cluster.ring.replicas(i).toSorted())
   const expected = replicas().map((ids) => ids.map((id) => (id === 'n3' ? 'n6' : id)).sort())

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { OperatedCluster } from './operated-cluster.ts'
 
 test('a node leaves under writes, ends empty, and joins again', async () => {
-  const cluster = await OperatedCluster.start({ founders: 4 })
+  const cluster = await OperatedCluster.start({ initialMembers: 4 })
   for (const request of [{ leave: ['n2'] }, { join: ['n2'] }, { leave: ['n2'] }]) {
     await cluster.commit(request)
     while (cluster.node('n1').cluster.ring.phase !== 'settled') await cluster.put('n2')
@@ -39,7 +39,7 @@ test('a change waits for a new node that has died, and a cancel ends it at once'
 test('a cancel during the filling undoes a removal', async () => {
   const cluster = await OperatedCluster.start({
     settings: ['repair.maxBytesPerSecond=1KiB'],
-    founders: 4,
+    initialMembers: 4,
     keys: 200
   })
   await cluster.kill('n4')
@@ -52,7 +52,7 @@ test('a cancel during the filling undoes a removal', async () => {
 })
 
 test('a removal that is changed into a leave lets the node hand over and return', async () => {
-  const cluster = await OperatedCluster.start({ founders: 4 })
+  const cluster = await OperatedCluster.start({ initialMembers: 4 })
   await cluster.startNodes('n5')
   await cluster.kill('n4', 'n5')
   const removal = await cluster.commit({ replace: { n4: 'n5' } }, { force: true })
@@ -81,7 +81,7 @@ test('a cancel is refused if the previous members are dead', async () => {
 })
 
 test('a cancel does not undo a change that is complete', async () => {
-  const cluster = await OperatedCluster.start({ founders: 5 })
+  const cluster = await OperatedCluster.start({ initialMembers: 5 })
   await cluster.commit({ leave: ['n5'] })
   const { cluster: state, topology } = cluster.node('n1')
   await cluster.until('the handover begins', () => state.ring.phase === 'handover')
@@ -107,7 +107,7 @@ test('a change goes on when an old node dies in the middle, and settles once tha
 })
 
 test('a change ends although all nodes crash in each of its phases', async () => {
-  const cluster = await OperatedCluster.start({ founders: 4 })
+  const cluster = await OperatedCluster.start({ initialMembers: 4 })
   const ids = ['n1', 'n2', 'n3', 'n4', 'n5']
   await cluster.startNodes('n5')
   await cluster.commit({ join: ['n5'], leave: ['n2'] })
@@ -162,7 +162,7 @@ test('partitions whose replicas are all dead start again empty', async () => {
 })
 
 test('tombstones from before, during and after a change are collected', async () => {
-  const cluster = await OperatedCluster.start({ founders: 4, keys: 30 })
+  const cluster = await OperatedCluster.start({ initialMembers: 4, keys: 30 })
   const remove = async (id: string) => {
     for (const key of cluster.keys.splice(0, 5))
       await cluster.sim.settle(cluster.node(id).data.delete('b', key, {}))
@@ -178,7 +178,7 @@ test('tombstones from before, during and after a change are collected', async ()
 })
 
 test('rows on a node that is not their replica are handed over without any change', async () => {
-  const cluster = await OperatedCluster.start({ founders: 5, keys: 10 })
+  const cluster = await OperatedCluster.start({ initialMembers: 5, keys: 10 })
   const node = cluster.node('n1')
   const names = Array.from({ length: 20 }, (_, i) => `stray-${i}`)
   for (const name of names) {

@@ -5,7 +5,7 @@ import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 interface Options extends Partial<SimClusterOptions> {
-  readonly founders?: number
+  readonly initialMembers?: number
   readonly keys?: number
   /** Further settings of single nodes, by id. */
   readonly settingsOf?: Readonly<Record<string, readonly string[]>>
@@ -21,14 +21,14 @@ export class OperatedCluster {
   readonly log: string[] = []
   readonly keys: string[] = []
 
-  protected constructor({ founders = 3, settings = [], ...options }: Options) {
+  protected constructor({ initialMembers = 3, settings = [], ...options }: Options) {
     const note = (_fields: object, message: string) => void this.log.push(message)
     const isGiven = (usual: string) =>
       settings.some((one) => one.split('=')[0] === usual.split('=')[0])
     this.sim = new SimCluster({
       seed: 1,
-      nodes: founders + 3,
-      expectedNodes: founders,
+      nodes: initialMembers + 3,
+      expectedNodes: initialMembers,
       settings: [...usualSettings.filter((usual) => !isGiven(usual)), ...settings],
       log: { debug() {}, info() {}, warn: note, error: note },
       ...options
@@ -36,11 +36,11 @@ export class OperatedCluster {
   }
 
   static async start(options: Options = {}): Promise<OperatedCluster> {
-    const { founders = 3, keys = 60, settingsOf = {} } = options
+    const { initialMembers = 3, keys = 60, settingsOf = {} } = options
     const cluster = new OperatedCluster(options)
     for (const [id, settings] of Object.entries(settingsOf))
       cluster.host(id).changeSettings(settings)
-    await cluster.startNodes(...cluster.sim.nodes.slice(0, founders).map(({ id }) => id))
+    await cluster.startNodes(...cluster.sim.nodes.slice(0, initialMembers).map(({ id }) => id))
     for (let i = 0; i < keys; i++) await cluster.put('n1', 'all')
     return cluster
   }

@@ -14,7 +14,7 @@ async function warningsOf(cluster: OperatedCluster, request: StageRequest): Prom
 
 test('a plan names its dangers, and a commit refuses them without force', async () => {
   const cluster = await OperatedCluster.start({
-    founders: 4,
+    initialMembers: 4,
     settingsOf: inZones('a', 'b', 'c', 'a')
   })
   await cluster.startNodes('n5')
@@ -65,7 +65,7 @@ test('a commit carries out only the plan that was shown, on any node', async () 
 })
 
 test('force does not accept a danger that arose after the plan was shown', async () => {
-  const cluster = await OperatedCluster.start({ founders: 4, keys: 1 })
+  const cluster = await OperatedCluster.start({ initialMembers: 4, keys: 1 })
   const { digest } = await cluster.plan({ leave: ['n4'] })
   await cluster.kill('n2')
   const commit = cluster.node('n1').topology.commit({ digest, force: true })
@@ -134,7 +134,7 @@ test('a new replica is filled from its own zone', async () => {
 
 test('zone, weight and replicas are facts, and a setting that contradicts them names the command', async () => {
   const cluster = await OperatedCluster.start({
-    founders: 5,
+    initialMembers: 5,
     settingsOf: { n6: ['replication.n=2'] }
   })
   await cluster.startNodes('n6')

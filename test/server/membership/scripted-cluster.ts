@@ -22,21 +22,21 @@ export const noRepair = ['repair.enabled=false', 'hints.enabled=false', 'readRep
 
 /** Takes one key through an exact sequence of events, to show what a rule of the protocol prevents. */
 export class ScriptedCluster extends OperatedCluster {
-  /** Starts the founders, and then the spare nodes, which wait to join. */
+  /** Starts the initial members, and then the spare nodes, which wait to join. */
   static async open(
-    founders: number,
+    initialMembers: number,
     spares: number,
     settings = noRepair
   ): Promise<ScriptedCluster> {
     const cluster = new ScriptedCluster({
-      founders,
-      nodes: founders + spares,
+      initialMembers,
+      nodes: initialMembers + spares,
       partitions,
       settings
     })
     const ids = cluster.sim.nodes.map(({ id }) => id)
-    await cluster.startNodes(...ids.slice(0, founders))
-    await cluster.startNodes(...ids.slice(founders))
+    await cluster.startNodes(...ids.slice(0, initialMembers))
+    await cluster.startNodes(...ids.slice(initialMembers))
     return cluster
   }
 

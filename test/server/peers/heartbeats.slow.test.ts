@@ -6,7 +6,7 @@ describe('heartbeats', () => {
   it('find a fault of one link that no node watches or uses', async () => {
     // A session would use the links, as the last report gossip does after 30 s.
     const settings = ['repair.intervalMs=3600000']
-    const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 1, settings })
+    const cluster = await OperatedCluster.start({ initialMembers: 5, nodes: 5, keys: 1, settings })
     await cluster.sim.time.advance(90_000)
     cluster.sim.network.cut('n1', 'n3')
     await cluster.sim.time.advance(36_000)
@@ -16,7 +16,7 @@ describe('heartbeats', () => {
 
   it('stay frequent for a node in another region that may hold hints for local reads', async () => {
     const regions = ['eu', 'eu', 'eu', 'eu', 'us']
-    const cluster = await OperatedCluster.start({ founders: 5, nodes: 5, keys: 0, regions })
+    const cluster = await OperatedCluster.start({ initialMembers: 5, nodes: 5, keys: 0, regions })
     for (let second = 0; second < 40; second++) {
       for (let write = 0; write < 5; write++) await cluster.put('n2')
       await cluster.sim.time.advance(1000)
@@ -26,7 +26,7 @@ describe('heartbeats', () => {
 
   it('become rare although a round trip takes longer than a beat', async () => {
     const { sim } = await OperatedCluster.start({
-      founders: 2,
+      initialMembers: 2,
       nodes: 2,
       keys: 1,
       regions: ['eu', 'us'],

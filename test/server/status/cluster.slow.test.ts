@@ -25,53 +25,58 @@ async function failingShares(cluster: OperatedCluster) {
   return { unreadable, unwritable: await share((key) => data.put('b', key, value)) }
 }
 
-for (const { founders, sloppy, dead, state, summary } of [
+for (const { initialMembers, sloppy, dead, state, summary } of [
   {
-    founders: 3,
+    initialMembers: 3,
     sloppy: true,
     dead: [],
     state: 'healthy',
     summary: /^all data can be read and written$/
   },
   {
-    founders: 3,
+    initialMembers: 3,
     sloppy: true,
     dead: ['n3'],
     state: 'degraded',
     summary: /^n3 is down\. Every key still has two of its three copies$/
   },
   {
-    founders: 3,
+    initialMembers: 3,
     sloppy: true,
     dead: ['n2', 'n3'],
     state: 'unavailable',
     summary: /^n2 and n3 are down\. No key can be read or written$/
   },
   {
-    founders: 5,
+    initialMembers: 5,
     sloppy: true,
     dead: ['n2', 'n3'],
     state: 'degraded',
     summary: /^n2 and n3 are down\. Every key still has at least one of its three copies$/
   },
   {
-    founders: 5,
+    initialMembers: 5,
     sloppy: true,
     dead: ['n2', 'n3', 'n5'],
     state: 'unavailable',
     summary: /^n2, n3 and n5 are down\. \d+ % of the keys cannot be read$/
   },
   {
-    founders: 5,
+    initialMembers: 5,
     sloppy: false,
     dead: ['n2', 'n3'],
     state: 'unavailable',
     summary: /^n2 and n3 are down\. \d+ % of the keys cannot be read or written$/
   }
 ]) {
-  test(`${dead.length} of ${founders} dead, sloppy ${sloppy}: the health is what clients meet`, async () => {
+  test(`${dead.length} of ${initialMembers} dead, sloppy ${sloppy}: the health is what clients meet`, async () => {
     const settings = [`replication.sloppy=${sloppy}`]
-    const cluster = await OperatedCluster.start({ founders, keys: 5, partitions: 32, settings })
+    const cluster = await OperatedCluster.start({
+      initialMembers,
+      keys: 5,
+      partitions: 32,
+      settings
+    })
     await cluster.kill(...dead)
     const { health } = await agreedOverview(cluster)
     assert.equal(health.state, state)

@@ -5,7 +5,7 @@ import type { PutRequest } from '../../../../server/requests/data-service.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 
 interface Options {
-  /** The region of each founder, and then of each spare node. */
+  /** The region of each initial member, and then of each spare node. */
   readonly regions: readonly string[]
   readonly spares?: number
   readonly settings?: readonly string[]
@@ -17,12 +17,17 @@ export const roundTripMs = 200
 export class FarCluster extends OperatedCluster {
   static async open({ regions, spares = 0, settings = [] }: Options): Promise<FarCluster> {
     const copies = [...new Set(regions)].map((region) => `${region}=3`)
-    const founders = regions.length - spares
+    const initialMembers = regions.length - spares
     const all = [`replication.regions=${copies}`, ...settings]
-    const cluster = new FarCluster({ founders, nodes: regions.length, regions, settings: all })
+    const cluster = new FarCluster({
+      initialMembers,
+      nodes: regions.length,
+      regions,
+      settings: all
+    })
     const latency = { minMs: 0.45 * roundTripMs, maxMs: 0.55 * roundTripMs }
     for (const [a, b] of cluster.#farPairs()) cluster.sim.network.setLatency(a, b, latency)
-    await cluster.startNodes(...cluster.sim.nodes.slice(0, founders).map(({ id }) => id))
+    await cluster.startNodes(...cluster.sim.nodes.slice(0, initialMembers).map(({ id }) => id))
     // The first reads after a start wait for all replicas.
     await cluster.sim.time.advance(2000)
     return cluster
