@@ -17,7 +17,7 @@ export interface RoundPlannerOptions {
   /** A number that grows with every change of the partition's rows. */
   readonly changesIn: (partition: number) => number
   readonly trees: Pick<HashTrees, 'changes'>
-  /** See `Watermarks`. */
+  /** See `WatermarkLag`. */
   readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
   /** See `WatermarkFacts`. */
   readonly hasUpdatesFor: (peer: string, partition: number) => boolean

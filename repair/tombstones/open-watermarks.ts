@@ -17,8 +17,10 @@ interface OpenOptions extends Omit<WatermarksOptions, 'onChange' | 'flush'> {
   readonly store: WatermarkStore
   readonly timers: Timers
   readonly log: Log
-  readonly onWatermark?: (partition: number) => void
-  readonly onReports?: (reports: KnownReports) => void
+  /** Called when the watermark of the partition has changed. */
+  readonly onWatermark: (partition: number) => void
+  /** Called when the table of reports has changed. */
+  readonly onReports: (reports: KnownReports) => void
 }
 
 /**
@@ -37,10 +39,20 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     if (change !== 'table' && 'archive' in change) return store.saveArchive(change.archive)
     if (pending.length === 0) timers.atEndOfTick(save)
     pending.push(change)
-    if (change === 'table') onReports?.(watermarks.reports)
-    else if (change.list === 'watermark') onWatermark?.(change.partition)
+    if (change === 'table') onReports(watermarks.reports)
+    else if (change.list === 'watermark') onWatermark(change.partition)
   }
-  const watermarks = new Watermarks({ ...options, onChange, flush: save })
+  const watermarks = new Watermarks({
+    selfId: options.selfId,
+    partitions: options.partitions,
+    replicasOf: options.replicasOf,
+    regionOf: options.regionOf,
+    isRingUnknown: options.isRingUnknown,
+    isChanging: options.isChanging,
+    onInSync: options.onInSync,
+    onChange,
+    flush: save
+  })
   restore(watermarks, await store.load(), options.log)
   return watermarks
 }

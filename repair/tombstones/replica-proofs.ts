@@ -4,7 +4,6 @@ import type { KnownReports } from './known-reports.ts'
 import { includes, makePair, type Pair, PairProofs } from './pair-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
-  descendsWatermark,
   joinWatermarks,
   meetWatermarks,
   noWatermark,
@@ -18,8 +17,6 @@ interface ReplicaProofsOptions {
   readonly isChanging: () => boolean
   readonly onChange: (change: ListChange) => void
 }
-
-export type Lag = Record<'pairsWithoutProof' | 'laggingPairs', readonly Pair[]>
 
 /** The proofs between the replicas of each partition, and the counters that they add up to. */
 export class ReplicaProofs {
@@ -97,15 +94,5 @@ export class ReplicaProofs {
     if (own.some((pair) => this.recorded.tableOf(pair, partition) === emptyTable)) return false
     for (const pair of own) this.#voided.drop(pair, partition)
     return true
-  }
-
-  /** Returns the pairs whose proofs lag behind the reports. */
-  lagAmong(pairs: readonly Pair[], partition: number): Lag {
-    const reported = this.#reports.vectorAt(this.#reports.table, partition)
-    const { unproven = [], outdated = [] } = Object.groupBy(pairs, (pair) => {
-      if (this.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
-      return descendsWatermark(this.provenBy([pair], partition), reported) ? 'current' : 'outdated'
-    })
-    return { pairsWithoutProof: unproven, laggingPairs: outdated }
   }
 }

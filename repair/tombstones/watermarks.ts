@@ -4,11 +4,12 @@ import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
-import { includes, makePair, type Pair, type PairProof } from './pair-proofs.ts'
+import { includes, makePair, type PairProof } from './pair-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
-import { type Lag, ReplicaProofs } from './replica-proofs.ts'
+import { ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
+import { WatermarkLag } from './watermark-lag.ts'
 import {
   coversVersion,
   descendsWatermark,
@@ -31,13 +32,13 @@ export interface WatermarksOptions {
    */
   readonly isChanging: () => boolean
   /** Must be the same on all nodes of one ring epoch. */
-  readonly regionOf?: (id: string) => string
+  readonly regionOf: (id: string) => string
   /** Persists a change, after all rows staged so far. */
   readonly onChange: (change: WatermarkChange) => void
   /** Stages the changes that `onChange` has deferred. */
-  readonly flush?: () => void
+  readonly flush: () => void
   /** Called when the partition has been equal with every other replica since startup. May repeat. */
-  readonly onInSync?: (partition: number) => void
+  readonly onInSync: (partition: number) => void
 }
 
 export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
@@ -54,6 +55,7 @@ type Lists<T> = ReadonlyMap<string, Map<number, T>>
  */
 export class Watermarks {
   readonly reports: KnownReports
+  readonly lag: WatermarkLag
   readonly #options: WatermarksOptions
   readonly #proofs: ReplicaProofs
   readonly #vectors: PartitionVectors
@@ -67,7 +69,7 @@ export class Watermarks {
   readonly #equalWith = new Map<number, Set<string>>()
 
   constructor(options: WatermarksOptions) {
-    const { onChange } = options
+    const { selfId, replicasOf, regionOf, isChanging, onChange } = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     this.#options = options
     this.reports = new KnownReports(archives, () => {
@@ -78,13 +80,22 @@ export class Watermarks {
     this.#proofs = new ReplicaProofs(options, this.reports)
     this.#vectors = new PartitionVectors(options.partitions, archives, onChange)
     this.#chain = new RegionChain({
-      ...options,
-      regionOf: (id) => this.#regionOf(id),
+      selfId,
+      replicasOf,
+      regionOf,
       provenWith: (peers, partition) => {
         if (peers.length === 0) return this.reports.vectorAt(this.reports.table, partition)
-        const pairs = peers.map((peer) => makePair(options.selfId, peer))
+        const pairs = peers.map((peer) => makePair(selfId, peer))
         return this.#proofs.provenBy(pairs, partition)
       }
+    })
+    this.lag = new WatermarkLag({
+      selfId,
+      isChanging,
+      reports: this.reports,
+      proofs: this.#proofs,
+      chain: this.#chain,
+      vectors: this.#vectors
     })
   }
 
@@ -96,7 +107,7 @@ export class Watermarks {
 
   /** Stages all changes now, so that no row staged afterwards reaches the disk without them. */
   flush(): void {
-    this.#options.flush?.()
+    this.#options.flush()
   }
 
   vector(partition: number): WatermarkVector {
@@ -160,7 +171,7 @@ export class Watermarks {
       const equal = this.#equalWith.get(partition) ?? new Set([selfId])
       this.#equalWith.set(partition, equal.add(peer))
       const isInSync = replicasOf(partition).every((id) => equal.has(id))
-      if (isInSync && this.#isReplica(partition)) onInSync?.(partition)
+      if (isInSync && this.#isReplica(partition)) onInSync(partition)
     }
   }
 
@@ -181,15 +192,15 @@ export class Watermarks {
 
   /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `Standing`. */
   statementFor(peer: string, partition: number): RegionStatement | null {
-    const { selfId } = this.#options
+    const { selfId, regionOf } = this.#options
     if (!this.#isChained(partition)) return null
     const statement = this.#chain.statement(partition)
     // Peers may conclude a watermark from it, which must not exceed this node's floor after a restart.
     const stated = this.#vectors.get('stated', partition)
     const floor = joinWatermarks(stated, leastOf(statement.gathered))
     if (floor !== stated) this.#vectors.set('stated', partition, floor)
-    const region = this.#regionOf(selfId)
-    return this.#regionOf(peer) === region ? statement : about(region, statement)
+    const region = regionOf(selfId)
+    return regionOf(peer) === region ? statement : about(region, statement)
   }
 
   /** Takes over the statement that a peer made before a session, as far as the session proved `table`. */
@@ -197,14 +208,6 @@ export class Watermarks {
     if (!this.#isChained(partition)) return
     this.#chain.adopt(partition, peer, statement, this.reports.vectorAt(table, partition))
     this.#raise(partition, leastOf(this.#chain.statement(partition).complete))
-  }
-
-  /** Whether a session with the peer could bring the watermark closer to the reports. */
-  awaitsProof(peer: string, partition: number, isAllUp: boolean): boolean {
-    const isOutdated = (pair: Pair) =>
-      !this.reports.isCoveredBy(this.#proofs.recorded.tableOf(pair, partition))
-    if (isOutdated(makePair(this.#options.selfId, peer))) return true
-    return isAllUp && !this.#options.isChanging() && !this.#isAtReports(partition)
   }
 
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
@@ -302,34 +305,12 @@ export class Watermarks {
     return [...this.#ahead.keys()]
   }
 
-  /** The pairs that keep the watermark below the reports. */
-  lag(partition: number): Lag {
-    return this.#proofs.lagAmong(this.#awaitedPairs(partition), partition)
-  }
-
-  /** The members that have never reported. Their writes cannot be proven. */
-  withoutReport(members: readonly string[]): string[] {
-    const heard = new Set([...this.reports.table.values()].map(({ member }) => member))
-    return members.filter((member) => !heard.has(member))
-  }
-
   /** Applies the current ring. */
   reevaluate(): void {
     this.#chain.invalidate()
     for (const partition of this.#deferredDamage) this.markDamaged(partition)
     for (const partition of this.#ahead.keys()) this.#catchUp(partition)
     this.#concludeAlone()
-  }
-
-  /** A chain has no fixed pairs, so this node's own stand for it. */
-  #awaitedPairs(partition: number): Pair[] {
-    if (!this.#chain.appliesTo(partition)) return this.#proofs.pairs(partition)
-    return this.#isAtReports(partition) ? [] : this.#proofs.ownPairs(partition)
-  }
-
-  #isAtReports(partition: number): boolean {
-    const reported = this.reports.vectorAt(this.reports.table, partition)
-    return descendsWatermark(this.vector(partition), reported)
   }
 
   #isChained(partition: number): boolean {
@@ -345,10 +326,6 @@ export class Watermarks {
   #forgetChain(partition: number): void {
     this.#chain.forget(partition)
     this.#vectors.set('stated', partition, null)
-  }
-
-  #regionOf(id: string): string {
-    return this.#options.regionOf?.(id) ?? ''
   }
 
   #note({ pair, table, partitions }: PairProof): void {
@@ -371,7 +348,7 @@ export class Watermarks {
     for (let partition = 0; partition < partitions; partition++) {
       const replicas = replicasOf(partition)
       if (replicas.length !== 1 || replicas[0] !== selfId) continue
-      onInSync?.(partition)
+      onInSync(partition)
       this.#raise(partition, this.reports.vectorAt(this.reports.table, partition))
     }
   }

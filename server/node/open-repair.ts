@@ -253,7 +253,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
     upForMs: (peer) => peers.upForMs(peer),
     hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
-    awaitsProof: (...what) => replica.watermarks.awaitsProof(...what),
+    awaitsProof: (...what) => replica.watermarks.lag.awaitsProof(...what),
     hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
     startSession: (request) =>
       initiator.start({

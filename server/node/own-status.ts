@@ -117,7 +117,7 @@ export class OwnStatus {
       repairReason: background.reason ?? '',
       isPausedByOperator: repair.service.isPaused,
       repairIntervalMs: repair.service.intervalMs,
-      unreported: watermarks.withoutReport(cluster.ring.memberIds),
+      unreported: watermarks.lag.withoutReport(cluster.ring.memberIds),
       tls: endpointsOf(node.tls).map(({ options: { files, allowPlain } }) => ({
         expiresMs: files.path.expiry.endMs,
         certificateName: files.path.expiry.name,

@@ -19,7 +19,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
   let lagging = 0
   let oldestSeconds: number | null = null
   for (const partition of partitions) {
-    const { pairsWithoutProof, laggingPairs } = watermarks.lag(partition)
+    const { pairsWithoutProof, laggingPairs } = watermarks.lag.pairsIn(partition)
     if (pairsWithoutProof.length + laggingPairs.length === 0) {
       watermarkAges.reset(partition)
       continue
@@ -37,6 +37,6 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
     behind: standings.partitionsBehind,
     oldestSeconds: oldestSeconds === null ? null : Math.round(oldestSeconds),
     pairs: [...pairs.values()].sort((a, b) => (a.nodes.join() < b.nodes.join() ? -1 : 1)),
-    membersUnreported: [...watermarks.withoutReport(cluster.ring.memberIds)]
+    membersUnreported: [...watermarks.lag.withoutReport(cluster.ring.memberIds)]
   }
 }

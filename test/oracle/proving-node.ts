@@ -273,7 +273,11 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     isChanging: () => false,
     isRingUnknown: () => false,
     ...common,
-    store: new WatermarkStore(store, 1)
+    store: new WatermarkStore(store, 1),
+    regionOf: () => '',
+    onInSync() {},
+    onWatermark() {},
+    onReports() {}
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()

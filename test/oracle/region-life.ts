@@ -47,7 +47,9 @@ class Replica {
       partitions: 1,
       replicasOf: () => ids,
       regionOf,
-      onChange: () => {}
+      onChange: () => {},
+      onInSync() {},
+      flush() {}
     })
     const isConfirmed = () => this.isConfirmed || !rules.silentUntilConfirmed
     this.facts = new WatermarkFacts(this.watermarks, standingsOf(this.watermarks, isConfirmed))

@@ -83,7 +83,11 @@ export async function openReplica(
     replicasOf: () => replicas,
     store: new WatermarkStore(store, 1),
     timers: { set: () => ({}), clear() {}, atEndOfTick: scheduleSave },
-    log: silent
+    log: silent,
+    regionOf: () => '',
+    onInSync() {},
+    onWatermark() {},
+    onReports() {}
   })
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()

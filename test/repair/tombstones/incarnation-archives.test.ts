@@ -65,7 +65,10 @@ test('a node neither accepts nor proves an archive until it has all of it', (t) 
     selfId: 'n1',
     partitions: 1,
     replicasOf,
-    onChange() {}
+    onChange() {},
+    regionOf: () => '',
+    onInSync() {},
+    flush() {}
   })
   const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const table = new Map([[nested, { member: '#2', upTo: ended, lower: new Map() }]])

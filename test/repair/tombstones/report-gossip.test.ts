@@ -26,7 +26,10 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     selfId,
     partitions,
     replicasOf: () => replicas,
-    onChange: () => {}
+    onChange: () => {},
+    regionOf: () => '',
+    onInSync() {},
+    flush() {}
   })
   const startupGate = new StartupReadGate({
     selfId,

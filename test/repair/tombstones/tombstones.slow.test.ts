@@ -47,7 +47,7 @@ const allCollected = (cluster: SimCluster) =>
 /** Whether a reported write is still unproven. */
 function isHeldUp({ repair, replica }: Node): boolean {
   return repair.trees.partitions.some((partition) => {
-    const { pairsWithoutProof, laggingPairs } = replica.watermarks.lag(partition)
+    const { pairsWithoutProof, laggingPairs } = replica.watermarks.lag.pairsIn(partition)
     return pairsWithoutProof.length + laggingPairs.length > 0
   })
 }

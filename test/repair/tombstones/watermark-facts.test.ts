@@ -22,7 +22,10 @@ function node(selfId: string) {
     selfId,
     partitions: partitions.length,
     replicasOf: () => ['n1', 'n2', 'n3'],
-    onChange: () => {}
+    onChange: () => {},
+    regionOf: () => '',
+    onInSync() {},
+    flush() {}
   })
   return { watermarks, facts: new WatermarkFacts(watermarks, standingsOf(watermarks)) }
 }

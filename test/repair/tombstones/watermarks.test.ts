@@ -42,7 +42,9 @@ function open(selfId: string, replicas: readonly string[] = ['n1', 'n2', 'n3']) 
     onChange: (change) => {
       if (change !== 'table' && 'list' in change) changes.push(change)
     },
-    onInSync: (partition) => level.push(partition)
+    onInSync: (partition) => level.push(partition),
+    regionOf: () => '',
+    flush() {}
   })
   return { watermarks, changes, level }
 }
@@ -169,7 +171,10 @@ describe('a watermark', () => {
       selfId: 'n1',
       partitions,
       replicasOf,
-      onChange: () => {}
+      onChange: () => {},
+      regionOf: () => '',
+      onInSync() {},
+      flush() {}
     })
     const each = Array.from({ length: partitions }, (_, partition) => partition)
     for (const peer of ['n2', 'n3']) watermarks.noteProof(each, peer, tableOf(7))
@@ -299,10 +304,10 @@ describe('a watermark', () => {
     const { watermarks } = open('n1')
     watermarks.reports.learn(tableOf(9))
     watermarks.noteProof(all, 'n2', tableOf(8))
-    const { pairsWithoutProof, laggingPairs } = watermarks.lag(0)
+    const { pairsWithoutProof, laggingPairs } = watermarks.lag.pairsIn(0)
     assert.deepEqual(laggingPairs, [makePair('n1', 'n2')])
     assert.deepEqual(pairsWithoutProof, [makePair('n1', 'n3'), makePair('n2', 'n3')])
-    assert.deepEqual(watermarks.withoutReport(['n1', 'n2']), ['n2'])
+    assert.deepEqual(watermarks.lag.withoutReport(['n1', 'n2']), ['n2'])
   })
 })
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
-import { WatermarkAges } from '../../../repair/tombstones/watermark-ages.ts'
+import { WatermarkAges } from '../../../repair/tombstones/watermark-lag.ts'
 import { type WatermarkSources, watermarkReport } from '../../../server/node/watermark-report.ts'
 
 /** A node whose pair n1, n2 has never proven partition 0, while n1, n3 lags behind in 0 and 1. */
@@ -16,11 +16,13 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
       watermarkAges: new WatermarkAges(clock),
       standings: { partitionsBehind: 1 },
       watermarks: {
-        withoutReport: () => ['n3'],
-        lag: (partition: number) => {
-          if (partition === 5 || !isHeldUp()) return { partition, ...nothing }
-          const pairsWithoutProof = partition === 0 ? [makePair('n1', 'n2')] : []
-          return { partition, pairsWithoutProof, laggingPairs: lagging }
+        lag: {
+          withoutReport: () => ['n3'],
+          pairsIn: (partition: number) => {
+            if (partition === 5 || !isHeldUp()) return { partition, ...nothing }
+            const pairsWithoutProof = partition === 0 ? [makePair('n1', 'n2')] : []
+            return { partition, pairsWithoutProof, laggingPairs: lagging }
+          }
         }
       }
     }

@@ -165,7 +165,7 @@ export class HealingCheck {
             Buffer.from(key.slice(1, 9), 'latin1'),
             node.cluster.ring.partitions
           )
-          const lag = JSON.stringify(node.replica.watermarks.lag(partition))
+          const lag = JSON.stringify(node.replica.watermarks.lag.pairsIn(partition))
           return `${id} has not collected a dead version of ${nameOf(key)}: ${lag}`
         }
       }

@@ -1,0 +1,97 @@
+import type { Clock } from '../../core/ports.ts'
+import type { KnownReports } from './known-reports.ts'
+import { makePair, type Pair } from './pair-proofs.ts'
+import type { PartitionVectors } from './partition-vectors.ts'
+import type { RegionChain } from './region-chain.ts'
+import type { ReplicaProofs } from './replica-proofs.ts'
+import { emptyTable } from './report-table.ts'
+import { descendsWatermark, type WatermarkVector } from './watermark-vector.ts'
+
+interface WatermarkLagOptions {
+  readonly selfId: string
+  /** See `WatermarksOptions`. */
+  readonly isChanging: () => boolean
+  readonly reports: KnownReports
+  readonly proofs: ReplicaProofs
+  readonly chain: Pick<RegionChain, 'appliesTo'>
+  readonly vectors: Pick<PartitionVectors, 'get'>
+}
+
+/** Tells the scheduler and the operator what holds a watermark up. It changes nothing. */
+export class WatermarkLag {
+  readonly #options: WatermarkLagOptions
+
+  constructor(options: WatermarkLagOptions) {
+    this.#options = options
+  }
+
+  /** The pairs that keep the watermark below the reports: those without any proof, and those with an old one. */
+  pairsIn(partition: number): Record<'pairsWithoutProof' | 'laggingPairs', readonly Pair[]> {
+    const { proofs } = this.#options
+    const reported = this.#reported(partition)
+    const groups = Object.groupBy(this.#awaitedPairs(partition), (pair) => {
+      if (proofs.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
+      return descendsWatermark(proofs.provenBy([pair], partition), reported)
+        ? 'current'
+        : 'outdated'
+    })
+    return { pairsWithoutProof: groups.unproven ?? [], laggingPairs: groups.outdated ?? [] }
+  }
+
+  /** The members that have never reported. Their writes cannot be proven. */
+  withoutReport(members: readonly string[]): string[] {
+    const heard = new Set([...this.#options.reports.table.values()].map(({ member }) => member))
+    return members.filter((member) => !heard.has(member))
+  }
+
+  /** Whether a session with the peer could bring the watermark closer to the reports. */
+  awaitsProof(peer: string, partition: number, isAllUp: boolean): boolean {
+    const { selfId, reports, proofs, isChanging } = this.#options
+    if (!reports.isCoveredBy(proofs.recorded.tableOf(makePair(selfId, peer), partition)))
+      return true
+    return isAllUp && !isChanging() && !this.#isAtReports(partition)
+  }
+
+  /** A chain has no fixed pairs, so the pairs of this node stand for it. */
+  #awaitedPairs(partition: number): Pair[] {
+    const { chain, proofs } = this.#options
+    if (!chain.appliesTo(partition)) return proofs.pairs(partition)
+    return this.#isAtReports(partition) ? [] : proofs.ownPairs(partition)
+  }
+
+  #isAtReports(partition: number): boolean {
+    const watermark = this.#options.vectors.get('watermark', partition)
+    return descendsWatermark(watermark, this.#reported(partition))
+  }
+
+  #reported(partition: number): WatermarkVector {
+    const { reports } = this.#options
+    return reports.vectorAt(reports.table, partition)
+  }
+}
+
+/** Tracks, as an upper bound, how long the watermark of each partition has been held up. */
+export class WatermarkAges {
+  readonly #clock: Clock
+  readonly #startedMs: number
+  readonly #sinceMs = new Map<number, number>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#startedMs = clock.monotonic()
+  }
+
+  get nowMs(): number {
+    return this.#clock.monotonic()
+  }
+
+  /** Call when the watermark rises or is seen to be current. */
+  reset(partition: number): void {
+    this.#sinceMs.set(partition, this.#clock.monotonic())
+  }
+
+  lagSeconds(partition: number): number {
+    const sinceMs = this.#sinceMs.get(partition) ?? this.#startedMs
+    return (this.#clock.monotonic() - sinceMs) / 1000
+  }
+}
