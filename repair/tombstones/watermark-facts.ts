@@ -3,7 +3,10 @@ import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import {
+  RegionStatementSchema,
+  RelayedProofsSchema
+} from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type {
@@ -14,9 +17,9 @@ import type {
   ProofNote
 } from '../anti-entropy/session-replica.ts'
 import type { Standings } from '../standing.ts'
+import { memoize } from './memoize.ts'
 import { makePair } from './pair-proofs.ts'
 import type { RegionStatement } from './region-chain.ts'
-import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
 import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
 import {
@@ -28,7 +31,9 @@ import {
   joinWatermarks,
   nameOf,
   nameOfWatermark,
-  noWatermark
+  noWatermark,
+  sortedByKey,
+  type WatermarkVector
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -272,4 +277,47 @@ function keep<T>(map: Map<string, T>, name: string, value: T, sizeMax = factsKep
   map.set(name, value)
   const [oldest = name] = map.keys()
   if (map.size > sizeMax) map.delete(oldest)
+}
+
+const limits = new Map(RegionStatementSchema.fields.map((field) => [field, 256]))
+
+/** Equal for equal statements, and cheaper than their encoding. */
+const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): string =>
+  [gathered, complete]
+    .flatMap((vectors) => sortedByKey(vectors))
+    .map(([region, vector]) => `${region} ${nameOfWatermark(vector)}`)
+    .join()
+)
+
+function encodeStatement({ gathered, complete }: RegionStatement): Buffer {
+  const vectors = new Map<string, Buffer>()
+  const indexOf = (vector: WatermarkVector) => {
+    vectors.set(nameOfWatermark(vector), encodeWatermark(vector))
+    return [...vectors.keys()].indexOf(nameOfWatermark(vector))
+  }
+  const regions = sortedByKey(gathered).map(([name, vector]) => ({
+    name,
+    gatheredIndex: indexOf(vector),
+    completeIndex: indexOf(complete.get(name) ?? noWatermark)
+  }))
+  const message = create(RegionStatementSchema, { vectors: [...vectors.values()], regions })
+  return ownBytes(toBinary(RegionStatementSchema, message))
+}
+
+/** `intern` binds a vector to this node's archives. Errors: DecodeError. */
+function decodeStatement(
+  content: Uint8Array,
+  intern: (vector: WatermarkVector) => WatermarkVector
+): RegionStatement {
+  const message = decodeMessage(RegionStatementSchema, content, limits)
+  const vectors = message.vectors.map((bytes) => intern(decodeWatermark(bytes)))
+  const byRegion = (field: 'gatheredIndex' | 'completeIndex') =>
+    new Map(
+      message.regions.map((region) => {
+        const vector = vectors[region[field]]
+        if (vector === undefined) throw new DecodeError('a statement refers to a missing vector')
+        return [region.name, vector]
+      })
+    )
+  return { gathered: byRegion('gatheredIndex'), complete: byRegion('completeIndex') }
 }

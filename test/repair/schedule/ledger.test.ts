@@ -3,13 +3,14 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
-import { Ledger, type LedgerStorage } from '../../../repair/schedule/ledger.ts'
 import {
   decodeLedger,
   encodeLedger,
+  Ledger,
   type LedgerRecord,
+  type LedgerStorage,
   priorityReasons
-} from '../../../repair/schedule/ledger-codec.ts'
+} from '../../../repair/schedule/ledger.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { partitionOutcome } from './outcomes.ts'
 
