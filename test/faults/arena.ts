@@ -75,10 +75,6 @@ export class Arena {
     await this.#load?.stop()
   }
 
-  resume(): void {
-    this.#load?.start()
-  }
-
   /** Runs the clients for a while. */
   async pass(minMs: number, maxMs = minMs): Promise<void> {
     await sleep(this.random.between(minMs, maxMs))

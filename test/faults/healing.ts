@@ -3,8 +3,6 @@ import type { TreeStatus } from '../../client/index.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
 
-export const graceMs = 1000
-
 /**
  * The default settings of the suite. Frequent, unthrottled repair keeps runs short. The grace period is short because a
  * proven tombstone is not shipped, so a node that lost one differs until it is collected.
@@ -13,7 +11,7 @@ const healingSettings: readonly string[] = [
   'repair.intervalMs=1000',
   'repair.latencyTargetMs=5000',
   'repair.scrubRowsPerSecond=20000',
-  `tombstones.graceMs=${graceMs}`
+  'tombstones.graceMs=1000'
 ]
 
 /** Adds the defaults to a scenario's settings. */

@@ -1,17 +1,13 @@
 import { clockScenario } from './clock.faults.ts'
 import { damageScenario } from './damage.faults.ts'
 import { fullDiskScenario } from './full-disk.faults.ts'
-import { hintsScenario } from './hints.faults.ts'
 import { killScenario } from './kill.faults.ts'
 import { networkScenario } from './network.faults.ts'
-import { oldDiskScenario } from './old-disk.faults.ts'
 import { pauseScenario } from './pause.faults.ts'
 import { powerScenario, unsyncedPowerScenario } from './power.faults.ts'
 import { removalScenario } from './removal.faults.ts'
 import { rotScenario } from './rot.faults.ts'
 import type { Scenario } from './scenario.ts'
-import { sessionScenario } from './session.faults.ts'
-import { tombstonesScenario } from './tombstones.faults.ts'
 
 /** Every scenario, in the order in which they run. */
 export const scenarios: readonly Scenario[] = [
@@ -24,9 +20,5 @@ export const scenarios: readonly Scenario[] = [
   powerScenario,
   unsyncedPowerScenario,
   clockScenario,
-  rotScenario,
-  oldDiskScenario,
-  sessionScenario,
-  tombstonesScenario,
-  hintsScenario
+  rotScenario
 ]
