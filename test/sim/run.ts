@@ -7,7 +7,8 @@ import { LifePool } from './runner/pool.ts'
 import { type RunLimit, RunnerProgress } from './runner/progress.ts'
 import { describeFailure, describeLife, replayCommand } from './runner/report.ts'
 import { type Shrunk, shrink as shrinkLife } from './runner/shrink.ts'
-import { type Situation, situations } from './situations.ts'
+import type { Situation } from './situations.ts'
+import * as situations from './situations.ts'
 
 const usage = `Runs many lives of a simulated cluster and reports invariant violations.
 
@@ -143,7 +144,7 @@ function parseOverride(text: string): Partial<LifeParameters> {
 
 function parseSituation(name: string | undefined): Situation {
   if (name === undefined) return () => ({})
-  const situation = situations[name]
+  const situation = new Map(Object.entries(situations)).get(name)
   if (situation !== undefined) return situation
   throw new UsageError(
     `unknown --situation ${name}; use one of: ${Object.keys(situations).join(', ')}`

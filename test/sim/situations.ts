@@ -1,6 +1,6 @@
 import type { LifeParameters } from './life-parameters.ts'
 
-/** Biases the drawn parameters towards a rare condition. */
+/** Biases the drawn parameters towards a rare condition. Each export of this file is a name for `--situation`. */
 export type Situation = (drawn: LifeParameters) => Partial<LifeParameters>
 
 const mebi = 1_048_576
@@ -478,44 +478,3 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   lossyFault: 'none',
   faults: { ...faults, split: 3, lossy: 0 }
 })
-
-/** The situations by their `--situation` name. */
-export const situations: Readonly<Record<string, Situation>> = {
-  everyRequest,
-  shortOutages,
-  deletedKeys,
-  flippedRows,
-  fullHints,
-  copiedDirectories,
-  manyHints,
-  powerCuts,
-  hintsThatChange,
-  hintsThatExpire,
-  slowHints,
-  returningReplicas,
-  slowHintsAndLostDisks,
-  slowHintsOfDeleted,
-  forgottenRows,
-  forgottenProofs,
-  oldKeys,
-  oldRows,
-  oldDisks,
-  salvagedDisks,
-  busySessions,
-  laggingReplicas,
-  skewedClocks,
-  missedDeletes,
-  rottingRows,
-  busyOperators,
-  failingDisks,
-  forwardedWrites,
-  restartsAndCrashes,
-  exactClocks,
-  bucketsThatChange,
-  regionsThatFail,
-  relayedWrites,
-  crashLoops,
-  manyChanges,
-  comingAndGoing,
-  twoClusters
-}
