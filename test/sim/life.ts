@@ -227,7 +227,7 @@ class Life {
   }
 
   report(): LifeReport {
-    const { operations, acknowledged, failed } = this.#workload.report
+    const { operations, acknowledged, failed } = this.#workload.requests.report
     return {
       seed: this.#parameters.seed,
       parameters: describeParameters(this.#parameters),
@@ -330,7 +330,8 @@ class Life {
     await quarantineKey(cluster, cluster.random.pick([...this.#workload.histories.keys()]))
     const { restored, wrong } = await emptyQuarantine(cluster)
     for (const detail of wrong) this.#violate('operators', detail)
-    for (const [node, name, id] of restored) this.#workload.restore(node, name, id)
+    for (const [node, name, id] of restored)
+      this.#workload.requests.writes.restore(node, this.#workload.histories.get(name), id)
   }
 
   /** Checks that only superseded versions are quarantined, unless a disk has lost data. */
@@ -407,8 +408,8 @@ class Life {
     history: KeyHistory
   ): Promise<Settled | { kind: 'failed'; what: string }> {
     const cluster = this.#cluster
-    const workload = this.#workload
-    const shown = await cluster.settle(workload.read(reader, history, 'all', 0), operationLimitMs)
+    const { requests } = this.#workload
+    const shown = await cluster.settle(requests.read(reader, history, 'all', 0), operationLimitMs)
     if (shown === null) {
       return { kind: 'failed', what: 'a read from all replicas failed after the faults' }
     }
@@ -416,8 +417,8 @@ class Life {
       this.#violate('survival', detail, history)
     }
     const seen = history.closure(shown.ids)
-    const record = workload.beginAfter(reader, history, 'put', seen, false)
-    const put = workload.put(reader, history, record, shown.context, 'all')
+    const record = requests.writes.begin(reader, history, 'put', seen, false)
+    const put = requests.put(reader, history, record, shown.context, 'all')
     const isWritten = await cluster.settle(put)
     if (isWritten) return { kind: 'settled', id: record.id, shown: shown.ids }
     return { kind: 'failed', what: 'a write to all replicas failed after the faults' }
@@ -427,7 +428,7 @@ class Life {
     // A value expired by the reader's clock was not superseded, so another node may still return it.
     const wasHidden = (other: WriteId) => !shown.includes(other) && history.mayBeExpired(other)
     for (const node of this.#nodes) {
-      const seen = await this.#cluster.settle(this.#workload.read(node, history, 1, 0))
+      const seen = await this.#cluster.settle(this.#workload.requests.read(node, history, 1, 0))
       const left = seen?.ids.filter((other) => !wasHidden(other)) ?? []
       if (left.length === 1 && left[0] === id) continue
       const shows = seen?.ids.join(', ') || 'nothing'

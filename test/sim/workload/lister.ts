@@ -20,7 +20,7 @@ export interface ListerOptions {
   readonly answerOf: <T>(node: Node, answer: Promise<T>, withinMs: number) => Promise<T>
   readonly places: ReplicaPlacement
   readonly layouts: LayoutHistory
-  /** See `WorkloadOptions`. */
+  /** See `CheckOptions`. */
   readonly copiesLost: () => number
   readonly hasDied: () => boolean
   /** Whether other nodes may answer for replicas that are down. */

@@ -1,0 +1,360 @@
+import { AnnealError } from '../../../core/errors.ts'
+import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
+import type { Node } from '../../../server/node/node.ts'
+import type { KeyView, WriteReceipt } from '../../../server/requests/data-service.ts'
+import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
+import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
+import { type Started, WriteCheck } from '../checks/write-check.ts'
+import type { SeededRandom } from '../world/seeded-random.ts'
+import { Conditions } from './conditions.ts'
+import { KnownContexts } from './known-contexts.ts'
+import { ReplicaPlacement } from './replica-placement.ts'
+import { answerInTime, waitLimitMs } from './timeouts.ts'
+import { bucket, payloadOf } from './written-values.ts'
+
+const shortTimeoutsMs = [5, 50, 300]
+/** How far a response may exceed its timeout. */
+export const lateMsMax = 100
+
+/** The result of a read. */
+export interface Shown {
+  readonly ids: readonly WriteId[]
+  readonly context: string | undefined
+}
+
+export interface WorkloadReport {
+  operations: number
+  acknowledged: number
+  failed: number
+}
+
+export interface WorkloadOptions extends CheckOptions {
+  readonly onAcknowledged: (history: KeyHistory) => void
+}
+
+/** Sends the reads, writes and deletes of the simulated clients with random options, and checks their answers. */
+export class ClientRequests {
+  readonly report: WorkloadReport = { operations: 0, acknowledged: 0, failed: 0 }
+  readonly writes: WriteCheck
+  /** While it is `faultless`, a node that reports ready must not fail a request. */
+  phase: 'faultless' | 'faults' | 'stopped'
+  readonly #options: WorkloadOptions
+  readonly #random: SeededRandom
+  readonly #expiry: SeededRandom
+  readonly #optionRandom: SeededRandom
+  readonly #conditions: Conditions
+  readonly #contexts: KnownContexts
+  readonly #reads: ReadCheck
+  readonly #places: ReplicaPlacement
+
+  constructor(options: WorkloadOptions, random: SeededRandom) {
+    this.#options = options
+    // Meetings with another cluster are faults, and they begin before the clients do.
+    this.phase = options.parameters.meetingsPerMinute === 0 ? 'faultless' : 'faults'
+    this.#random = random
+    this.#expiry = options.cluster.random.fork('expiry')
+    this.#optionRandom = options.cluster.random.fork('wishes')
+    this.#conditions = new Conditions(this.#optionRandom)
+    this.#contexts = new KnownContexts(options, random)
+    this.#reads = new ReadCheck(options, this.#conditions)
+    this.writes = new WriteCheck(options, this.#reads)
+    this.#places = new ReplicaPlacement(options.parameters.replicas)
+  }
+
+  /** Performs and checks one read. Returns null if it failed. */
+  async read(
+    node: Node,
+    history: KeyHistory,
+    r = this.#quorum(),
+    contextProbability = 0.2
+  ): Promise<Shown | null> {
+    const asked = this.#reads.ask(node, history, r)
+    const before = this.#contexts.pick(history, contextProbability)
+    const timeoutMs = this.#timeoutMs()
+    const request = { r, context: before?.token, sloppy: this.#sloppy(), timeoutMs }
+    try {
+      const answer = node.data.get(bucket, history.name, request)
+      const withinMs = timeoutMs === undefined ? waitLimitMs : timeoutMs + lateMsMax
+      const view = await this.answerOf(node, history, answer, withinMs)
+      this.#reads.checkQuorum(
+        node,
+        history,
+        `a read with r=${r}`,
+        r,
+        view.answered,
+        asked.layouts()
+      )
+      const shown = this.#reads.judge(node, history, view, asked, `read r=${r}`, before?.seen)
+      this.#contexts.remember(
+        history,
+        view.context,
+        this.#contexts.coveredBy(node.id, history, shown)
+      )
+      return { ids: shown, context: view.context ?? undefined }
+    } catch (thrown) {
+      this.#failed(history, thrown, `${node.id}: read r=${r}`)
+      return null
+    }
+  }
+
+  async write(node: Node, history: KeyHistory): Promise<void> {
+    if (this.#optionRandom.chance(this.#options.parameters.conditional)) {
+      return this.#writeIf(node, history)
+    }
+    const known = this.#contexts.pick(history, 0.7)
+    const ttlSeconds = this.#ttlSeconds()
+    const record = this.writes.begin(
+      node,
+      history,
+      'put',
+      known?.seen ?? new Set(),
+      false,
+      ttlSeconds
+    )
+    await this.put(node, history, record, known?.token, this.#quorum(), ttlSeconds)
+  }
+
+  async put(
+    node: Node,
+    history: KeyHistory,
+    record: WriteRecord,
+    context: string | undefined,
+    w: QuorumSpec,
+    ttlSeconds?: number
+  ): Promise<boolean> {
+    const value = payloadOf(
+      record.id,
+      this.#options.parameters.largeValues && this.#random.chance(0.3)
+    )
+    const started = this.writes.start(node)
+    try {
+      const sloppy = this.#sloppy()
+      const returnObject =
+        this.phase !== 'stopped' && this.#optionRandom.chance(this.#options.parameters.returning)
+      const rest = { contentType: 'text/plain', meta: [], context, w, sloppy, ttlSeconds }
+      const put = { ...rest, value, returnObject }
+      const asked = this.#reads.ask(node, history, 'one')
+      const receipt = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
+      this.#acknowledged(history, record, receipt, w, started)
+      if (receipt.view !== null) this.#judgeReturned(node, history, record, receipt.view, asked)
+      return true
+    } catch (thrown) {
+      history.fail(
+        record,
+        this.#givenUpMs(node, record),
+        this.#failed(history, thrown, `${node.id}: put ${record.id}`)
+      )
+      return false
+    }
+  }
+
+  async delete(node: Node, history: KeyHistory): Promise<void> {
+    const known = this.#contexts.pick(history, 0.8)
+    const record = this.writes.begin(
+      node,
+      history,
+      'delete',
+      known?.seen ?? new Set(),
+      known === null
+    )
+    const w = this.#quorum()
+    const started = this.writes.start(node)
+    try {
+      const request = { context: known?.token, w, sloppy: this.#sloppy() }
+      const receipt = await this.answerOf(
+        node,
+        history,
+        node.data.delete(bucket, history.name, request)
+      )
+      this.#acknowledged(history, record, receipt, w, started)
+    } catch (thrown) {
+      history.fail(
+        record,
+        this.#givenUpMs(node, record),
+        this.#failed(history, thrown, `${node.id}: delete ${record.id}`)
+      )
+    }
+  }
+
+  /** Checks that another key's context is refused. It would supersede unseen versions. */
+  async writeWithForeignContext(node: Node, history: KeyHistory, other: KeyHistory): Promise<void> {
+    const foreign = this.#contexts.latest(other)
+    if (foreign === undefined || foreign.key === history.name) return this.write(node, history)
+    const record = this.writes.begin(node, history, 'put', new Set(), false)
+    try {
+      const value = payloadOf(record.id, false)
+      const put = { value, contentType: 'text/plain', meta: [], context: foreign.token }
+      const receipt = await this.answerOf(node, history, node.data.put(bucket, history.name, put))
+      this.#acknowledged(history, record, receipt, 'quorum', this.writes.start(node))
+      this.#options.violation(
+        'context',
+        `${node.id} accepted a context of ${foreign.key} for ${history.name}`,
+        history
+      )
+    } catch (thrown) {
+      history.fail(record, this.#nowMs, AnnealError.from(thrown).code)
+    }
+  }
+
+  /** Performs a conditional write and checks its initial read. */
+  async #writeIf(node: Node, history: KeyHistory): Promise<void> {
+    const { deletes } = this.#options.parameters
+    const kind = deletes && this.#optionRandom.chance(0.2) ? 'delete' : 'put'
+    const condition = this.#conditions.draw(history)
+    const known = this.#contexts.pick(history, 0.2)
+    const id = this.writes.nextId()
+    const what = `${kind} ${id} if ${condition.text}`
+    const [r, w] = [this.#quorum(), this.#quorum()]
+    const asked = this.#reads.ask(node, history, r)
+    let record: WriteRecord | undefined
+    const precondition = (view: KeyView) => {
+      this.#reads.checkQuorum(
+        node,
+        history,
+        `${what} with r=${r}`,
+        r,
+        view.answered,
+        asked.layouts()
+      )
+      const shown = this.#reads.judge(node, history, view, asked, `${what} looks, r=${r},`)
+      if (!condition.holds(view)) throw new AnnealError('precondition_failed', 'as expected')
+      const isBlind = kind === 'put' && !condition.replaces
+      const replaced = isBlind
+        ? new Set<WriteId>()
+        : this.#contexts.coveredBy(node.id, history, shown)
+      const seen = known?.seen ?? replaced
+      const takesAll = kind === 'delete' && known === null && !condition.replaces
+      record = this.writes.begin(node, history, kind, seen, takesAll, undefined, id)
+    }
+    const request = {
+      r,
+      w,
+      context: known?.token,
+      sloppy: this.#sloppy(),
+      precondition,
+      replacesChecked: condition.replaces
+    }
+    const started = this.writes.start(node)
+    try {
+      const put = { ...request, value: payloadOf(id, false), contentType: 'text/plain', meta: [] }
+      const writing =
+        kind === 'put'
+          ? node.data.put(bucket, history.name, put)
+          : node.data.delete(bucket, history.name, request)
+      const receipt = await this.answerOf(node, history, writing)
+      if (record !== undefined) this.#acknowledged(history, record, receipt, w, started)
+      else
+        this.#options.violation(
+          'condition',
+          `${what} was applied without checking its precondition`,
+          history
+        )
+    } catch (thrown) {
+      this.#failed(history, thrown, `${node.id}: ${what}`)
+    }
+  }
+
+  /** Checks the object that a write returned. */
+  #judgeReturned(
+    node: Node,
+    history: KeyHistory,
+    record: WriteRecord,
+    view: KeyView,
+    asked: Asked
+  ): void {
+    const replicas = record.coordinator === null ? 0 : 1
+    const own = { ...view, answered: replicas, hinted: 0, asked: 0 }
+    // A coordinator answers with its own row.
+    const alone = { ...asked, reachesHints: () => false }
+    const shown = this.#reads.judge(node, history, own, alone, `put ${record.id}`, [
+      ...record.seen,
+      record.id
+    ])
+    this.#contexts.remember(
+      history,
+      view.context,
+      this.#contexts.coveredBy(node.id, history, shown)
+    )
+  }
+
+  #acknowledged(
+    history: KeyHistory,
+    record: WriteRecord,
+    receipt: WriteReceipt,
+    w: QuorumSpec,
+    started: Started
+  ): void {
+    this.report.acknowledged++
+    this.writes.acknowledge(history, record, receipt, w, started)
+    this.#options.onAcknowledged(history)
+    this.#contexts.remember(
+      history,
+      receipt.context,
+      this.#contexts.coveredBy(record.node, history, [record.id])
+    )
+  }
+
+  #failed(history: KeyHistory, thrown: unknown, what: string): string {
+    const error = AnnealError.from(thrown)
+    // A condition that does not hold is a correct answer. Bursts may reach the limit on siblings without a fault.
+    const isAnswer = error.code === 'precondition_failed'
+    if (!isAnswer) this.report.failed++
+    if (this.phase === 'faultless' && !isAnswer && error.code !== 'too_many_siblings') {
+      this.#options.violation(
+        'progress',
+        `${what} failed without a fault: ${error.message}`,
+        history
+      )
+    }
+    history.note(this.#nowMs, `${what} failed: ${error.code}`)
+    if (error.code === 'internal' && !/database|storage|write/.test(error.message)) {
+      this.#options.violation('error', `${what}: ${error.message}`, history)
+    }
+    return error.code
+  }
+
+  answerOf<T>(
+    node: Node,
+    history: KeyHistory | undefined,
+    answer: Promise<T>,
+    withinMs = waitLimitMs
+  ): Promise<T> {
+    const onLate = () => {
+      const detail = `${node.id} has not answered within ${withinMs} ms`
+      this.#options.violation('deadline', detail, history)
+    }
+    return answerInTime(this.#options.cluster, node, answer, { withinMs, onLate })
+  }
+
+  /** A simulated node stops without draining its clients, so a write that it has forwarded runs until its timeout. */
+  #givenUpMs({ isStopping, config }: Node, { invokedMs }: WriteRecord): number {
+    return Math.max(this.#nowMs, isStopping ? invokedMs + config.http.defaultTimeoutMs : 0)
+  }
+
+  #timeoutMs(): number | undefined {
+    const isShort =
+      this.phase === 'faults' && this.#optionRandom.chance(this.#options.parameters.hasty)
+    return isShort ? this.#optionRandom.pick(shortTimeoutsMs) : undefined
+  }
+
+  #ttlSeconds(): number | undefined {
+    const { expiring, ttlSecondsMax } = this.#options.parameters
+    return this.#expiry.chance(expiring) ? 1 + this.#expiry.int(ttlSecondsMax) : undefined
+  }
+
+  /** The final checks, after the clients have stopped, use strict quorums. */
+  #sloppy(): boolean {
+    return (
+      this.phase !== 'stopped' &&
+      !this.#random.chance(this.#options.parameters.healing.strictProbability)
+    )
+  }
+
+  #quorum(): QuorumSpec {
+    return this.#random.pick(this.#places.quorums)
+  }
+
+  get #nowMs(): number {
+    return this.#options.cluster.time.nowMs
+  }
+}
