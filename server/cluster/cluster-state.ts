@@ -202,6 +202,8 @@ export class ClusterState {
     assert(this.id === null, 'only an empty node founds a cluster')
     await this.table.writeAhead(this.#records.encode('', metadata))
     // If this node has adopted a cluster meanwhile, that write has replaced this one.
+    if (this.id !== null) return
+    this.table.noteCaughtUp()
     this.merge(metadata)
   }
 

@@ -49,10 +49,11 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
   })
 }
 
-/** Starts a round if the digest in a heartbeat reply differs from this node's, or if no round has succeeded yet. */
+/** Starts a round if the digest in a heartbeat reply differs from this node's, or if this node may still lack records. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, digest: Uint8Array) {
   if (remote.nextGossip !== null) return
-  if (!remote.hasGossiped || !equalBytes(digest, cluster.table.digest)) gossip(cluster, remote)
+  const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp
+  if (!isCurrent || !equalBytes(digest, cluster.table.digest)) gossip(cluster, remote)
 }
 
 /**
@@ -100,14 +101,16 @@ export async function pullRecords(
 ): Promise<Pulled | GossipFailure> {
   const { table, id: clusterId } = cluster
   let metadata = cluster.metadataRecord.value
+  let isPartial = false
   for (let after = ''; ; ) {
     const request = { records: [], wantsPage: true, groupDigests: table.groupDigests, after }
     const page = await exchange(cluster, peer, request)
     if (typeof page === 'string') return page
     metadata = page.records.find(isMetadata)?.value ?? metadata
+    isPartial ||= page.isPartial
     if (page.next === '') {
       const isWhole = page.clusterId === clusterId && cluster.self?.state !== 'removed'
-      if (isWhole) table.noteCaughtUp()
+      if (isWhole && !isPartial) table.noteCaughtUp()
       return { isWhole, metadata }
     }
     // A peer that repeats a page would keep this round open for ever.
@@ -143,7 +146,12 @@ export async function answerGossip(
   const { records, next } = request.wantsPage
     ? table.page(request.groupDigests, request.after)
     : { records: table.superseding(request.records), next: '' }
-  const response = { kind: 'gossiped', clusterId: cluster.id ?? '', digest: table.digest } as const
+  const response = {
+    kind: 'gossiped',
+    clusterId: cluster.id ?? '',
+    digest: table.digest,
+    isPartial: table.isCleared
+  } as const
   return cluster.sharesTableWith(sender)
     ? { ...response, records, next }
     : { ...response, records: records.filter(isMetadata), next: '' }

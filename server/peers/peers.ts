@@ -4,6 +4,7 @@ import { PollTimers } from '../../core/poll-timers.ts'
 import type * as ports from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { Member } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import type { FullDisk } from '../process/full-disk.ts'
@@ -310,21 +311,32 @@ export class Peers {
   /**
    * The members that a starting node waits for: not yet linked in both directions, and not known
    * to be unreachable. Once empty, it stays empty.
+   *
+   * A node that lacks the bucket properties would merge writes wrongly. So a node that has just
+   * entered the cluster waits until it has fetched the table, and any other node waits beyond the
+   * time limit while a member is up from which it could fetch it.
    */
   get awaited(): readonly string[] {
-    if (this.#awaitUntilMs === null || this.#nowMs >= this.#awaitUntilMs) return []
-    const { dialed } = this.#discovery
-    const { self, others } = this.#cluster
-    // A member that is not at its address may have moved, and a seed may still lead to it.
-    const isDialing = [...dialed.values()].some(({ isReady, hasFailed }) => !isReady && !hasFailed)
-    const awaited = others.filter(({ id, peer }) => {
-      const isGone = !this.isUp(id) && !isDialing && dialed.get(peer)?.hasFailed === true
-      const isDisplaced = peer === self?.peer || (this.#discovery.nodeAt(peer) ?? id) !== id
-      return !this.#isFullyLinked(id) && !isGone && !isDisplaced
+    if (this.#awaitUntilMs === null) return []
+    const { table, others, id: clusterId } = this.#cluster
+    const lacksTable = clusterId !== null && !table.hasCaughtUp
+    const isOverdue = this.#nowMs >= this.#awaitUntilMs
+    const awaited = others.filter((member) => {
+      if (table.isCleared) return true
+      return isOverdue ? lacksTable && this.isUp(member.id) : this.#isConnecting(member)
     })
-    if (awaited.length > 0) return awaited.map(({ id }) => id)
-    if (this.#cluster.id !== null) this.#awaitUntilMs = null
-    return []
+    if (awaited.length === 0 && clusterId !== null) this.#awaitUntilMs = null
+    return awaited.map(({ id }) => id)
+  }
+
+  #isConnecting({ id, peer }: Member): boolean {
+    const { dialed } = this.#discovery
+    // A seed may still tell this node that the member has moved.
+    const isDialing = dialed.values().some(({ isReady, hasFailed }) => !isReady && !hasFailed)
+    const isGone = !this.isUp(id) && !isDialing && dialed.get(peer)?.hasFailed === true
+    const isReplaced =
+      peer === this.#cluster.self?.peer || (this.#discovery.nodeAt(peer) ?? id) !== id
+    return !this.#isFullyLinked(id) && !isGone && !isReplaced
   }
 
   /** The seeds that may hold a cluster, as far as this empty node knows. */

@@ -81,7 +81,13 @@ function answerTo(request: Request): Response {
       }
     case 'gossip':
       if (request.records.length > 0)
-        return { ...request, kind: 'gossiped', next: '', digest: new Uint8Array() }
+        return {
+          ...request,
+          kind: 'gossiped',
+          next: '',
+          isPartial: false,
+          digest: new Uint8Array()
+        }
       break
     default:
   }

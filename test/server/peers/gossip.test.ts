@@ -7,6 +7,7 @@ import { ClusterState, defaultProperties } from '../../../server/cluster/cluster
 import type { Body } from '../../../server/peers/codec/frames.ts'
 import { answerGossip, pullRecords, pushRecords } from '../../../server/peers/gossip.ts'
 import { layoutOf, memberOf } from '../../ring/arbitraries.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { memoryTable } from '../cluster/table/memory-table.ts'
 
 const clusterId = 'a'.repeat(32)
@@ -67,13 +68,36 @@ test('a foreign or removed node neither changes the metadata, nor gives or gets 
 test('a pull counts only if it comes to its end with valid records of this cluster', async () => {
   const catchesUpWith = async (fields: Partial<Body<'gossiped'>>) => {
     const cluster = nodeOf('n1', clusterId)
-    const page = { clusterId, records, next: '', digest: noBytes, ...fields }
+    const page = { clusterId, records, next: '', digest: noBytes, isPartial: false, ...fields }
     await pullRecords(cluster, { id: 'n2', ask: async () => ({ kind: 'gossiped', ...page }) })
     return cluster.table.hasCaughtUp
   }
   assert.equal(await catchesUpWith({}), true)
   assert.equal(await catchesUpWith({ clusterId: otherId }), false)
+  assert.equal(await catchesUpWith({ isPartial: true }), false)
   assert.equal(await catchesUpWith({ clusterId: '' }), false)
   assert.equal(await catchesUpWith({ next: 'the same page again' }), false)
   assert.equal(await catchesUpWith({ records: [{ kind: 'bucket', key: '', value }] }), false)
 })
+
+for (const disk of ['its own', 'an empty']) {
+  test(`a node that starts with ${disk} disk is not ready for as long as its pulls fail`, async (t) => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3 })
+    assert.ok(await cluster.start())
+    const late = cluster.nodes[2] ?? assert.fail()
+    await cluster.settle(late.stop())
+    if (disk === 'an empty') late.replaceDisk(new Map())
+    cluster.nodeAt(0).cluster.setBucket('b', { ...defaultProperties, conflict: 'lww' })
+    for (const index of [0, 1]) {
+      t.mock.method(cluster.nodeAt(index).cluster.table, 'page', () => {
+        throw new Error('the page is lost')
+      })
+    }
+    void late.start()
+    const isReady = () => late.node?.isReady === true
+    assert.equal(await cluster.time.runUntil(isReady, 45_000), false)
+    t.mock.restoreAll()
+    assert.ok(await cluster.time.runUntil(isReady, 45_000))
+    assert.equal(late.node?.cluster.propertiesOf('b').conflict, 'lww')
+  })
+}

@@ -250,7 +250,10 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     { kind: kind('gossip'), ...tablePage, wantsPage: bool, groupDigests: bytes, after: text },
     plain
   ),
-  fc.record({ kind: kind('gossiped'), ...tablePage, next: text, digest: bytes }, plain)
+  fc.record(
+    { kind: kind('gossiped'), ...tablePage, next: text, digest: bytes, isPartial: bool },
+    plain
+  )
 )
 
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>
