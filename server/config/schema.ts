@@ -116,7 +116,7 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The number of initial members. The cluster is founded once this many empty nodes have met and all their seeds answer. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
+      'The number of initial members. The cluster is founded once this many empty nodes have met and most of their seeds answer. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
     ),
     autoJoin: setting(
       flag,

@@ -185,10 +185,25 @@ export class Founding {
     return cluster.members.filter(({ id }) => id === selfId || peers.isUp(id))
   }
 
+  /**
+   * A seed that may belong to a cluster. Once the expected nodes have met, a minority of silent seeds is passed over. Half
+   * of the seeds are not, because they could found a second cluster on the other side of a network partition.
+   */
+  get #doubtfulSeed(): string | undefined {
+    const { selfId, config, peers } = this.#parts
+    const { seeds } = peers
+    const { expectedNodes } = config.cluster
+    const empty = new Set(seeds.map((seed) => (seed.kind === 'empty' ? seed.nodeId : selfId)))
+    const doubtful = seeds.filter(({ kind }) => kind !== 'empty')
+    const isComplete = expectedNodes > 0 && this.#met.length >= expectedNodes
+    const mayPassOver = isComplete && doubtful.length < empty.add(selfId).size
+    return doubtful.find(({ kind }) => kind === 'unclear' || !mayPassOver)?.address
+  }
+
   /** Why this node cannot rule out that a cluster exists, or null. */
   get #obstacle(): string | null {
     const { selfId, config, cluster, peers } = this.#parts
-    const [seed] = peers.unclearSeeds
+    const seed = this.#doubtfulSeed
     if (seed !== undefined) {
       const refusal = peers.refusals.find(({ address }) => address === seed)
       if (refusal !== undefined)

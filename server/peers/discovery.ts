@@ -22,6 +22,16 @@ interface DiscoveryOptions extends Omit<PeerLinkOptions, 'address' | 'channel' |
 /** The node that has answered at an address. */
 type Answer = Pick<Greeting, 'nodeId' | 'clusterId'>
 
+/**
+ * - `empty`: the seed leads to this node, or to an empty node that is up.
+ * - `silent`: it has been dialed in vain, and has never answered.
+ * - `unclear`: it is still being dialed, it has a cluster, it refuses this node, or it has gone down.
+ */
+export type SeedState = { readonly address: string } & (
+  | { readonly kind: 'empty'; readonly nodeId: string }
+  | { readonly kind: 'silent' | 'unclear' }
+)
+
 /** How long an address is assumed to lead to the same node. A DNS name may lead to several. */
 const rememberMs = { alone: 2000, linked: 60_000 }
 
@@ -33,6 +43,8 @@ export class Discovery {
   readonly linked = new Map<string, RemoteNode>()
   readonly #options: DiscoveryOptions
   readonly #found = new Map<string, { readonly peer: Answer; readonly atMs: number }>()
+  /** The addresses at which a handshake has ever been refused. */
+  readonly #refusing = new Set<string>()
   #closed = false
 
   constructor(options: DiscoveryOptions) {
@@ -49,15 +61,18 @@ export class Discovery {
       : undefined
   }
 
-  /**
-   * Whether the seed is known to hold no cluster: it leads to this node, or to an empty node that is up. A seed that is
-   * silent may belong to a cluster of which this node was a member before it lost its disk.
-   */
-  leadsToEmptyNode(seed: string, isUp: (id: string) => boolean): boolean {
-    const { nodeId, peerAddress } = this.#options.handshake.self
-    if (seed === peerAddress) return true
-    const { peer } = this.#found.get(seed) ?? {}
-    return peer?.clusterId === '' && (peer.nodeId === nodeId || isUp(peer.nodeId))
+  /** What this empty node knows of a seed. */
+  stateOfSeed(address: string, isUp: (id: string) => boolean): SeedState {
+    const { nodeId: selfId, peerAddress } = this.#options.handshake.self
+    if (address === peerAddress) return { address, kind: 'empty', nodeId: selfId }
+    const { nodeId = '', clusterId } = this.#found.get(address)?.peer ?? {}
+    const isEmpty = clusterId === '' && (nodeId === selfId || isUp(nodeId))
+    if (isEmpty) return { address, kind: 'empty', nodeId }
+    const isSilent =
+      clusterId === undefined &&
+      !this.#refusing.has(address) &&
+      this.dialed.get(address)?.hasFailed === true
+    return { address, kind: isSilent ? 'silent' : 'unclear' }
   }
 
   /** Dials new addresses, closes the links that are no longer needed, and lets standbys take over. */
@@ -147,6 +162,7 @@ export class Discovery {
         else log.warn({ peer, address, reason }, 'peer is down')
       },
       onRefused: (code, detail) => {
+        this.#refusing.add(address)
         if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')
         if (remote.small.isReady) return this.#dropSplit(remote)
         found({ nodeId: handshake.self.nodeId, clusterId: '' })

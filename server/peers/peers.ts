@@ -10,7 +10,7 @@ import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.
 import type { FullDisk } from '../process/full-disk.ts'
 import type { NodeCondition, Ping, Request } from './codec/frames.ts'
 import type { ChannelOf } from './codec/request-table.ts'
-import { Discovery } from './discovery.ts'
+import { Discovery, type SeedState } from './discovery.ts'
 import type { Route } from './frame-sender.ts'
 import { gossip } from './gossip.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
@@ -339,10 +339,10 @@ export class Peers {
     return !this.#isFullyLinked(id) && !isGone && !isReplaced
   }
 
-  /** The seeds that may hold a cluster, as far as this empty node knows. */
-  get unclearSeeds(): readonly string[] {
+  /** What this empty node knows of its seeds. */
+  get seeds(): readonly SeedState[] {
     const isUp = (id: string) => this.isUp(id)
-    return this.#options.seeds.filter((seed) => !this.#discovery.leadsToEmptyNode(seed, isUp))
+    return this.#options.seeds.map((seed) => this.#discovery.stateOfSeed(seed, isUp))
   }
 
   /** The dialed addresses whose last handshake was refused, except those of other clusters. */

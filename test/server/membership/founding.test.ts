@@ -76,7 +76,6 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   for (const node of cluster.nodes) node.crash()
   for (const node of cluster.nodes.slice(0, 2)) {
     node.replaceDisk(new Map())
-    node.changeSettings(['cluster.expectedNodes=2'])
     void node.start()
   }
   await cluster.time.advance(40_000)
@@ -89,6 +88,28 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   const isFilled = () => cluster.nodes.every(({ node }) => node?.store.read(key))
   assert.ok(await cluster.time.runUntil(isFilled, 300_000))
 })
+
+for (const [expectedNodes, seeds, founds] of [
+  [2, 3, true],
+  [3, 5, true],
+  [2, 4, false],
+  [1, 2, false]
+] as const) {
+  const outcome = founds ? 'found a cluster' : 'wait, because the other seeds could found one too'
+  test(`${expectedNodes} expected nodes of ${seeds} seeds ${outcome}`, async () => {
+    const cluster = new SimCluster({ seed: 1, nodes: seeds })
+    const started = cluster.nodes.slice(0, expectedNodes)
+    for (const node of started) {
+      node.changeSettings([`cluster.expectedNodes=${expectedNodes}`])
+      void node.start()
+    }
+    await cluster.time.advance(10_000)
+    for (const { node } of started) {
+      assert.equal(node?.isReady, founds, node?.unreadiness)
+      assert.equal(node?.cluster.ring.memberIds.length, founds ? expectedNodes : 0)
+    }
+  })
+}
 
 test('a later node waits for a join, even if the cluster has no data and too few members', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3, expectedNodes: 2 })
