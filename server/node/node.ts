@@ -84,6 +84,7 @@ export class NodeLifecycle {
     // A backup may be waiting for the budget, which ends with repair.
     const stopped = this.services.map((service) => service.stop())
     disk?.close()
+    this.#parts.throttle.close()
     await Promise.all([repair.stop(), ...stopped])
     await peers.close()
     await store.close()

@@ -42,6 +42,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     metrics: storage.metrics,
     marks: storage.marks,
     disk: storage.disk,
+    throttle: storage.throttle,
     store: storage.store,
     trees: storage.trees,
     keeper: storage.keeper,

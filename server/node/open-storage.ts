@@ -4,6 +4,7 @@ import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { objectsRange, partitionsIn, valuesOfRange } from '../../storage/rows/keys.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
@@ -47,6 +48,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = memoryBudget(config.storage)
   const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
   const reclaim = new SpaceReclaim(ports.database, ports.clock)
+  const throttle = new WriteThrottle(ports.database, ports.clock, ports.timers)
   let opened: Store | null = null
   const disk = watchDisk(ports, reclaim, () => opened?.pendingBytes ?? 0)
   const health = watchStore(ports, observers, disk)
@@ -56,6 +58,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     database: stackDatabase(ports.database, {
       rowCacheBytes,
       reclaim,
+      throttle,
       room: () => disk?.room ?? null
     }),
     timers: afterSending(ports.timers),
@@ -81,6 +84,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     fullDisk: health.fullDisk,
     onSystemRowDamage: health.onSystemRowDamage,
     disk,
+    throttle,
     store,
     trees,
     keeper,

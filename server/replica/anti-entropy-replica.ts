@@ -151,6 +151,7 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store, writesRefused } = this.#options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
+    if (store.throttle?.isSlowing) await store.throttle.yieldToClients()
     if (store.pendingBytes > pendingBytesMax) await this.#unlessFull(store.written())
     if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []

@@ -63,6 +63,10 @@ export class ReplicaService {
 
   replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
     const { local, store, cluster } = this.#parts
+    // The sender keeps a refused hint. A membership change waits for hints, so they do not give way then.
+    if (synced && store.throttle?.isSlowing && cluster.ring.phase === 'settled') {
+      throw new AnnealError('overloaded', 'compactions are behind; deliver the hint later')
+    }
     const key = keyOf(bucket, name)
     this.#checkWritable(() => {
       const kind = local.kindOfIngest(key, object)

@@ -2,28 +2,32 @@ import type { Database, DatabaseOperation } from '../rows/database.ts'
 import { isObjectRowKey } from '../rows/keys.ts'
 import { RowCache } from './row-cache.ts'
 import type { SpaceReclaim } from './space-reclaim.ts'
+import type { WriteThrottle } from './write-throttle.ts'
 
 export interface StackOptions {
   readonly rowCacheBytes: number
   /** Is told of each batch, so that it knows which ranges have deleted rows. */
   readonly reclaim: Pick<SpaceReclaim, 'note'>
+  /** Writes the batches to the disk. */
+  readonly throttle: WriteThrottle
   /** Returns null if the disk has room for a batch, and otherwise a promise that resolves when it has. */
   readonly room: () => Promise<void> | null
 }
 
 /**
  * Builds the database that the store uses, on top of LevelDB or a simulated disk. A read goes through the row cache. A
- * batch updates the cache, waits while the disk is completely full, and is then written.
+ * batch updates the cache, waits while the disk is completely full or compactions are behind, and is then written.
  */
 export function stackDatabase(disk: Database, options: StackOptions): Database {
+  const { throttle } = options
   const batch: Database['batch'] = (operations, batchOptions) => {
     options.reclaim.note(operations)
     const room = options.room()
     return room === null
-      ? disk.batch(operations, batchOptions)
-      : room.then(() => disk.batch(operations, batchOptions))
+      ? throttle.batch(operations, batchOptions)
+      : room.then(() => throttle.batch(operations, batchOptions))
   }
-  return withRowCache({ ...disk, batch }, options.rowCacheBytes)
+  return withRowCache({ ...disk, batch, throttle }, options.rowCacheBytes)
 }
 
 /**

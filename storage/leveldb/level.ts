@@ -6,7 +6,13 @@ import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
-import { bytesOf, type Database, isCutShort, sliceBytesMax } from '../rows/database.ts'
+import {
+  bytesOf,
+  type Database,
+  isCutShort,
+  type LevelStats,
+  sliceBytesMax
+} from '../rows/database.ts'
 import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
@@ -47,17 +53,24 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes, tableBytes } = options
+  let statsText = ''
+  const stats = () => {
+    // Metrics may be read while the node stops, and a closed database throws.
+    if (level.status === 'open') statsText = level.getProperty('leveldb.stats')
+    return parseStats(statsText, writeBufferBytes)
+  }
   const compact = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
-    if (Math.max(writeBufferBytes, compactionBytes(level, tableBytes)) > freeBytes) return false
+    if (Math.max(writeBufferBytes, compactionBytes(stats(), tableBytes)) > freeBytes) return false
     // The flush frees the log, but may add a table to level 0.
     await flush()
-    if (compactionBytes(level, tableBytes) > freeBytes) return false
+    if (compactionBytes(stats(), tableBytes) > freeBytes) return false
     await level.compactRange(from, to)
     return true
   }
   let compacting = Promise.resolve(true)
   return {
     ...withSyncBarrier(database, () => syncLogs(level.location)),
+    stats,
     workingBytes: levelZeroTablesMax * writeBufferBytes,
     compact: (range, freeBytes) => {
       compacting = compact(range, freeBytes)
@@ -72,19 +85,29 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
  * The space that a compaction needs before it frees any: levels 0 and 1 together, or deeper down one table and its
  * overlaps.
  */
-function compactionBytes(level: LevelDb, tableBytes: number): number {
-  const [newest = 0, first = 0] = levelBytes(level.getProperty('leveldb.stats'))
+function compactionBytes({ levelBytes }: LevelStats, tableBytes: number): number {
+  const [newest = 0, first = 0] = levelBytes
   return Math.max(newest === 0 ? 0 : newest + first, tablesPerCompaction * tableBytes)
 }
 
-/** Parses the size of each level from `leveldb.stats`. */
-function levelBytes(stats: string): readonly number[] {
-  const lines = stats.matchAll(/^ *(\d+) +\d+ +(\d+) .*$/gm)
-  const bytes: number[] = []
-  for (const [, level, mebibytes] of lines) bytes[Number(level)] = Number(mebibytes) * 1024 * 1024
-  return bytes
+/** Parses `leveldb.stats`. Its columns are level, tables, MiB, seconds, MiB read and MiB written. */
+function parseStats(text: string, writeBufferBytes: number): LevelStats {
+  const mebi = 1024 * 1024
+  const totals = { levelZeroTables: 0, readBytes: 0, writtenBytes: 0, compactionSeconds: 0 }
+  const levelBytes = new Array<number>(levelCount).fill(0)
+  for (const line of text.match(/^( +\d+){6}$/gm) ?? []) {
+    const columns = line.trim().split(/ +/).map(Number)
+    const [level = 0, tables = 0, size = 0, seconds = 0, read = 0, written = 0] = columns
+    levelBytes[level] = size * mebi
+    if (level === 0) totals.levelZeroTables = tables
+    totals.compactionSeconds += seconds
+    totals.readBytes += read * mebi
+    totals.writtenBytes += written * mebi
+  }
+  return { ...totals, levelBytes, writeBufferBytes }
 }
 
+const levelCount = 7
 /** Each level has ten times the tables of the one before. */
 const tablesPerCompaction = 12
 

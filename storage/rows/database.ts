@@ -12,6 +12,10 @@ export interface Database {
   slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
   sliceReadable?(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
+  /** The state of the levels, from counters in memory. */
+  stats?(): LevelStats
+  /** Present if batches may be held back for compactions. */
+  readonly throttle?: Throttle
   /** The free disk space that compactions may need at once, in bytes. */
   readonly workingBytes?: number
   /** Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. */
@@ -19,6 +23,29 @@ export interface Database {
   /** Drops cached rows after damage was found. */
   forgetCached?(): void
   close(): Promise<void>
+}
+
+/** Sizes are in bytes, rounded to MiB. The totals count from the opening of the database. */
+export interface LevelStats {
+  /** The size of the tables of each level. */
+  readonly levelBytes: readonly number[]
+  readonly levelZeroTables: number
+  readonly writeBufferBytes: number
+  /** The tables that compactions have read. */
+  readonly readBytes: number
+  /** The tables that flushes and compactions have written. */
+  readonly writtenBytes: number
+  readonly compactionSeconds: number
+}
+
+/** The backpressure of a database whose compactions are behind. */
+export interface Throttle {
+  /** The bytes that can be written within a second. It is infinite without backpressure, and 0 during a stall. */
+  readonly pendingBytesMax: number
+  /** Whether batches are being held back. Background writers then give way. */
+  readonly isSlowing: boolean
+  /** Resolves when batches are no longer held back, or after a second, so that background work never starves. */
+  yieldToClients(): Promise<void>
 }
 
 export type DatabaseOperation =

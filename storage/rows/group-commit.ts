@@ -12,7 +12,7 @@ export interface GroupCommitOptions {
   readonly write: (operations: DatabaseOperation[], sync: boolean) => Promise<void>
   readonly timers: Timers
   /** Bytes that may wait to be written before further writes are refused. */
-  readonly pendingBytesMax: number
+  readonly pendingBytesMax: () => number
   /** Called after a batch is written, before its promise resolves. */
   readonly onBatch: (report: BatchReport) => void
   /** Called once. All unwritten operations are lost. */
@@ -51,14 +51,15 @@ export class GroupCommit {
   }
 
   get hasRoom(): boolean {
-    return this.#pendingBytes < this.#options.pendingBytesMax
+    return this.#pendingBytes < this.#options.pendingBytesMax()
   }
 
   /** Errors: `overloaded` if too many bytes are pending; the failure of an earlier batch. */
   checkRoom(): void {
     if (this.#failure !== null) throw this.#failure
     if (!this.hasRoom) {
-      throw new AnnealError('overloaded', 'the disk cannot keep up with the writes; try again')
+      const message = 'the disk cannot keep up with the writes and their compactions; try again'
+      throw new AnnealError('overloaded', message)
     }
   }
 

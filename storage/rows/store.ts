@@ -5,7 +5,7 @@ import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-co
 import { lacksValue, type Versions } from '../versions/version.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
-import type { Database, DatabaseOperation } from './database.ts'
+import type { Database, DatabaseOperation, Throttle } from './database.ts'
 import { GroupCommit } from './group-commit.ts'
 import {
   fenceRowKeys,
@@ -76,7 +76,8 @@ export class Store {
     this.#commit = new GroupCommit({
       write: (operations, sync) => database.batch(operations, { sync }),
       timers,
-      pendingBytesMax: options.pendingBytesMax,
+      pendingBytesMax: () =>
+        Math.min(options.pendingBytesMax, database.throttle?.pendingBytesMax ?? Infinity),
       onBatch: (report) => {
         this.#staged.oldestWritten()
         events.onBatch(report)
@@ -254,6 +255,11 @@ export class Store {
   /** False while the disk cannot keep up with the writes. */
   get hasRoom(): boolean {
     return this.#commit.hasRoom
+  }
+
+  /** Null if the database never holds batches back. */
+  get throttle(): Throttle | null {
+    return this.#database.throttle ?? null
   }
 
   /** Errors: `overloaded` if too many bytes wait to be written. */

@@ -1,0 +1,158 @@
+import type { Clock, Timers } from '../../core/ports.ts'
+import type { Database, DatabaseOperation, LevelStats, Throttle } from '../rows/database.ts'
+import { levelZeroTablesMax } from './level-options.ts'
+import { createSleeper, type Sleeper } from './sleeper.ts'
+
+const mebi = 1024 * 1024
+const sampleEveryMs = 100
+/** The longest wait that the throttle imposes on a write. A write that would wait longer is refused. */
+const waitMsMax = 1000
+/** Writers may use the allowance of this much idle time at once. */
+const burstMs = 250
+/** A stall that LevelDB ends within this time needs no throttle. */
+const harmlessMs = 500
+/** A batch that takes this long has met a stalled disk. Further writes would only time out behind it. */
+const stalledMs = 2000
+/** The debt and the speed are estimates. */
+const safetyFactor = 1.5
+/** LevelDB reports whole seconds, so a shorter measurement would be too coarse. */
+const measuredSecondsMin = 5
+/** The speed of compaction until it has been measured, in bytes a millisecond. */
+const assumedSpeed = (100 * mebi) / 1000
+
+/**
+ * Slows all writers evenly before LevelDB stops them. LevelDB accepts writes at any rate until level 0 is full, and
+ * then blocks them until its compactions have caught up, which can take minutes. The throttle spreads the room that is
+ * left in level 0 over the time that the compaction debt will take (decision 0055).
+ */
+export class WriteThrottle implements Throttle {
+  /** The keys and values of all batches since the start. */
+  writtenBytes = 0
+  /** The total time for which batches were held back. */
+  delayedMs = 0
+  readonly #disk: Pick<Database, 'batch' | 'stats'>
+  readonly #clock: Clock
+  #stats: LevelStats | null = null
+  #sampledMs = Number.NEGATIVE_INFINITY
+  #measuredFrom: LevelStats | null = null
+  #speed = assumedSpeed
+  #bytesPerMs = Number.POSITIVE_INFINITY
+  /** The time up to which earlier batches have used the allowance. */
+  #usedUntilMs = Number.NEGATIVE_INFINITY
+  #slowsUntilMs = Number.NEGATIVE_INFINITY
+  #writingSinceMs: number | null = null
+  readonly #sleep: Sleeper['sleep']
+  /** Ends all delays, so that a stopping node can write its last batches. */
+  readonly close: () => void
+
+  /** A disk without `stats` is never throttled. */
+  constructor(disk: Pick<Database, 'batch' | 'stats'>, clock: Clock, timers: Timers) {
+    this.#disk = disk
+    this.#clock = clock
+    const { sleep, close } = createSleeper(timers)
+    this.#sleep = sleep
+    this.close = close
+  }
+
+  get stats(): LevelStats | null {
+    this.#sample()
+    return this.#stats
+  }
+
+  get pendingBytesMax(): number {
+    if (this.#disk.stats === undefined) return Number.POSITIVE_INFINITY
+    const nowMs = this.#sample()
+    const isStalled = nowMs - (this.#writingSinceMs ?? nowMs) >= stalledMs
+    return isStalled ? 0 : this.#bytesPerMs * waitMsMax
+  }
+
+  get isSlowing(): boolean {
+    return this.pendingBytesMax === 0 || this.#clock.monotonic() < this.#slowsUntilMs
+  }
+
+  async yieldToClients(): Promise<void> {
+    for (let waitedMs = 0; waitedMs < waitMsMax && this.isSlowing; waitedMs += sampleEveryMs) {
+      await this.#sleep(sampleEveryMs)
+    }
+  }
+
+  /** Writes a batch once the rate allows it. Calls must not overlap. */
+  batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
+    if (this.#disk.stats === undefined) return this.#disk.batch(operations, options)
+    let bytes = 0
+    for (const one of operations)
+      bytes += one.key.length + (one.type === 'put' ? one.value.length : 0)
+    this.writtenBytes += bytes
+    const delayMs = this.#delayFor(bytes)
+    if (delayMs < 1) return this.#write(operations, options)
+    this.delayedMs += delayMs
+    this.#slowsUntilMs = this.#usedUntilMs + burstMs
+    return this.#sleep(delayMs).then(() => this.#write(operations, options))
+  }
+
+  #delayFor(bytes: number): number {
+    const nowMs = this.#sample()
+    // New writes are refused. Those that were accepted, and the node's own records, still fit into the write buffer.
+    if (this.#bytesPerMs === 0) return 0
+    const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
+    this.#usedUntilMs = Math.min(fromMs + bytes / this.#bytesPerMs, nowMs + waitMsMax)
+    return this.#bytesPerMs === Number.POSITIVE_INFINITY ? 0 : this.#usedUntilMs - nowMs
+  }
+
+  async #write(operations: DatabaseOperation[], options: { readonly sync: boolean }) {
+    this.#writingSinceMs = this.#clock.monotonic()
+    try {
+      await this.#disk.batch(operations, options)
+    } finally {
+      this.#writingSinceMs = null
+    }
+  }
+
+  /** Updates the rate if the statistics are old, and returns the time. It needs no timer, so an idle node stays idle. */
+  #sample(): number {
+    const nowMs = this.#clock.monotonic()
+    if (nowMs - this.#sampledMs < sampleEveryMs) return nowMs
+    this.#sampledMs = nowMs
+    const stats = this.#disk.stats?.() ?? null
+    this.#stats = stats
+    if (stats === null) return nowMs
+    this.#measureSpeed(stats)
+    const debtMs = compactionDebt(stats) / this.#speed
+    const roomTables = Math.max(0, levelZeroTablesMax - stats.levelZeroTables)
+    this.#bytesPerMs =
+      debtMs < harmlessMs
+        ? Number.POSITIVE_INFINITY
+        : (roomTables * stats.writeBufferBytes) / (debtMs * safetyFactor)
+    return nowMs
+  }
+
+  #measureSpeed(stats: LevelStats): void {
+    const from = this.#measuredFrom ?? stats
+    const seconds = stats.compactionSeconds - from.compactionSeconds
+    this.#measuredFrom = seconds < measuredSecondsMin ? from : stats
+    if (seconds < measuredSecondsMin) return
+    // A compaction that drops dead rows reads more than it writes.
+    const bytes = Math.max(stats.readBytes - from.readBytes, stats.writtenBytes - from.writtenBytes)
+    this.#speed = Math.max(bytes, mebi) / (seconds * 1000)
+  }
+}
+
+/** LevelDB compacts level 0 from this many tables on. */
+const levelZeroTrigger = 4
+
+/**
+ * Estimates the bytes that LevelDB must rewrite until level 0 is empty. It first compacts the deeper levels that are
+ * further above their limits. Level 1 may hold 10 MiB, and each further level ten times more. Moving an excess down
+ * also rewrites the same fraction of the next level.
+ */
+export function compactionDebt({ levelBytes, levelZeroTables }: LevelStats): number {
+  const [levelZero = 0, levelOne = 0] = levelBytes
+  let debt = levelZeroTables < levelZeroTrigger ? 0 : levelZero + Math.min(levelOne, 10 * mebi)
+  let excess = 0
+  for (let level = 1; level < levelBytes.length - 1; level++) {
+    const bytes = (levelBytes[level] ?? 0) + excess
+    excess = Math.max(0, bytes - 10 ** level * mebi)
+    if (excess > 0) debt += excess * (1 + (levelBytes[level + 1] ?? 0) / bytes)
+  }
+  return Math.round(debt)
+}

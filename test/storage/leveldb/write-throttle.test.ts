@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { compactionDebt, WriteThrottle } from '../../../storage/leveldb/write-throttle.ts'
+import type { Database, LevelStats } from '../../../storage/rows/database.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { VirtualTime } from '../../sim/world/virtual-time.ts'
+
+const mebi = 1024 * 1024
+
+function statsOf(levelZeroTables: number, deeperMib: readonly number[]): LevelStats {
+  const levelMib = [levelZeroTables * 16, ...deeperMib, 0, 0]
+  return {
+    levelBytes: levelMib.map((size) => size * mebi),
+    levelZeroTables,
+    writeBufferBytes: 16 * mebi,
+    readBytes: 0,
+    writtenBytes: 0,
+    compactionSeconds: 0
+  }
+}
+
+test('the debt counts the excess of each level and the tables that it overlaps', () => {
+  assert.equal(compactionDebt(statsOf(3, [10, 100, 1000])), 0)
+  assert.equal(compactionDebt(statsOf(4, [10, 100, 1000])), 74 * mebi)
+  assert.equal(compactionDebt(statsOf(0, [0, 200, 800])), 500 * mebi)
+})
+
+test('a writer at full speed is slowed evenly, and level 0 never fills up', async () => {
+  const time = new VirtualTime()
+  // The compactions move 500 MiB from level 2 into 400 MiB of level 3, at 20 MiB a second.
+  const seconds = () => time.clock.monotonic() / 1000
+  let writtenMib = 0
+  const disk: Pick<Database, 'batch' | 'stats'> = {
+    batch: async () => {
+      await new Promise<void>((resolve) => time.timers.set(resolve, 1))
+      writtenMib += 1 / 4
+    },
+    stats: () => {
+      const moved = Math.min(500, seconds() * 10)
+      return {
+        ...statsOf(Math.floor(writtenMib / 16), [0, 600 - moved, 400 + moved]),
+        readBytes: seconds() * 20 * mebi,
+        compactionSeconds: Math.floor(seconds())
+      }
+    }
+  }
+  const throttle = new WriteThrottle(disk, time.clock, time.timers)
+  const put = { type: 'put', key: Buffer.of(), value: Buffer.alloc(mebi / 4) } as const
+  const waitsMs: number[] = []
+  const write = async () => {
+    while (seconds() < 40) {
+      assert.ok(throttle.pendingBytesMax > 0, `writes are refused after ${seconds()} s`)
+      const startedMs = time.clock.monotonic()
+      await throttle.batch([put], { sync: true })
+      waitsMs.push(time.clock.monotonic() - startedMs)
+    }
+  }
+  await Promise.all([write(), time.runUntil(() => seconds() >= 42, 60_000)])
+  assert.ok(writtenMib > 6 * 16 && writtenMib < 12 * 16, `${writtenMib} MiB`)
+  assert.ok(Math.max(...waitsMs) < 500)
+})
+
+/** A cluster whose disks report the statistics that a test sets. */
+class IndebtedCluster extends SimCluster {
+  readonly stats = new Map<string, LevelStats>()
+  readonly stalled = new Set<string>()
+
+  constructor(nodes: number) {
+    super({ seed: 1, nodes, settings: ['repair.enabled=false', `replication.n=${nodes}`] })
+    for (const { disk, id } of this.nodes) {
+      const open = disk.open.bind(disk)
+      disk.open = async (timers) => {
+        const database = await open(timers)
+        return {
+          ...database,
+          stats: () => this.stats.get(id) ?? statsOf(0, []),
+          batch: async (operations, options) => {
+            while (this.stalled.has(id)) await new Promise<void>((end) => timers.set(end, 100))
+            return database.batch(operations, options)
+          }
+        }
+      }
+    }
+  }
+
+  put(key: string, bytes: number, w: 'all' | 'quorum') {
+    const value = Buffer.alloc(bytes)
+    return this.nodeAt(0).data.put('b', key, { value, contentType: 'text/plain', meta: [], w })
+  }
+}
+
+const deepDebt = [0, 1100, 9000, 0]
+
+for (const [where, nodes, id] of [
+  ['the coordinator', 1, 'n1'],
+  ['another replica', 3, 'n3']
+] as const) {
+  test(`when ${where} is behind, a flood of writes is stored or refused but never times out`, async () => {
+    const cluster = new IndebtedCluster(nodes)
+    assert.ok(await cluster.start())
+    cluster.stats.set(id, statsOf(11, deepDebt))
+    await cluster.time.advance(200)
+    const startedMs = cluster.time.clock.monotonic()
+    const puts = Array.from({ length: 100 }, (_, i) => cluster.put(`k${i}`, 8000, 'all'))
+    const outcomes = await cluster.settle(Promise.allSettled(puts))
+    const codes = outcomes.map((one) => (one.status === 'rejected' ? one.reason.code : 'stored'))
+    assert.deepEqual(new Set(codes), new Set(['stored', 'overloaded']))
+    assert.ok(cluster.time.clock.monotonic() - startedMs < 2000)
+  })
+}
+
+test('writes are refused while level 0 is full, and accepted again afterwards', async () => {
+  const cluster = new IndebtedCluster(1)
+  assert.ok(await cluster.start())
+  cluster.stats.set('n1', statsOf(12, deepDebt))
+  await cluster.time.advance(200)
+  await assert.rejects(cluster.settle(cluster.put('k', 1, 'all')), { code: 'overloaded' })
+  cluster.stats.clear()
+  await cluster.time.advance(200)
+  await cluster.settle(cluster.put('k', 1, 'all'))
+})
+
+test('writes are refused while a batch hangs on the disk', async () => {
+  const cluster = new IndebtedCluster(1)
+  assert.ok(await cluster.start())
+  cluster.stalled.add('n1')
+  const first = cluster.put('first', 1, 'all')
+  await cluster.time.advance(2500)
+  await assert.rejects(cluster.settle(cluster.put('k', 1, 'all')), { code: 'overloaded' })
+  cluster.stalled.clear()
+  await cluster.settle(first)
+})
+
+test('a hint waits while its target slows the writes of clients', async () => {
+  const cluster = new IndebtedCluster(3)
+  assert.ok(await cluster.start())
+  const hints = () => cluster.nodeAt(0).handoff.store.countFor('n3')
+  cluster.stats.set('n3', statsOf(12, deepDebt))
+  await cluster.time.advance(200)
+  await cluster.settle(cluster.put('hinted', 1, 'quorum'))
+  assert.ok(await cluster.time.runUntil(() => hints() === 1, 10_000))
+  cluster.stats.set('n3', statsOf(11, deepDebt))
+  await cluster.time.advance(200)
+  const untilMs = cluster.time.clock.monotonic() + 15_000
+  for (let i = 0; cluster.time.clock.monotonic() < untilMs; i++) {
+    await cluster.settle(cluster.put(`k${i}`, 50_000, 'all'))
+  }
+  assert.equal(hints(), 1)
+  assert.ok(await cluster.time.runUntil(() => hints() === 0, 120_000))
+})
